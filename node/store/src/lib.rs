@@ -13,7 +13,7 @@
 //! What it is not: it knows neither leaders nor clients nor pending requests, it does not check quotas (that happens
 //! before a command enters the log, since members differ in free space), and it does not decide when a lease expires.
 //!
-//! sled 0.34.7 is used under ten rules that its real behaviour demands; the module of [`SledStore`] lists them with
+//! sled 0.34.7 is used under eleven rules that its real behaviour demands; the module of [`SledStore`] lists them with
 //! their reasons.
 //!
 

@@ -24,7 +24,9 @@
 //! 9. The host checks at start that the WAL's log has the last applied entry ([`crate::Mvcc::needs_log`]), because only
 //!    the host sees both.
 //! 10. On a full disk ([`StoreError::is_no_space`]) the host stops writing to sled.
+//! 11. Only a few batches are queued for the disk, because sled can deadlock otherwise; `backlog.rs` says how.
 
+mod backlog;
 mod broken;
 mod cache;
 mod defrag;

@@ -5,9 +5,10 @@
 //! and directories is synced, and one rename replaces the marker: a crash before it leaves the old database, one after
 //! it the new one, and the next open deletes the other. Readers keep the database that they began with.
 
+use super::backlog::Backlog;
 use super::{
-    Broken, Database, Inner, SCANNED, SLED_DIR, SledOptions, SledStore, guard, io_error, open_sled, remove_dir,
-    sync_tree,
+    BATCH_BYTES, Broken, Database, Inner, SCANNED, SLED_DIR, SledOptions, SledStore, guard, io_error, open_sled,
+    remove_dir, sync_tree,
 };
 use crate::error::StoreError;
 use std::fs;
@@ -18,7 +19,7 @@ use std::sync::{Arc, PoisonError, TryLockError};
 /// Rows per page: some milliseconds during which no batch is applied.
 const PAGE_ROWS: usize = 512;
 /// The same in bytes.
-const PAGE_BYTES: usize = 1 << 20;
+const PAGE_BYTES: usize = BATCH_BYTES;
 
 /// Bytes after which the copy is synced: few enough that the WAL's syncs do not wait long behind it, and that the last
 /// one is short.
@@ -142,7 +143,7 @@ impl SledStore {
             what,
         };
         let new = open_sled(path, options)?;
-        inner.writer.lock().unwrap_or_else(PoisonError::into_inner).copy = Some(new.clone());
+        inner.writer.lock().unwrap_or_else(PoisonError::into_inner).copy = Some((new.clone(), Backlog::default()));
         let (mut rows, mut unsynced) = (0, 0);
         let mut cursor: Vec<u8> = Vec::new();
         loop {
@@ -156,10 +157,10 @@ impl SledStore {
                     "there is not enough room on the volume, or the node is going down",
                 ));
             }
-            let writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
-            if writer.copy.is_none() {
+            let mut writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
+            let Some((_, backlog)) = &mut writer.copy else {
                 return Err(stopped("the copy could not be written"));
-            }
+            };
             let mut page = sled::Batch::default();
             let (mut count, mut bytes) = (0, 0);
             for row in self.call(old, "scan", |db| Ok(db.range(cursor.clone()..)))? {
@@ -180,7 +181,7 @@ impl SledStore {
             }
             rows += count as u64;
             unsynced += bytes;
-            guard("apply a batch", path, || new.apply_batch(page))?;
+            guard("apply a batch", path, || backlog.apply(&new, page, bytes))?;
         }
         // This flushes and syncs most of the copy while batches are still applied; little is left for the second flush.
         guard("flush", path, || new.flush())?;
@@ -202,6 +203,8 @@ impl SledStore {
             return Err(error);
         }
         writer.copy = None;
+        // Its positions were those of the old log.
+        writer.backlog = Backlog::default();
         *inner.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(database);
         Ok((rows, after))
     }

@@ -1,5 +1,6 @@
 //! Applies batches, and flushes between them.
 
+use super::backlog::Backlog;
 use super::removal::Removal;
 use super::{Database, FLUSH_BYTES, SledStore, guard};
 use crate::error::StoreError;
@@ -8,8 +9,10 @@ use std::sync::PoisonError;
 /// State of the writing side.
 #[derive(Default)]
 pub(super) struct Writing {
-    /// The copy that a running defragmentation makes.
-    pub(super) copy: Option<sled::Db>,
+    /// Of the database in use.
+    pub(super) backlog: Backlog,
+    /// The copy that a running defragmentation makes, and its backlog.
+    pub(super) copy: Option<(sled::Db, Backlog)>,
     /// Weight applied since the last flush.
     pub(super) unsynced: usize,
     pub(super) work: Work,
@@ -50,12 +53,13 @@ impl SledStore {
         writing.work.batches += 1;
         writing.work.packs_rewritten += thinning.rewritten;
         writing.work.packs_removed += thinning.removed;
-        match writing.copy.as_ref() {
-            None => self.call(database, "apply a batch", |db| db.apply_batch(rows)),
-            Some(to) => {
-                self.call(database, "apply a batch", |db| db.apply_batch(rows.clone()))?;
+        let mut apply = |rows| self.call(database, "apply a batch", |db| writing.backlog.apply(db, rows, weight));
+        match writing.copy.as_mut() {
+            None => apply(rows),
+            Some((to, backlog)) => {
+                apply(rows.clone())?;
                 // The copy is not in use yet: if it fails, only the defragmentation fails.
-                if guard("apply a batch", &database.path, || to.apply_batch(rows)).is_err() {
+                if guard("apply a batch", &database.path, || backlog.apply(to, rows, weight)).is_err() {
                     writing.copy = None;
                 }
                 Ok(())

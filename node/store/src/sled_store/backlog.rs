@@ -1,0 +1,104 @@
+//! Rule 11: bounds the writes that sled has queued, because it can deadlock with more of them.
+//!
+//! sled writes each buffer of its log on a pool of seven threads, and each write ends by taking the lock of the segment
+//! accountant. The same pool shortens the file. A thread that needs the file to grow again waits for that task, and holds
+//! the lock meanwhile (`SegmentAccountant::bump_tip`). If seven writes are ahead of the task, they take all threads.
+//!
+//! So a batch waits until earlier batches are on disk. `flush` would also wait for the latest one, and sled has no other
+//! documented call for this. These calls are public, hidden from its documentation, and safe under the pinned version.
+
+use super::BATCH_BYTES;
+use std::collections::VecDeque;
+
+/// Most writes that may be queued, by the estimate of [`writes`]. It leaves room for segments that small batches fill.
+const WRITES_MAX: usize = 6;
+/// Weight that fills a segment of 512 KiB, about.
+const SEGMENT_WEIGHT: usize = 2 * BATCH_BYTES;
+
+/// Writes that a batch queues: its manifest, its last rows, and each segment that it fills.
+fn writes(weight: usize) -> usize {
+    2 + weight / SEGMENT_WEIGHT
+}
+
+/// The batches of one database that may not be on its disk yet, oldest first.
+#[derive(Default)]
+pub(super) struct Backlog(VecDeque<Queued>);
+
+struct Queued {
+    /// A position in sled's log behind the batch. One inside it would not do: a batch becomes stable as a whole.
+    end: sled::Lsn,
+    writes: usize,
+}
+
+impl Backlog {
+    /// Applies a batch of this weight, once the disk has taken enough of the earlier ones.
+    pub(super) fn apply(&mut self, db: &sled::Db, batch: sled::Batch, weight: usize) -> sled::Result<()> {
+        let log = &db.context.pagecache.log;
+        let writes = writes(weight);
+        if let Some(end) = self.make_room(writes) {
+            log.make_stable(end)?;
+        }
+        db.apply_batch(batch)?;
+        // Only a reservation tells where the log ends. sled cancels some itself, and skips them when it reads the log.
+        let (end, _) = log.reserve(sled::LogKind::Free, 0, &(), &sled::pin())?.abort()?;
+        self.0.push_back(Queued { end, writes });
+        Ok(())
+    }
+
+    /// Forgets the oldest batches until so many more writes fit. Returns up to where the log must be stable first.
+    fn make_room(&mut self, writes: usize) -> Option<sled::Lsn> {
+        let mut end = None;
+        while self.0.iter().map(|queued| queued.writes).sum::<usize>() + writes > WRITES_MAX {
+            let Some(oldest) = self.0.pop_front() else { break };
+            end = Some(oldest.end);
+        }
+        end
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For each batch of these weights, the number of the last batch that it waits for.
+    fn waits(weights: &[usize]) -> Vec<Option<sled::Lsn>> {
+        let mut backlog = Backlog::default();
+        let apply = |(end, &weight)| {
+            let writes = writes(weight);
+            let wait = backlog.make_room(writes);
+            backlog.0.push_back(Queued { end, writes });
+            wait
+        };
+        (0..).zip(weights).map(apply).collect()
+    }
+
+    #[test]
+    fn three_small_batches_are_queued_at_most() {
+        assert_eq!(waits(&[1, BATCH_BYTES, 1, 1, 1]), [None, None, None, Some(0), Some(1)]);
+    }
+
+    #[test]
+    fn a_large_batch_is_queued_alone() {
+        assert_eq!(waits(&[1, 1, 2 << 20, 1]), [None, None, Some(1), Some(2)]);
+    }
+
+    #[test]
+    fn a_batch_is_on_disk_when_the_third_one_after_it_is_applied() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = sled::Config::new()
+            .path(dir.path())
+            .flush_every_ms(None)
+            .open()
+            .unwrap();
+        let (mut backlog, mut ends) = (Backlog::default(), Vec::new());
+        for number in 0..300_usize {
+            let mut batch = sled::Batch::default();
+            batch.insert(&number.to_be_bytes(), vec![7; 3_000]);
+            backlog.apply(&db, batch, 3_000).unwrap();
+            ends.push(backlog.0.back().unwrap().end);
+            if let Some(earlier) = number.checked_sub(3) {
+                assert!(db.context.pagecache.log.stable_offset() >= ends[earlier]);
+            }
+        }
+    }
+}
