@@ -500,6 +500,8 @@ fn list_blobs(database: &Database) -> Result<BTreeSet<OsString>, StoreError> {
 }
 
 impl StateStore for SledStore {
+    const READS_AHEAD: bool = true;
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         let at = data_key(key);
         let database = self.current();

@@ -119,6 +119,10 @@ pub type Page = Vec<(Bytes, Bytes)>;
 /// time. Batches become durable in order, so what a crash leaves is the state after some prefix of them, no shorter
 /// than at the last `checkpoint`. Reads may run on any thread at any time.
 pub trait StateStore: Clone + Send + Sync + 'static {
+    /// Whether a second thread scans the rows of a group while the group is opened. An engine in memory needs none, and the
+    /// simulator must have none.
+    const READS_AHEAD: bool = false;
+
     /// Reads one key.
     ///
     /// # Errors

@@ -1,15 +1,20 @@
 //! The key index: every key's changes, in memory, rebuilt from the rows at open.
 
+mod key_map;
+mod keys;
+mod loader;
 mod sums;
+mod unsorted;
 
 use crate::mvcc::layout::{ROW_KEY_BYTES, Row, RowId, RowLocation, SUB_MAX};
 use crate::ops::{KeyRange, Partitioning};
 use bytes::Bytes;
+use key_map::KeyMap;
+use keys::{Keys, Merge};
+pub(crate) use loader::Loader;
 use smallvec::SmallVec;
-use std::cmp::Reverse;
-use std::collections::binary_heap::PeekMut;
-use std::collections::{BTreeMap, BinaryHeap, btree_map};
-use std::ops::Bound;
+use std::collections::BTreeMap;
+use std::ops::{Bound, ControlFlow};
 use sums::Sums;
 
 /// Keys and changes that one look at the index visits, if it may go on later: about a millisecond of the index's lock.
@@ -69,8 +74,8 @@ impl Change {
     }
 }
 
-/// A key's list of changes shrinks when fewer than one in so many of its entries are used. Some spare capacity stays,
-/// because a key that is written all the time needs it again.
+/// A key's list of changes shrinks when fewer than one in so many of its entries are used, or only one. Otherwise spare
+/// capacity stays, because a key that is written all the time needs it again.
 const SPARE_CHANGES: usize = 8;
 
 /// A key's present generation.
@@ -82,6 +87,16 @@ pub(crate) struct Head {
     pub(crate) version: i64,
 }
 
+impl Head {
+    /// Of a key whose newest row this is.
+    fn after(row: &Row) -> Self {
+        row.live.as_ref().map_or_else(Self::default, |live| Self {
+            create: live.create,
+            version: live.version,
+        })
+    }
+}
+
 /// One key's changes, oldest first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct History {
@@ -91,6 +106,28 @@ pub(crate) struct History {
 }
 
 impl History {
+    /// Whether the key exists now.
+    fn exists(&self) -> bool {
+        self.changes.last().is_some_and(|change| !change.removal())
+    }
+
+    /// The revision of the last change; 0 without changes.
+    fn newest(&self) -> i64 {
+        self.changes.last().map_or(0, |change| change.main)
+    }
+
+    /// Adds other changes of the same key. Within one revision, they follow its own.
+    fn join(&mut self, other: Self) {
+        let newest = self.newest();
+        if other.newest() >= newest {
+            self.head = other.head;
+        }
+        self.changes.extend_from_slice(&other.changes);
+        if other.changes.first().is_some_and(|first| first.main < newest) {
+            self.changes.sort_by_key(|change| change.main);
+        }
+    }
+
     /// The last change at or before `revision`, deletions included.
     pub(crate) fn at(&self, revision: i64) -> Option<Change> {
         let after = self.changes.partition_point(|change| change.main <= revision);
@@ -124,7 +161,7 @@ impl History {
 /// The keys of one slot.
 #[derive(Debug, Default)]
 struct Bucket {
-    keys: BTreeMap<Box<[u8]>, History>,
+    keys: KeyMap,
     sums: Sums,
 }
 
@@ -158,6 +195,8 @@ impl IndexCursor {
 /// What `BTreeMap::range` takes.
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
+const ALL: Bounds<'_> = (Bound::Unbounded, Bound::Unbounded);
+
 /// Bounds of a range, `None` if it is empty (a `BTreeMap` panics at some of those).
 pub(crate) fn bounds(keys: &KeyRange) -> Option<Bounds<'_>> {
     match keys {
@@ -190,14 +229,8 @@ impl Index {
     pub(crate) fn set_partitioning(&mut self, partitioning: Partitioning) {
         if partitioning != self.partitioning {
             let old = std::mem::replace(self, Self::new(partitioning));
-            for (key, history) in old.buckets.into_values().flat_map(|bucket| bucket.keys) {
-                self.sums.add_key(&key, &history);
-                let bucket = self
-                    .buckets
-                    .entry(self.partitioning.slot(&key).unwrap_or(0))
-                    .or_default();
-                bucket.sums.add_key(&key, &history);
-                bucket.keys.insert(key, history);
+            for (key, history) in old.buckets.values().flat_map(|bucket| bucket.keys.range(ALL)) {
+                self.extend(key, history.head, &history.changes);
             }
         }
     }
@@ -215,19 +248,32 @@ impl Index {
         let Some(bounds) = bounds(keys) else {
             return Keys::None;
         };
-        let only = match self.partitioning {
-            Partitioning::Range => Some(0),
-            Partitioning::Hash { .. } => self.partitioning.slot_of_all(keys),
-        };
-        match only {
+        match self.only_bucket(keys) {
             Some(bucket) => match self.buckets.get(&bucket) {
-                Some(bucket) => Keys::One(bucket.keys.range::<[u8], _>(bounds)),
+                Some(bucket) => Keys::One(bucket.keys.range(bounds)),
                 None => Keys::None,
             },
             None => Keys::Many(Merge::new(
-                self.buckets.values().map(|bucket| bucket.keys.range::<[u8], _>(bounds)),
+                self.buckets.values().map(|bucket| bucket.keys.range(bounds)),
             )),
         }
+    }
+
+    /// The bucket that has all keys of a range, if one does.
+    fn only_bucket(&self, keys: &KeyRange) -> Option<u32> {
+        match self.partitioning {
+            Partitioning::Range => Some(0),
+            Partitioning::Hash { .. } => self.partitioning.slot_of_all(keys),
+        }
+    }
+
+    /// Number of the keys of a range that exist at a revision. It looks at single keys only where a neighbour has
+    /// changed since.
+    pub(crate) fn count(&self, keys: &KeyRange, revision: i64) -> usize {
+        let Some(bounds) = bounds(keys) else { return 0 };
+        let buckets = self.only_bucket(keys).map_or(0..=u32::MAX, |only| only..=only);
+        let buckets = self.buckets.range(buckets);
+        buckets.map(|(_, bucket)| bucket.keys.count(bounds, revision)).sum()
     }
 
     /// Visits the keys of a range, bucket by bucket, and so not always in order. Visits about `looks_max` from a cursor
@@ -253,7 +299,7 @@ impl Index {
             looks += 1;
             let after = after.as_deref().filter(|_| bucket == first);
             let start = after.map_or(start, Bound::Excluded);
-            for (key, history) in keys.range::<[u8], _>((start, end)) {
+            for (key, history) in keys.range((start, end)) {
                 visit(history);
                 looks += 1;
                 if looks >= looks_max {
@@ -266,48 +312,46 @@ impl Index {
 
     /// Adds changes that are newer than all others of the key.
     pub(crate) fn extend(&mut self, key: &[u8], head: Head, changes: &[Change]) {
-        let bucket = self
-            .buckets
-            .entry(self.partitioning.slot(key).unwrap_or(0))
-            .or_default();
-        let history = match bucket.keys.get_mut(key) {
-            Some(history) => history,
-            None => bucket.keys.entry(key.into()).or_default(),
-        };
-        let is_new = history.changes.is_empty();
-        for sums in [&mut self.sums, &mut bucket.sums] {
-            if is_new {
-                sums.enter(key);
+        self.add(key, changes, |history| {
+            history.head = head;
+            history.changes.extend_from_slice(changes);
+        });
+    }
+
+    /// Lets `put_in` add changes to the history of a key, and keeps the sums.
+    fn add<T>(&mut self, key: &[u8], changes: &[Change], put_in: impl FnOnce(&mut History) -> T) -> T {
+        let bucket = self.buckets.entry(self.bucket_of(key)).or_default();
+        bucket.keys.update(key, |history| {
+            let (is_new, existed) = (history.changes.is_empty(), history.exists());
+            let result = put_in(history);
+            for sums in [&mut self.sums, &mut bucket.sums] {
+                if is_new {
+                    sums.enter(key);
+                }
+                sums.live_keys -= u64::from(existed);
+                sums.live_keys += u64::from(history.exists());
+                changes.iter().for_each(|change| sums.add(*change));
             }
-            sums.live_keys -= u64::from(history.head.version > 0);
-            sums.live_keys += u64::from(head.version > 0);
-            changes.iter().for_each(|change| sums.add(*change));
-        }
-        history.head = head;
-        history.changes.extend_from_slice(changes);
+            result
+        })
     }
 
     /// Adds a row found in a scan, and says whether it is the key's newest so far. The rows of one scan come in revision
     /// order, the scans in any order.
     pub(crate) fn load(&mut self, place: RowLocation, row: &Row, row_bytes: usize) -> bool {
-        let head = row.live.as_ref().map_or_else(Head::default, |live| Head {
-            create: live.create,
-            version: live.version,
-        });
+        let head = Head::after(row);
         let change = Change::new(place, row_bytes, row.live.is_none());
-        let number = self.bucket_of(&row.key);
-        if let Some(bucket) = self.buckets.get_mut(&number)
-            && let Some(history) = bucket.keys.get_mut(&row.key[..])
-            && history.changes.last().is_some_and(|last| last.main > change.main)
-        {
-            let at = history.changes.partition_point(|before| before.main <= change.main);
-            history.changes.insert(at, change);
-            self.sums.add(change);
-            bucket.sums.add(change);
-            return false;
-        }
-        self.extend(&row.key, head, &[change]);
-        true
+        self.add(&row.key, &[change], |history| {
+            let is_newest = history.newest() <= change.main;
+            if is_newest {
+                history.head = head;
+                history.changes.push(change);
+            } else {
+                let at = history.changes.partition_point(|before| before.main <= change.main);
+                history.changes.insert(at, change);
+            }
+            is_newest
+        })
     }
 
     /// Visits the changes that no read at or after `compacted` can see, each key's oldest first. If `visit` returns
@@ -342,7 +386,7 @@ impl Index {
         for (number, bucket) in self.buckets.range(first..) {
             let after = after.as_deref().filter(|_| *number == first);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-            for (key, history) in bucket.keys.range::<[u8], _>((start, Bound::Unbounded)) {
+            for (key, history) in bucket.keys.range((start, Bound::Unbounded)) {
                 looks += 1 + visit(history);
                 if looks >= looks_max {
                     return Some(IndexCursor::behind(*number, key));
@@ -366,30 +410,29 @@ impl Index {
         for (number, bucket) in self.buckets.range_mut(first..) {
             let after = after.as_deref().filter(|_| *number == first);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-            let (mut emptied, mut stopped) = (Vec::new(), None);
-            for (key, history) in bucket.keys.range_mut::<[u8], _>((start, Bound::Unbounded)) {
+            let stopped = bucket.keys.prune(start, |key, history| {
                 let old = &history.changes[..history.prunable(compacted)];
                 let count = old.iter().take_while(|change| gone(change.place())).count();
-                for change in history.changes.drain(..count) {
-                    self.sums.remove(change);
-                    bucket.sums.remove(change);
-                }
-                if history.changes.is_empty() {
-                    emptied.push(key.clone());
-                } else if history.changes.capacity() / SPARE_CHANGES > history.changes.len() {
-                    history.changes.shrink_to_fit();
+                if count > 0 {
+                    for change in history.changes.drain(..count) {
+                        self.sums.remove(change);
+                        bucket.sums.remove(change);
+                    }
+                    let left = history.changes.len();
+                    if left == 0 {
+                        self.sums.leave(key);
+                        bucket.sums.leave(key);
+                    } else if left == 1 || history.changes.capacity() / SPARE_CHANGES > left {
+                        history.changes.shrink_to_fit();
+                    }
                 }
                 looks += 1 + count;
                 if looks >= looks_max {
-                    stopped = Some(IndexCursor::behind(*number, key));
-                    break;
+                    ControlFlow::Break(IndexCursor::behind(*number, key))
+                } else {
+                    ControlFlow::Continue(())
                 }
-            }
-            for key in emptied {
-                bucket.keys.remove(&key);
-                self.sums.leave(&key);
-                bucket.sums.leave(&key);
-            }
+            });
             if stopped.is_some() {
                 return stopped;
             }
@@ -459,24 +502,44 @@ impl Index {
         sums(&mut self.sums);
         for bucket in self.buckets.values_mut() {
             sums(&mut bucket.sums);
-            for change in bucket.keys.values_mut().flat_map(|history| &mut history.changes) {
-                let number = numbers[usize::from(change.source())];
-                change.rest = change.rest & !(u32::from(u8::MAX) << SOURCE_SHIFT) | u32::from(number) << SOURCE_SHIFT;
-            }
+            bucket.keys.prune(Bound::Unbounded, |_, history| {
+                for change in &mut history.changes {
+                    let number = u32::from(numbers[usize::from(change.source())]);
+                    change.rest = change.rest & !(u32::from(u8::MAX) << SOURCE_SHIFT) | number << SOURCE_SHIFT;
+                }
+                ControlFlow::<()>::Continue(())
+            });
         }
     }
 
-    /// Adds the keys of another index with the same partitioning.
-    pub(crate) fn append(&mut self, other: Self) {
-        assert_eq!(
-            self.partitioning, other.partitioning,
-            "invariant: neighbours are of one keyspace"
-        );
-        self.sums.add_all(&other.sums);
-        for (number, mut bucket) in other.buckets {
+    /// Adds the keys of other indexes with the same partitioning. A key that several have gets the changes of all.
+    pub(crate) fn append(&mut self, others: impl IntoIterator<Item = Self>) {
+        let mut maps: BTreeMap<u32, Vec<KeyMap>> = BTreeMap::new();
+        for other in others {
+            assert_eq!(
+                self.partitioning, other.partitioning,
+                "invariant: neighbours are of one keyspace"
+            );
+            self.sums.add_all(&other.sums);
+            for (number, bucket) in other.buckets {
+                let own = self.buckets.entry(number).or_default();
+                own.sums.add_all(&bucket.sums);
+                let maps = maps
+                    .entry(number)
+                    .or_insert_with(|| vec![std::mem::take(&mut own.keys)]);
+                maps.push(bucket.keys);
+            }
+        }
+        for (number, maps) in maps {
             let own = self.buckets.entry(number).or_default();
-            own.keys.append(&mut bucket.keys);
-            own.sums.add_all(&bucket.sums);
+            own.keys = KeyMap::merged(maps, |key, history, other| {
+                let counted = u64::from(history.exists()) + u64::from(other.exists());
+                history.join(other);
+                for sums in [&mut self.sums, &mut own.sums] {
+                    sums.leave(key);
+                    sums.live_keys -= counted - u64::from(history.exists());
+                }
+            });
         }
     }
 
@@ -486,82 +549,11 @@ impl Index {
         while places.len() < rows_max
             && let Some(mut bucket) = self.buckets.first_entry()
         {
-            let Some(mut first) = bucket.get_mut().keys.first_entry() else {
-                drop(bucket.remove());
-                continue;
-            };
-            match first.get_mut().changes.pop() {
+            match bucket.get_mut().keys.pop_change() {
                 Some(change) => places.push(change.place()),
-                None => drop(first.remove()),
+                None => drop(bucket.remove()),
             }
         }
         places
-    }
-}
-
-/// Keys of one bucket.
-type Bucketful<'a> = btree_map::Range<'a, Box<[u8]>, History>;
-/// A key, and the position of its bucket in `Merge::rest`. The smallest key comes first.
-type NextKey<'a> = Reverse<(&'a Box<[u8]>, usize)>;
-
-/// Keys with their histories, in order.
-pub(crate) enum Keys<'a> {
-    None,
-    One(Bucketful<'a>),
-    Many(Merge<'a>),
-}
-
-impl<'a> Iterator for Keys<'a> {
-    type Item = (&'a Box<[u8]>, &'a History);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        match self {
-            Self::None => None,
-            Self::One(keys) => keys.next(),
-            Self::Many(keys) => keys.next(),
-        }
-    }
-}
-
-/// Merges the keys of several buckets into one order.
-pub(crate) struct Merge<'a> {
-    /// The next key of each bucket that has one.
-    next: BinaryHeap<NextKey<'a>>,
-    /// The history of that key, and the rest of its bucket.
-    rest: Vec<(&'a History, Bucketful<'a>)>,
-}
-
-impl<'a> Merge<'a> {
-    fn new(buckets: impl Iterator<Item = Bucketful<'a>>) -> Self {
-        let (mut next, mut rest) = (Vec::new(), Vec::new());
-        for mut keys in buckets {
-            if let Some((key, history)) = keys.next() {
-                next.push(Reverse((key, rest.len())));
-                rest.push((history, keys));
-            }
-        }
-        Self {
-            next: next.into(),
-            rest,
-        }
-    }
-}
-
-impl<'a> Iterator for Merge<'a> {
-    type Item = (&'a Box<[u8]>, &'a History);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let mut first = self.next.peek_mut()?;
-        let Reverse((key, at)) = *first;
-        let (history, rest) = &mut self.rest[at];
-        let found = (key, *history);
-        match rest.next() {
-            Some((key, after)) => {
-                *first = Reverse((key, at));
-                *history = after;
-            }
-            None => drop(PeekMut::pop(first)),
-        }
-        Some(found)
     }
 }

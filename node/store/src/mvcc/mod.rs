@@ -30,6 +30,7 @@ mod sweep;
 pub(crate) mod txns;
 mod unflushed;
 mod view;
+mod walk;
 mod weigh;
 
 use crate::error::StoreError;
@@ -37,7 +38,7 @@ use crate::ops::{
     Command, Decision, OpError, OpResult, Range, RangeResult, Revision, RevisionSource, ShardCommand, ShardRange, Txn,
     TxnId,
 };
-use crate::state::{Batch, KeySpan, Order, PageLimit, StateStore};
+use crate::state::{Batch, StateStore};
 use althing_raft::entry::{ConfigChange, ConfigState, SnapshotMeta};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::mutant::Mutant;
@@ -552,24 +553,6 @@ impl<S: StateStore> Mvcc<S> {
 
     fn writer(&self) -> MutexGuard<'_, Writer<S>> {
         self.writer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Visits all rows of a span, page by page.
-pub(crate) fn walk<S: StateStore>(
-    store: &S,
-    mut span: KeySpan,
-    mut visit: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
-) -> Result<(), StoreError> {
-    loop {
-        let page = store.scan(&span, Order::Forward, PageLimit::WALK)?;
-        let Some((last, _)) = page.last() else {
-            return Ok(());
-        };
-        span.start = successor(last);
-        for (key, value) in page {
-            visit(key, value)?;
-        }
     }
 }
 

@@ -3,15 +3,28 @@
 use crate::error::StoreError;
 use crate::mvcc::gc::Search;
 use crate::mvcc::holds::Holds;
+use crate::mvcc::index::Loader;
 use crate::mvcc::layout::{AppliedRecord, LeaseTable, Row, RowLocation, Slot, slot_key};
 use crate::mvcc::leases::{LeaseRecord, lease_id};
 use crate::mvcc::row_sources::Source;
 use crate::mvcc::slot_refs::{SlotRecord, clear_unused, parts_in_use, put_sources, referred_to};
 use crate::mvcc::txns::Table;
-use crate::mvcc::{Index, Mvcc, State, Writer, walk};
+use crate::mvcc::walk::walk;
+use crate::mvcc::{Mvcc, State, Writer};
+use crate::ops::LeaseId;
 use crate::state::{Batch, KeySpan, StateStore};
 use althing_raft::ids::GroupId;
+use std::collections::BTreeMap;
 use std::sync::{Mutex, RwLock};
+
+/// What the scans of a group's rows have found so far.
+struct Scanned {
+    index: Loader,
+    /// Of each key its newest row that has a lease. Whether the key has a newer row is known only at the end.
+    leased: BTreeMap<Vec<u8>, (RowLocation, LeaseId)>,
+    /// Rows that belong to no group.
+    search: Search,
+}
 
 impl<S: StateStore> Mvcc<S> {
     /// Opens a group's state and rebuilds its index by a scan of its rows. A group that was never written is fresh:
@@ -42,10 +55,7 @@ impl<S: StateStore> Mvcc<S> {
         state.sources = inherited;
         state.sources.push(Source::own(slot));
         state.load_tables(&store)?;
-        let mut search = Search::new(state.record.shard.shard_range.partitioning);
-        for source in 0..=state.own {
-            state.load_rows(&store, source, &mut search)?;
-        }
+        let search = state.load_index(&store)?;
         state.count_at_once();
         let last_slot = referred_to(&store, group)?.last().copied();
         let mut writer = Writer::new(last_slot.map_or(number, |last| last.max(number)));
@@ -83,7 +93,6 @@ impl State {
             self.record = AppliedRecord::decode(bytes).map_err(unreadable("the applied record"))?;
             self.record.needs_log = store.get(&slot.needs_log_key())?.is_some();
         }
-        self.index = Index::new(self.record.shard.shard_range.partitioning);
         walk(store, slot.members_span(), |key, context| {
             let member = slot.parse_member_key(&key).ok_or_else(|| odd("a member"))?;
             self.members.insert(member, context);
@@ -107,33 +116,51 @@ impl State {
         Ok(())
     }
 
+    /// Builds the index, and attaches keys to their leases. Returns the rows that it met and that belong to no group.
+    fn load_index<S: StateStore>(&mut self, store: &S) -> Result<Search, StoreError> {
+        let partitioning = self.record.shard.shard_range.partitioning;
+        let mut scanned = Scanned {
+            index: Loader::new(partitioning),
+            leased: BTreeMap::new(),
+            search: Search::new(partitioning),
+        };
+        for source in 0..=self.own {
+            self.load_rows(store, source, &mut scanned)?;
+        }
+        self.index = scanned.index.finish();
+        for (key, (place, lease)) in scanned.leased {
+            let newest = self.index.get(&key).and_then(|history| history.changes.last());
+            if newest.is_some_and(|newest| newest.place() == place) {
+                self.leases.set_key(&key, Some(lease));
+            }
+        }
+        Ok(scanned.search)
+    }
+
     /// Loads the rows of one source.
-    fn load_rows<S: StateStore>(&mut self, store: &S, source: u8, search: &mut Search) -> Result<(), StoreError> {
+    fn load_rows<S: StateStore>(&self, store: &S, source: u8, scanned: &mut Scanned) -> Result<(), StoreError> {
         let slot = self.sources[usize::from(source)].slot;
         // No other group refers to the slot that the group writes into.
         let shared = source != self.own;
-        search.enter(if shared {
+        scanned.search.enter(if shared {
             parts_in_use(store, slot, self.group)?
         } else {
             None
         });
-        self.load_span(store, (source, false), slot.all_rows_span(), search)?;
-        self.load_span(store, (source, true), slot.late_span(), search)
+        self.load_span(store, (source, false), slot.all_rows_span(), scanned)?;
+        self.load_span(store, (source, true), slot.late_span(), scanned)
     }
 
     fn load_span<S: StateStore>(
-        &mut self,
+        &self,
         store: &S,
         (number, late): (u8, bool),
         span: KeySpan,
-        search: &mut Search,
+        scanned: &mut Scanned,
     ) -> Result<(), StoreError> {
         let (group, current) = (self.group, self.record.current);
         let partitioning = self.record.shard.shard_range.partitioning;
-        let Self {
-            sources, index, leases, ..
-        } = self;
-        let source = &sources[usize::from(number)];
+        let source = &self.sources[usize::from(number)];
         walk(store, span, |key, value| {
             let id = if late {
                 source.slot.parse_late_key(&key)
@@ -162,15 +189,19 @@ impl State {
                 id,
             };
             if !source.has(partitioning, &row.key) {
-                search.take(place, &row, bytes);
+                scanned.search.take(place, &row, bytes);
                 return Ok(());
             }
             if id.main > current {
                 let what = format!("a row of revision {} although the current one is {current}", id.main);
                 return Err(StoreError::Corrupt { group, what });
             }
-            if index.load(place, &row, bytes) {
-                leases.set_key(&row.key, row.live.as_ref().and_then(|live| lease_id(live.lease)));
+            scanned.index.load(place, &row, bytes);
+            if let Some(lease) = row.live.as_ref().and_then(|live| lease_id(live.lease)) {
+                let newest = scanned.leased.entry(row.key.to_vec()).or_insert((place, lease));
+                if newest.0.id.main <= id.main {
+                    *newest = (place, lease);
+                }
             }
             Ok(())
         })

@@ -16,7 +16,7 @@ use crate::codec::{CodecError, Reader, put_len};
 use crate::error::StoreError;
 use crate::mvcc::layout::{Slot, data_prefix, slot_key};
 use crate::mvcc::row_sources::Source;
-use crate::mvcc::walk;
+use crate::mvcc::walk::walk;
 use crate::state::{Batch, KeySpan, Order, PageLimit, StateStore};
 use althing_raft::ids::GroupId;
 use bytes::{BufMut, Bytes};

@@ -340,7 +340,7 @@ impl<S: StateStore> Mvcc<S> {
         index.renumber(&renumber);
         let mut state = self.write();
         std::mem::swap(&mut joined.index, &mut state.index);
-        joined.index.append(index);
+        joined.index.append([index]);
         joined.members = std::mem::take(&mut state.members);
         joined.txns = std::mem::take(&mut state.txns);
         // What it had until now is dropped after the lock.

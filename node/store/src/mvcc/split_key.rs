@@ -28,7 +28,7 @@ impl<S: StateStore> Mvcc<S> {
             let state = self.read();
             let mut next = None;
             for (key, history) in state.index.range(&from).take(KEYS_MAX) {
-                let first = last.replace(key.clone()).is_none();
+                let first = last.replace(key.to_vec()).is_none();
                 // The second part cannot begin with the first key.
                 if before >= half && !first {
                     return Some(Bytes::copy_from_slice(key));
@@ -40,7 +40,7 @@ impl<S: StateStore> Mvcc<S> {
             from = KeyRange::From(successor(next));
         }
         // The last key has more than half of the bytes. It becomes the second part, unless it is the only key.
-        let last = Bytes::from(last?.into_vec());
+        let last = Bytes::from(last?);
         let before = KeyRange::Between(Bytes::new(), last.clone());
         let several = self.read().index.range(&before).next().is_some();
         several.then_some(last)

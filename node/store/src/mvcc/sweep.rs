@@ -11,13 +11,18 @@
 use crate::error::StoreError;
 use crate::mvcc::index::{IndexCursor, LOOKS_MAX};
 use crate::mvcc::layout::RowLocation;
-use crate::mvcc::{Mvcc, Sweep, Writer};
+use crate::mvcc::{Index, Mvcc, Sweep, Writer};
 use crate::state::StateStore;
 use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::ops::Bound;
 
-/// Rows that one round deletes: 3 MiB of memory, twice that during the search. A longer history takes several rounds,
-/// each of which visits all keys again.
-const ROUND_ROWS_MAX: usize = 128 << 10;
+/// Rows that one round deletes in a small index: about 5 MiB of memory. A longer history takes
+/// several rounds, each of which visits all keys again.
+const ROUND_ROWS: usize = 128 << 10;
+/// In a large index, a round deletes one row for so many keys. The round then takes less than a tenth of the index's memory,
+/// and visits twice so many keys for each row, however many there are.
+const KEYS_PER_ROUND_ROW: u64 = 16;
 /// Rows handed to the engine at once: more than it removes in a batch of whole packs.
 const NAMED_MAX: usize = 4096;
 
@@ -33,30 +38,33 @@ enum Phase {
     Look { cursor: IndexCursor, found: Oldest },
     /// The engine deletes them.
     Delete {
-        rows: Vec<RowLocation>,
-        deleted: usize,
+        rows: BTreeSet<RowLocation>,
+        /// The last row that is deleted.
+        deleted: Option<RowLocation>,
         more: bool,
     },
     /// The index forgets them.
     Forget {
         cursor: IndexCursor,
-        rows: Vec<RowLocation>,
+        rows: BTreeSet<RowLocation>,
         more: bool,
     },
 }
 
 impl Phase {
-    fn look() -> Self {
+    fn look(index: &Index) -> Self {
+        let rows = usize::try_from(index.sums.keys / KEYS_PER_ROUND_ROW).expect("invariant: keys fit into memory");
         Self::Look {
             cursor: IndexCursor::default(),
-            found: Oldest::new(ROUND_ROWS_MAX),
+            found: Oldest::new(rows.max(ROUND_ROWS)),
         }
     }
 }
 
-/// Collects the oldest of the rows that it is given.
+/// Collects the oldest of the rows that it is given. They are kept in order, because sorting a million of them would be
+/// one long step.
 struct Oldest {
-    rows: Vec<RowLocation>,
+    rows: BTreeSet<RowLocation>,
     rows_max: usize,
     /// The oldest row that was left out.
     beyond: Option<RowLocation>,
@@ -65,7 +73,7 @@ struct Oldest {
 impl Oldest {
     fn new(rows_max: usize) -> Self {
         Self {
-            rows: Vec::new(),
+            rows: BTreeSet::new(),
             rows_max,
             beyond: None,
         }
@@ -76,25 +84,15 @@ impl Oldest {
         if self.beyond.is_some_and(|beyond| row >= beyond) {
             return false;
         }
-        self.rows.push(row);
-        if self.rows.len() >= 2 * self.rows_max {
-            self.cut();
+        self.rows.insert(row);
+        if self.rows.len() > self.rows_max {
+            self.beyond = self.rows.pop_last();
         }
         true
     }
 
-    fn cut(&mut self) {
-        if self.rows.len() > self.rows_max {
-            let (_, first_out, _) = self.rows.select_nth_unstable(self.rows_max);
-            self.beyond = Some(*first_out);
-            self.rows.truncate(self.rows_max);
-        }
-    }
-
-    /// The rows in order, and whether others were left out.
-    fn into_rows(mut self) -> (Vec<RowLocation>, bool) {
-        self.cut();
-        self.rows.sort_unstable();
+    /// The rows, and whether others were left out.
+    fn into_rows(self) -> (BTreeSet<RowLocation>, bool) {
         (self.rows, self.beyond.is_some())
     }
 }
@@ -127,7 +125,7 @@ impl<S: StateStore> Mvcc<S> {
                 state.record.history_from = state.record.history_from.max(target);
                 Sweeping {
                     target,
-                    phase: Phase::look(),
+                    phase: Phase::look(&state.index),
                 }
             }
         };
@@ -155,18 +153,23 @@ impl<S: StateStore> Mvcc<S> {
                         // Rows that reach the engine after their deletion would come back. And after a crash there must
                         // not be deleted rows without the compaction.
                         self.write_pending(writer)?;
-                        Phase::Delete { rows, deleted: 0, more }
+                        Phase::Delete {
+                            rows,
+                            deleted: None,
+                            more,
+                        }
                     }
                 }
             }
             Phase::Delete { rows, deleted, more } => {
+                let left = rows.range((deleted.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
                 let next: Vec<Bytes> = {
                     let state = self.read();
-                    let next = rows[deleted..].iter().take(NAMED_MAX);
+                    let next = left.clone().take(NAMED_MAX);
                     next.map(|row| state.key_of(*row).into()).collect()
                 };
-                let deleted = deleted + self.store.remove_some(&next)?;
-                if deleted < rows.len() {
+                let deleted = left.take(self.store.remove_some(&next)?).last().copied().or(deleted);
+                if deleted.as_ref() != rows.last() {
                     Phase::Delete { rows, deleted, more }
                 } else {
                     let cursor = IndexCursor::default();
@@ -175,11 +178,12 @@ impl<S: StateStore> Mvcc<S> {
             }
             Phase::Forget { cursor, rows, more } => {
                 // More rows may have become old since the search; those are not deleted yet.
-                let deleted = |row| rows.binary_search(&row).is_ok();
+                let last = rows.last().copied();
+                let deleted = |row| Some(row) <= last && rows.contains(&row);
                 let cursor = self.write().index.forget(cursor, target, LOOKS_MAX, deleted);
                 match cursor {
                     Some(cursor) => Phase::Forget { cursor, rows, more },
-                    None if more => Phase::look(),
+                    None if more => Phase::look(&self.read().index),
                     None => return self.swept(writer, target),
                 }
             }
@@ -219,7 +223,7 @@ mod tests {
             mains.sort_unstable();
             prop_assert_eq!(more, mains.len() > rows_max);
             mains.truncate(rows_max);
-            prop_assert_eq!(rows, mains.into_iter().map(place).collect::<Vec<_>>());
+            prop_assert_eq!(rows, mains.into_iter().map(place).collect::<BTreeSet<_>>());
         }
     }
 }

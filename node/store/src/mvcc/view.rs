@@ -62,13 +62,34 @@ impl View<'_> {
 
     pub(crate) fn list(self, keys: &KeyRange, revision: i64, limit: usize) -> Listing {
         let mut listing = Listing::default();
-        self.each(keys, revision, |_, change| {
-            if listing.rows.len() < limit {
+        let mut is_cut = false;
+        self.each_while(keys, revision, |_, change| {
+            is_cut = listing.rows.len() == limit;
+            if !is_cut {
                 listing.rows.push(change.place());
             }
-            listing.count += 1;
+            !is_cut
         });
+        let count = if is_cut {
+            self.count(keys, revision)
+        } else {
+            listing.rows.len()
+        };
+        listing.count = i64::try_from(count).expect("invariant: keys fit into memory");
         listing
+    }
+
+    /// Number of the keys of a range that exist at a revision.
+    fn count(self, keys: &KeyRange, revision: i64) -> usize {
+        let in_index = self.index.count(keys, revision);
+        let (Some(delta), Some(bounds)) = (self.delta, bounds(keys)) else {
+            return in_index;
+        };
+        delta.range::<[u8], _>(bounds).fold(in_index, |count, (key, changed)| {
+            let base = self.index.get(key);
+            let exists = |delta| usize::from(Self::visible(base, delta, revision).is_some());
+            count + exists(Some(changed)) - exists(None)
+        })
     }
 
     /// The rows that a range's answer is made of.

@@ -2,9 +2,9 @@
 
 use super::{Change, History};
 
-/// Bytes of a key in the index beside the key itself: its place in a tree whose nodes are two thirds full, with the
-/// first change, and what the allocator adds.
-const KEY_MEMORY: u64 = 96;
+/// Bytes of a key in the index beside the key itself: 44 in its page, with the first change, and its share of spare room
+/// and of the page's place in the tree.
+const KEY_MEMORY: u64 = 64;
 /// Bytes of each further change: lists grow by the factor two.
 const CHANGE_MEMORY: u64 = 24;
 
@@ -20,7 +20,7 @@ pub(crate) struct Sums {
     /// Rows of each source.
     pub(super) by_source: Vec<u64>,
     /// Number of keys in the index, deleted ones too.
-    keys: u64,
+    pub(crate) keys: u64,
     /// Bytes of these keys.
     key_bytes: u64,
 }
@@ -57,7 +57,7 @@ impl Sums {
 
     pub(super) fn add_key(&mut self, key: &[u8], history: &History) {
         self.enter(key);
-        self.live_keys += u64::from(history.head.version > 0);
+        self.live_keys += u64::from(history.exists());
         history.changes.iter().for_each(|change| self.add(*change));
     }
 

@@ -1,0 +1,92 @@
+//! Visits all rows of a span in the engine.
+
+use crate::error::StoreError;
+use crate::mvcc::successor;
+use crate::state::{KeySpan, Order, Page, PageLimit, StateStore};
+use bytes::Bytes;
+use std::sync::mpsc::sync_channel;
+use std::thread;
+
+/// Pages that are visited before a second thread reads ahead: most of a thousand shards have fewer, and need no thread.
+const ALONE_PAGES: usize = 2;
+/// Pages that the second thread may be ahead, with 32 MiB at most.
+const AHEAD_PAGES_MAX: usize = 8;
+
+/// The pages of a span. An error is the last one.
+fn pages<S: StateStore>(store: &S, span: KeySpan) -> impl Iterator<Item = Result<Page, StoreError>> {
+    let mut rest = Some(span);
+    std::iter::from_fn(move || {
+        let span = rest.take()?;
+        let page = store.scan(&span, Order::Forward, PageLimit::WALK);
+        if let Ok(page) = &page {
+            let start = successor(&page.last()?.0);
+            rest = Some(KeySpan { start, ..span });
+        }
+        Some(page)
+    })
+}
+
+fn visit_all(
+    mut pages: impl Iterator<Item = Result<Page, StoreError>>,
+    visit: &mut impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    pages.try_for_each(|page| page?.into_iter().try_for_each(|(key, value)| visit(key, value)))
+}
+
+/// Visits the rows in order, on this thread. If the span is long and the engine [`StateStore::READS_AHEAD`], a second
+/// thread reads them meanwhile.
+pub(crate) fn walk<S: StateStore>(
+    store: &S,
+    span: KeySpan,
+    mut visit: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let mut pages = pages(store, span).peekable();
+    visit_all(pages.by_ref().take(ALONE_PAGES), &mut visit)?;
+    if S::READS_AHEAD && pages.peek().is_some() {
+        let unread = &mut pages;
+        thread::scope(|scope| {
+            let (sender, read) = sync_channel(AHEAD_PAGES_MAX);
+            // The thread ends when `visit` has failed. If it cannot be started, `read` is empty and all pages are left.
+            let _ = thread::Builder::new()
+                .name("read-ahead".to_owned())
+                .spawn_scoped(scope, move || unread.all(|page| sender.send(page).is_ok()));
+            visit_all(read.into_iter(), &mut visit)
+        })?;
+    }
+    visit_all(pages, &mut visit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::Batch;
+    use crate::{SledOptions, SledStore};
+
+    #[test]
+    fn a_long_span_is_visited_in_order_and_an_error_ends_the_thread_that_reads_ahead() {
+        let folder = tempfile::tempdir().unwrap();
+        let options = SledOptions { cache_bytes: 8 << 20 };
+        let store = SledStore::open(folder.path(), options).unwrap().0;
+        let rows = (ALONE_PAGES + AHEAD_PAGES_MAX + 4) * PageLimit::WALK.rows;
+        let key = |number: usize| Bytes::from(format!("k{number:08}"));
+        for first in (0..rows).step_by(PageLimit::WALK.rows) {
+            let mut batch = Batch::default();
+            batch.run((first..first + PageLimit::WALK.rows).map(|number| (key(number), Bytes::new())));
+            store.apply(batch).unwrap();
+        }
+        for fails_at in [ALONE_PAGES * PageLimit::WALK.rows + 1, rows] {
+            let mut visited = 0;
+            let walked = walk(&store, KeySpan::prefix(b"k"), |found, _| {
+                assert_eq!(found, key(visited));
+                if visited == fails_at {
+                    return Err(StoreError::Locked {
+                        dir: folder.path().into(),
+                    });
+                }
+                visited += 1;
+                Ok(())
+            });
+            assert_eq!((visited, walked.is_ok()), (fails_at, fails_at == rows));
+        }
+    }
+}
