@@ -105,6 +105,19 @@ fn members_with_a_roster_lease_answer_reads_without_a_message() {
 }
 
 #[test]
+fn a_script_chooses_members_and_clients_within_what_a_page_can_show() {
+    let count = |script: Value, of: &str| state(&open(&script))["cluster"][of].as_array().map(Vec::len);
+    let script =
+        |scene, members, clients| json!({ "scene": scene, "members": members, "clients": clients, "seed": "7" });
+    assert_eq!(count(script("shards", 4, 1), "members"), Some(4));
+    assert_eq!(count(script("shards", 1, 1), "members"), Some(3));
+    assert_eq!(count(script("group", 99, 1), "members"), Some(5));
+    // The person is a client too.
+    assert_eq!(count(script("group", 3, 0), "clients"), Some(1));
+    assert_eq!(count(script("group", 3, 99), "clients"), Some(9));
+}
+
+#[test]
 fn a_person_asks_as_a_client_and_sees_the_entry_in_the_log() {
     let mut stage = open(&json!({ "scene": "group", "seed": "7" }));
     pass(&mut stage, 60 * SECOND);

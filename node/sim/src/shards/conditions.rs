@@ -4,6 +4,7 @@ use super::availability::PROBERS;
 use super::waiting::HOT_KEYS;
 use crate::profile::Profile;
 use crate::rng::Rng;
+use crate::stage::Cast;
 use crate::world::conditions::{Churn, Conditions, MS, Weights};
 use althing_shard::scheduler::Limits;
 use std::time::Duration;
@@ -176,22 +177,23 @@ impl ShardConditions {
     }
 
     /// For a person to follow: everything works, and slowly enough.
-    pub(super) fn staged(seed: u64) -> Self {
+    pub(super) fn staged(seed: u64, cast: Cast) -> Self {
         let drawn = Self::swarm(seed, None);
         Self {
             conditions: Conditions {
-                members: 3,
-                election_timeout: Duration::from_secs(1),
-                heartbeat_interval: Duration::from_millis(200),
+                // Three at least, as in all runs with shards.
+                members: cast.members.max(3),
+                election_timeout: Duration::from_secs(2),
+                heartbeat_interval: Duration::from_millis(400),
                 append_bytes_max: 64 << 10,
                 inflight_appends_max: 8,
                 inflight_bytes_max: 256 << 10,
-                clients: 3,
+                clients: cast.clients,
                 keys: 12,
                 // More than a person will watch.
                 operations: 1_000_000,
                 think_max: 800 * MS,
-                net_delay: (10 * MS, 25 * MS),
+                net_delay: (40 * MS, 70 * MS),
                 net_spike: 0,
                 net_loss: 0,
                 net_duplicate: 0,

@@ -3,6 +3,7 @@
 use super::checker::keys_of;
 use super::{Errand, Todo, World};
 use crate::world::conditions::MS;
+use crate::world::machine::end_pause;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::map::{KeyspaceId, RouteTable};
 use althing_shard::meta::MetaState;
@@ -47,7 +48,7 @@ impl World {
         for number in 0..self.machines.len() {
             let machine = &mut self.machines[number];
             machine.clock.change(self.now, 0);
-            machine.paused_until = 0;
+            end_pause(&mut machine.paused_until, self.now, &mut self.queue);
             machine.slow = (0, 0);
             machine.slow_store = (0, 0);
             machine.frozen_until = 0;

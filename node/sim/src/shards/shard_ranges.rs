@@ -17,7 +17,10 @@ impl World {
             let knows = view.raft.commit == view.applied.index && view.applied.term == soft.term;
             let store = process.groups.get(&group)?;
             let shard_range = (knows && store.sealed().is_none()).then(|| store.shard_range());
-            (soft.role == Role::Leader).then_some((soft.term, shard_range))
+            // A paused leader does not learn that it has a successor. The successor may have stepped down again by now.
+            let invariants = self.group_invariants.get(&group);
+            let former = invariants.is_some_and(|invariants| invariants.has_gone_on_after(soft.term));
+            (soft.role == Role::Leader && !former).then_some((soft.term, shard_range))
         };
         // If several members believe to lead a group, only the one with the highest term can be right.
         let mut spans: BTreeMap<GroupId, (Term, MemberId, Option<ShardRange>)> = BTreeMap::new();

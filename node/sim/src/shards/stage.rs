@@ -7,7 +7,7 @@ use crate::run::Run;
 use crate::stage::picture::{
     ANSWERS_SHOWN, Cluster, EntryText, InFlight, LOG_SHOWN, MemberState, ReplicaState, entries, text,
 };
-use crate::stage::{Act, Progress, Scene, Staged};
+use crate::stage::{Act, Cast, Progress, Scene, Staged};
 use crate::world::Fault;
 use althing_raft::ids::GroupId;
 use althing_routing::message::ShardRequest;
@@ -34,8 +34,8 @@ impl ShardStage {
     }
 
     /// A scene: nothing fails or changes by itself, and it has no end.
-    pub(crate) fn scene(scene: Scene, run: Run) -> Self {
-        let stage = Self::begin(World::under(ShardConditions::staged(run.seed), run), run.seed);
+    pub(crate) fn scene(scene: Scene, cast: Cast, run: Run) -> Self {
+        let stage = Self::begin(World::under(ShardConditions::staged(run.seed, cast), run), run.seed);
         let by_itself = |todo: &Todo| matches!(todo, Todo::Fault | Todo::Reconfigure | Todo::Calm);
         let mut world = stage.simulation.world.borrow_mut();
         world.queue.retain(|_, todo| !by_itself(todo));

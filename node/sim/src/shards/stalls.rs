@@ -57,17 +57,19 @@ impl World {
         let (machine, long) = self.draw_stall(machine);
         let clock_stops = self.rng.chance(500);
         self.pause(machine, long);
-        let (now, machine) = (self.now, &mut self.machines[machine]);
         if clock_stops {
-            machine.clock.stop(now, machine.paused_until);
+            let machine = &mut self.machines[machine];
+            machine.clock.pause(self.now, machine.paused_until, true);
         }
     }
 
-    /// Freezes a machine's process for so long. It closes no connection.
+    /// Freezes a machine's process for so long, or until an earlier pause ends. It closes no connection.
     pub(super) fn pause(&mut self, machine: usize, long: u64) {
         self.counts.pauses += 1;
         self.fall_mute(machine);
-        self.machines[machine].paused_until = self.now + long;
+        let machine = &mut self.machines[machine];
+        machine.paused_until = machine.paused_until.max(self.now + long);
+        machine.clock.pause(self.now, machine.paused_until, false);
     }
 
     pub(super) fn vanish(&mut self, machine: usize) {

@@ -10,7 +10,7 @@
 pub(crate) mod picture;
 mod script;
 
-pub(crate) use script::{Act, Scene};
+pub(crate) use script::{Act, Cast, Scene};
 
 use crate::mutant::{Broken, Mutant, UnknownMutant};
 use crate::profile::UnknownProfile;
@@ -279,8 +279,8 @@ pub fn mutants() -> String {
 
 fn begin(script: &Script, run: Run) -> Box<dyn Staged> {
     match script.scene {
-        Some(scene @ (Scene::Group | Scene::Leases)) => Box::new(World::scene(scene, script.members, run)),
-        Some(scene @ (Scene::Shard | Scene::Shards)) => Box::new(ShardStage::scene(scene, run)),
+        Some(scene @ (Scene::Group | Scene::Leases)) => Box::new(World::scene(scene, script.cast(), run)),
+        Some(scene @ (Scene::Shard | Scene::Shards)) => Box::new(ShardStage::scene(scene, script.cast(), run)),
         None if run.profile.has_cases() => Box::new(World::drawn(run, Rc::default())),
         None => Box::new(ShardStage::drawn(run)),
     }

@@ -13,6 +13,18 @@ use serde::{Deserialize, Serialize};
 const TIME_MAX: u64 = 1_000_000 * 1_000_000_000;
 /// Most shards that may be wanted: more do not fit on the page.
 const SHARDS_MAX: u32 = 8;
+/// Most members and clients of a scene: more do not fit on the page, and one of six machines stays free, as in all runs.
+const CAST_MAX: Cast = Cast { members: 5, clients: 8 };
+/// Members and clients of a scene whose script names none.
+const USUAL_CAST: Cast = Cast { members: 3, clients: 3 };
+
+/// How many members and clients a scene has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cast {
+    pub(crate) members: usize,
+    /// Those that read and write by themselves.
+    pub(crate) clients: u32,
+}
 
 /// A run, and what a person did to it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -20,8 +32,10 @@ const SHARDS_MAX: u32 = 8;
 pub(crate) struct Script {
     /// A prepared scene. Without one it is the run that the simulator draws from the seed.
     pub(crate) scene: Option<Scene>,
-    /// Members of a scene with one Raft group.
+    /// Members of a scene.
     pub(crate) members: Option<usize>,
+    /// Clients of a scene that read and write by themselves.
+    pub(crate) clients: Option<u32>,
     /// The profile of a run without a scene.
     pub(crate) profile: Option<String>,
     /// A number, hexadecimal with 0x. As text, because JavaScript's numbers have fewer bits.
@@ -98,6 +112,14 @@ impl Act {
 }
 
 impl Script {
+    /// The members and clients of its scene.
+    pub(crate) fn cast(&self) -> Cast {
+        Cast {
+            members: self.members.unwrap_or(USUAL_CAST.members).clamp(1, CAST_MAX.members),
+            clients: self.clients.unwrap_or(USUAL_CAST.clients).min(CAST_MAX.clients),
+        }
+    }
+
     /// The run that it is about.
     pub(crate) fn run(&self) -> Result<Run, StageError> {
         let profile = self.profile.as_deref().map(str::parse::<Profile>).transpose()?;

@@ -1,7 +1,7 @@
 //! The end of a run: everything is repaired, and the cluster must recover completely.
 
 use super::conditions::MS;
-use super::machine::{GROUP, Machine, Waiter};
+use super::machine::{GROUP, Machine, Waiter, end_pause};
 use super::{Todo, World, clients};
 use althing_raft::ids::{Index, MemberId, Term};
 use althing_raft::roster::{Footprint, ReadMode, Responders};
@@ -32,7 +32,7 @@ impl World {
             machine.clock.change(self.now, 0);
         }
         for machine in 0..self.machines.len() {
-            self.machines[machine].paused_until = 0;
+            end_pause(&mut self.machines[machine].paused_until, self.now, &mut self.queue);
             self.machines[machine].slow = (0, 0);
             self.machines[machine].slow_store = (0, 0);
             self.machines[machine].frozen_until = 0;

@@ -581,6 +581,13 @@ impl Invariants {
         }
     }
 
+    /// Whether a member has applied an entry of a later term. A leader of `term` then knows less than the group does.
+    pub(crate) fn has_gone_on_after(&self, term: Term) -> bool {
+        self.committed
+            .last_key_value()
+            .is_some_and(|(_, last)| last.term > term)
+    }
+
     /// The highest entry known to be committed.
     pub(crate) fn last_committed(&self) -> Index {
         self.committed

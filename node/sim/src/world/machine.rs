@@ -114,14 +114,26 @@ impl Clock {
         self.drift_ppm = drift_ppm;
     }
 
-    /// Stops the clock until then.
-    pub(crate) fn stop(&mut self, world: u64, until: u64) {
-        self.offset = self.local(world).0;
-        self.since = until;
+    /// The machine is paused until then, which is no sooner than any earlier pause ends. A clock that `stops`, or that stands already,
+    /// goes on with the machine: a process that ran beside a standing clock would never see a timeout.
+    pub(crate) fn pause(&mut self, world: u64, until: u64, stops: bool) {
+        if stops || self.since > world {
+            self.offset = self.local(world).0;
+            self.since = until;
+        }
     }
 
     fn rate(self) -> u128 {
         u128::try_from(1_000_000 + self.drift_ppm).expect("invariant: no clock stands still")
+    }
+}
+
+/// Ends a machine's pause now. Its timers and messages wait in `queue` for the planned end, and come now too.
+pub(crate) fn end_pause<T>(paused_until: &mut u64, now: u64, queue: &mut BTreeMap<(u64, u64), T>) {
+    let planned = std::mem::take(paused_until);
+    if planned > now {
+        let waiting: Vec<_> = queue.extract_if((planned, 0)..(planned + 1, 0), |_, _| true).collect();
+        queue.extend(waiting.into_iter().map(|((_, number), todo)| ((now, number), todo)));
     }
 }
 

@@ -286,10 +286,8 @@ impl World {
                 self.counts.pauses += 1;
                 self.availability.struck(&[machine], self.now);
                 let machine = &mut self.machines[machine];
-                machine.paused_until = self.now + for_ns;
-                if clock_stops {
-                    machine.clock.stop(self.now, machine.paused_until);
-                }
+                machine.paused_until = machine.paused_until.max(self.now + for_ns);
+                machine.clock.pause(self.now, machine.paused_until, clock_stops);
             }
             Fault::Vanish {
                 machine,

@@ -1,6 +1,6 @@
 //! The simulated Raft group on a stage (`crate::stage`): two scenes, the picture of them, and the user's actions.
 
-use super::conditions::{Churn, Conditions, LeaseConditions, MACHINES_MAX, MS, Weights};
+use super::conditions::{Churn, Conditions, LeaseConditions, MS, Weights};
 use super::decision::{Fault, Planned};
 use super::machine::GROUP;
 use super::{Todo, World};
@@ -9,29 +9,25 @@ use crate::stage::picture::{
     ANSWERS_SHOWN, Answer, ClientState, Cluster, EntryText, InFlight, LOG_SHOWN, MemberState, ReplicaState, asked,
     entries,
 };
-use crate::stage::{Act, Progress, Scene, Staged};
+use crate::stage::{Act, Cast, Progress, Scene, Staged};
 use althing_raft::ids::GroupId;
 use althing_raft::roster::DRIFT_PPM_MIN;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Clients that go on by themselves. One more waits for what the person asks.
-const CLIENTS: u32 = 3;
-/// Operations of each of them: more than a person will watch.
+/// Operations of each client: more than a person will watch.
 const OPERATIONS: u32 = 1_000_000;
 
 impl World {
     /// A scene: nothing fails by itself, and it has no end.
-    pub(crate) fn scene(scene: Scene, members: Option<usize>, run: Run) -> Self {
-        // One machine stays free, as in all runs.
-        let members = members.unwrap_or(3).clamp(1, MACHINES_MAX - 1);
-        let mut world = Self::new(run.seed, conditions(scene, members), run.mutant, false, Rc::default());
+    pub(crate) fn scene(scene: Scene, cast: Cast, run: Run) -> Self {
+        let mut world = Self::new(run.seed, conditions(scene, cast), run.mutant, false, Rc::default());
         world.initial_map();
         world
             .queue
             .retain(|_, todo| !matches!(todo, Todo::Calm | Todo::CheckAvailability));
         for (number, client) in world.clients.all.iter_mut().enumerate() {
-            client.machine = number % members;
+            client.machine = number % cast.members;
         }
         if let Some(person) = world.clients.all.last_mut() {
             person.left = 0;
@@ -186,7 +182,7 @@ impl Staged for World {
 }
 
 /// Slow enough to follow: a message takes a fifth of a second, and an election some seconds.
-fn conditions(scene: Scene, members: usize) -> Conditions {
+fn conditions(scene: Scene, cast: Cast) -> Conditions {
     let heartbeat = Duration::from_millis(800);
     let leases = LeaseConditions {
         drift_bound_ppm: DRIFT_PPM_MIN,
@@ -197,7 +193,7 @@ fn conditions(scene: Scene, members: usize) -> Conditions {
         serve_time: (MS, 5 * MS),
     };
     Conditions {
-        members,
+        members: cast.members,
         born_together: true,
         // A person may take any disk away. So copies that vanish are no violation by themselves.
         churn: Churn::Wipe,
@@ -211,7 +207,8 @@ fn conditions(scene: Scene, members: usize) -> Conditions {
         tail_entries: 40,
         step_entries: 20,
         log_bytes_max: 64 << 10,
-        clients: CLIENTS + 1,
+        // One more waits for what the person asks.
+        clients: cast.clients + 1,
         keys: 3,
         operations: OPERATIONS,
         think_max: 3_000 * MS,
