@@ -40,11 +40,36 @@ async fn any_member_shows_all_of_them_and_says_which_one_does_not_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn any_member_says_what_has_changed_at_all_of_them() {
+    let mut nodes = three().await;
+    let mut lost = nodes.pop().unwrap();
+    overview(&nodes[0], 3).await;
+    lost.kill();
+    let address = nodes[0].admin_url().replace("http://", "");
+    let found = format!(r#""cause":"LostMember","title":"{} does not answer""#, lost.name);
+    let noted = format!(r#""member":"{}""#, nodes[1].name);
+    eventually(
+        "the member names the lost one, and has the events of the other",
+        || async {
+            let answer = http1::get(&address, "/v1/why?sinceSeconds=600").await.unwrap();
+            let is_complete = answer.contains(&found) && answer.contains(&noted);
+            if is_complete { Ok(()) } else { Err(answer) }
+        },
+    )
+    .await;
+    let refused = http1::get(&address, "/v1/why?sinceSeconds=5").await.unwrap();
+    assert!(
+        refused.starts_with("HTTP/1.1 400") && refused.contains("at least 60 seconds"),
+        "{refused}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_page_comes_with_a_policy_that_lets_it_load_nothing_from_elsewhere() {
     let node = Node::start("a-0");
     node.status().await;
     let address = node.admin_url().replace("http://", "");
-    for path in ["/", "/docs", "/page.js"] {
+    for path in ["/", "/docs", "/why", "/page.js"] {
         let answer = http1::get(&address, path).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
         assert!(answer.contains("content-security-policy: default-src 'none'"), "{path}");

@@ -202,6 +202,9 @@ pub struct ShardStatus {
     pub commit_index: u64,
     /// Applied index.
     pub applied_index: u64,
+    /// First index of the log in memory. It grows when the log is compacted. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_index: Option<u64>,
     /// Last index of the log.
     pub last_index: u64,
     /// Term of the last entry of the log: of two replicas, the one with the higher term has more, whatever their indexes

@@ -3,7 +3,7 @@
 //! A score says how likely it is that a cause explains the rest. Faults of machines come first, then what clients do, then
 //! what the cluster does by itself: each of these also causes what stands behind it.
 
-use crate::facts::{Facts, culprits, listed, strength, unique};
+use crate::facts::{Facts, Member, culprits, listed, strength, unique};
 use crate::report::{Cause, Evidence, Finding, MemberEvent};
 use crate::series::Series;
 use althing_admin::history::EventKind;
@@ -71,11 +71,13 @@ fn is_or_are(names: &[&str], one: &str, several: &str) -> String {
 }
 
 fn lost_member(facts: &Facts<'_>) -> Option<Finding> {
-    let lost = facts.silent.iter().filter(|(_, silence)| silence.is_lost);
+    // That a member is silent now says nothing about a window in the past. The events of the others do.
+    let is_present = facts.windows.now.until_seconds == 0;
+    let lost = facts.silent.iter().filter(|(_, silence)| is_present && silence.is_lost);
     let mut names: Vec<&str> = lost.map(|(name, _)| *name).collect();
     let mut events = facts.events(&[EventKind::PeerLost]);
-    // Those that answer are no lost members; the network may have been cut.
-    events.retain(|event| !facts.answers(&event.event.subject));
+    // Those that answer are no lost members; the network may have been cut. Nor are those that have left the cluster since.
+    events.retain(|event| facts.is_lost(&event.event.subject));
     names.extend(events.iter().map(|event| event.event.subject.as_str()));
     let names = unique(names.into_iter());
     if names.is_empty() {
@@ -221,7 +223,14 @@ fn network(facts: &Facts<'_>) -> Option<Finding> {
         let names = unique(pairs.iter().map(String::as_str));
         let most = names.iter().map(|name| times(name)).max()?;
         let cut: Vec<&str> = names.into_iter().filter(|name| times(name) == most).collect();
-        let title = format!("the network of {} was cut", listed(&cut));
+        // A member that is cut off loses the others too. One that is paused between two of its samples notices nothing.
+        let has_noticed = events.iter().any(|event| cut.contains(&event.member.as_str()));
+        let or_else = if has_noticed {
+            ""
+        } else {
+            ", or its process was paused for some seconds"
+        };
+        let title = format!("the network of {} was cut{or_else}", listed(&cut));
         return Some(finding(Cause::Network, 95.0, title, slow, events, next));
     }
     // A member that is far from the nearest one too has the slow network, and not all that it talks to.
@@ -284,8 +293,11 @@ fn list_storm(facts: &Facts<'_>) -> Option<Finding> {
     let mut evidence = facts.demands(&[Series::SentBytes]);
     let score = 88.0 * strength(&evidence);
     let reads = facts.rises(&[Series::Reads, Series::ReadTime]);
-    // What goes to watches is large if clients write much.
-    if evidence.is_empty() || reads.is_empty() {
+    // A few lists a second are no more reads than usual. But what goes to watches is large too if clients write or watch more.
+    let may_be_watches = !facts
+        .rises(&[Series::Writes, Series::ReceivedBytes, Series::Watches])
+        .is_empty();
+    if evidence.is_empty() || reads.is_empty() && may_be_watches {
         return None;
     }
     let title = format!("clients read much at once at {}", listed(&culprits(&evidence)));
@@ -304,16 +316,23 @@ fn hot_shard(facts: &Facts<'_>) -> Option<Finding> {
     }
     let names = [Series::BusiestProposals, Series::BusiestShard, Series::Proposals].map(|series| series.about().name);
     let ([busiest, shards, all], window) = (names, facts.windows.now);
-    let moments = member.during(busiest, window, worst).iter();
-    let moments = moments.zip(member.during(shards, window, worst));
-    let moments = moments.filter_map(|(commands, shard)| Some(((*commands)?, (*shard)?)));
-    // The shard's share at the moment with most commands.
-    let (_, shard) = moments.clone().max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-    let its: f32 = moments
+    let moments = |member: &Member<'_>| -> Vec<(f32, f32)> {
+        let moments = member.during(busiest, window, worst).iter();
+        let moments = moments.zip(member.during(shards, window, worst));
+        moments
+            .filter_map(|(commands, shard)| Some(((*commands)?, (*shard)?)))
+            .collect()
+    };
+    // The shard with most commands at one moment.
+    let (_, shard) = moments(member)
+        .into_iter()
+        .max_by(|(one, _), (other, _)| one.total_cmp(other))?;
+    // Each member counts the commands of its own clients, so a shard may be the busiest one at all of them.
+    let its = facts.members.iter().flat_map(moments);
+    let its: f32 = its
         .filter(|(_, other)| *other == shard)
         .map(|(commands, _)| commands)
         .sum();
-    // Each member counts only commands of the shards that it leads.
     let members = facts.members.iter();
     let all = members.flat_map(|member| member.during(all, window, worst));
     let all: f32 = all.flatten().sum();

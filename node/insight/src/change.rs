@@ -102,16 +102,13 @@ impl Change {
         let center = median(usual.clone())?;
         let mad = median(usual.iter().map(|value| (value - center).abs()).collect())?;
         let mut distances: Vec<f64> = usual.iter().map(|value| distance(about.side, center, *value)).collect();
+        let scatter = [mad * MAD_TO_SIGMA, center.abs() * RELATIVE, f64::from(about.floor)];
+        let scatter = scatter.into_iter().fold(0.0, f64::max);
+        // An incident that began before the window and lasts into it must not pass for a usual spike. The center stays.
+        while distances.pop_if(|last| *last > UNUSUAL * scatter).is_some() {}
         distances.sort_unstable_by(f64::total_cmp);
         let tail = distances[(distances.len() as f64 * TAIL) as usize];
-        let spread = [
-            mad * MAD_TO_SIGMA,
-            tail * TAIL_PART,
-            center.abs() * RELATIVE,
-            f64::from(about.floor),
-        ]
-        .into_iter()
-        .fold(0.0, f64::max);
+        let spread = scatter.max(tail * TAIL_PART);
 
         let runs = runs(now.series.get(about.name)?, length);
         let far = |run: &Run| distance(about.side, center, run.median);
@@ -255,6 +252,14 @@ mod tests {
     fn an_incident_in_the_time_before_does_not_hide_the_next_one() {
         let before = |point: usize| if (100..112).contains(&point) { 0.3 } else { 0.002 };
         assert!(find(Series::SyncTime, before, for_a_minute(0.3, 0.002)).is_some());
+    }
+
+    #[test]
+    fn an_incident_that_began_before_the_window_is_found() {
+        for points in [12, 36, 300] {
+            let before = |point: usize| if point < 720 - points { 0.002 } else { 0.2 };
+            assert!(find(Series::SyncTime, before, |_| 0.2).is_some(), "{points}");
+        }
     }
 
     #[test]

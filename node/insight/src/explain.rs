@@ -252,10 +252,20 @@ mod tests {
                 vec![Cause::Pause],
                 "b was paused",
             ),
+            // c has left the cluster since.
             (
                 vec![Scene("a", &[], &[(PeerLost, "c")]), Scene("b", &[], &[])],
-                vec![Cause::LostMember],
-                "c does not answer",
+                vec![],
+                "",
+            ),
+            (
+                vec![
+                    Scene("a", &[], &[(PeerLost, "c")]),
+                    Scene("b", &[], &[(PeerLost, "c")]),
+                    Scene("c", &[], &[]),
+                ],
+                vec![Cause::Network],
+                "the network of c was cut, or its process was paused for some seconds",
             ),
             (
                 vec![
@@ -283,6 +293,12 @@ mod tests {
                 "clients read much at once at a",
             ),
             (
+                // The bytes go to watches.
+                vec![Scene("a", &[writes, (Series::SentBytes, 80e6)], &[])],
+                vec![Cause::Load],
+                "clients send many more writes",
+            ),
+            (
                 vec![Scene("a", &[writes, commands, (Series::BusiestProposals, 1.5e3)], &[])],
                 vec![Cause::Load],
                 "clients send many more writes",
@@ -302,7 +318,7 @@ mod tests {
                 "shard 7 takes 90 % of the commands",
             ),
             (
-                // Each leads one of three shards, and all of them have more to do.
+                // The clients of each write to another shard.
                 vec![
                     Scene("a", &[writes, commands, busiest, (Series::BusiestShard, 1.0)], &[]),
                     Scene("b", &[writes, commands, busiest, (Series::BusiestShard, 2.0)], &[]),

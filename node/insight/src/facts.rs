@@ -106,7 +106,7 @@ impl<'a> Facts<'a> {
             self.chosen(|change| series.contains(&change.series) && change.now >= DEMAND_TIMES * change.before);
         demands.retain(|demand| {
             let [busiest, all] = [Series::BusiestProposals, Series::Proposals].map(|series| series.about().name);
-            // A shard with a new leader is the busiest one there, and has no more commands than before.
+            // Clients that have moved to another shard send no more commands than before.
             let series = if demand.series == busiest { all } else { demand.series };
             let members = self.members.iter();
             let increases = members.filter_map(|member| member.increase(series, self.windows.now, demand));
@@ -166,6 +166,12 @@ impl<'a> Facts<'a> {
         let silent = self.silent.iter().filter(|(_, silence)| !silence.is_lost);
         let told = self.members.iter().map(|member| member.name);
         told.chain(silent.map(|(name, _)| *name)).any(|answers| answers == name)
+    }
+
+    /// Whether a member of the cluster does not answer now.
+    pub(crate) fn is_lost(&self, name: &str) -> bool {
+        let mut silent = self.silent.iter();
+        silent.any(|(silent, silence)| *silent == name && silence.is_lost)
     }
 
     /// Whether a member's process has started since this event. Members without a history do not say so.

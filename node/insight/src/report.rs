@@ -4,10 +4,15 @@ use crate::change::Change;
 use crate::units::rounded;
 use crate::windows::Windows;
 use althing_admin::history::{History, HistoryEvent};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+
+/// If an answer takes longer, it does not say how the member's clock differs from the caller's.
+const PROMPT_MILLIS: u64 = 1_000;
 
 /// What a member says of itself.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Told {
     /// The window that is looked at.
     pub now: History,
@@ -17,8 +22,25 @@ pub struct Told {
     pub clock_ahead: Option<i64>,
 }
 
+impl Told {
+    /// From a member's two answers. `asked` is the time of day at the caller, in milliseconds since 1970, from its question for
+    /// `now` to the answer.
+    #[must_use]
+    pub fn new(now: History, before: History, asked: RangeInclusive<u64>) -> Self {
+        let (begin, end) = asked.into_inner();
+        let is_prompt = begin.abs_diff(end) <= PROMPT_MILLIS;
+        let ahead = now.wall_millis.checked_signed_diff(begin.midpoint(end));
+        Self {
+            now,
+            before,
+            clock_ahead: ahead.filter(|_| is_prompt),
+        }
+    }
+}
+
 /// Why a member says nothing.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Silence {
     /// The reason.
     pub reason: String,
@@ -27,7 +49,7 @@ pub struct Silence {
 }
 
 /// A member that was asked.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Witness {
     /// Its name.
     pub name: String,

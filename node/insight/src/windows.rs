@@ -2,7 +2,7 @@
 
 use crate::ring::{FINE_SECONDS, REMEMBERED_SECONDS, SAMPLE_SECONDS};
 use althing_admin::history::HistoryQuery;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The shortest window, in seconds: a dozen samples.
@@ -16,7 +16,7 @@ const BEFORE_MIN: u64 = 15 * 60;
 const COARSE_STEP: u64 = 60;
 
 /// A window of time, in seconds before now.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Span {
     /// Its begin.
@@ -34,7 +34,7 @@ impl Span {
 }
 
 /// A window, and the one that it is compared with.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Windows {
     /// The time that is looked at.
@@ -48,13 +48,17 @@ pub struct Windows {
 /// Why two windows cannot be compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WindowError {
-    /// The window ends before it begins, or is too short to say anything.
+    /// The window ends before it begins.
+    #[error("the window ends before it begins: `since` must be longer ago than `until`")]
+    Reversed,
+    /// The window is too short to say anything.
     #[error("the window must be at least {} seconds long", LENGTH_MIN)]
     Short,
     /// Members do not remember the time to compare with.
     #[error(
-        "members remember {} hours of themselves, and both windows must lie within them",
-        REMEMBERED_SECONDS / 3600
+        "members remember {} hours, and the time to compare with must lie within them too: a window may be {} hours long at most",
+        REMEMBERED_SECONDS / 3600,
+        REMEMBERED_SECONDS / 3600 / 2
     )]
     Forgotten,
     /// The two windows overlap.
@@ -70,8 +74,10 @@ impl Windows {
     /// If they cannot be compared.
     pub fn new(since: Duration, until: Duration, earlier: Option<Duration>) -> Result<Self, WindowError> {
         let [since, until] = [since, until].map(|ago| ago.as_secs());
-        let length = since.checked_sub(until).filter(|length| *length >= LENGTH_MIN);
-        let length = length.ok_or(WindowError::Short)?;
+        let length = since.checked_sub(until).ok_or(WindowError::Reversed)?;
+        if length < LENGTH_MIN {
+            return Err(WindowError::Short);
+        }
         let before = match earlier {
             Some(earlier) => {
                 let earlier = earlier.as_secs();
@@ -170,7 +176,7 @@ mod tests {
             ),
             (14 * HOUR, 0, Err(WindowError::Forgotten)),
             (59, 0, Err(WindowError::Short)),
-            (HOUR, 2 * HOUR, Err(WindowError::Short)),
+            (HOUR, 2 * HOUR, Err(WindowError::Reversed)),
         ] {
             assert_eq!(windows(since, until, None), expected, "{since} {until}");
         }

@@ -19,6 +19,7 @@ mod retention;
 mod scrape;
 mod shards;
 mod splits;
+mod why;
 
 use crate::clock::Clock;
 use crate::config::tls::AdminReads;
@@ -90,6 +91,7 @@ fn router(context: Context) -> Router {
         .route(paths::METRICS, get(scrape::metrics))
         .route(paths::STATUS, get(health::status))
         .route(paths::HISTORY, get(history::history))
+        .route(why::PATH, get(why::why))
         .route(paths::MEMORY, get(memory::memory))
         .route(paths::OVERVIEW, get(overview::overview))
         .route(paths::ACTIVITY, get(activity::activity))

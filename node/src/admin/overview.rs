@@ -7,6 +7,7 @@ use super::layout::{observe, view_of};
 use super::layout_view::{ObservedGroups, lags, loads};
 use super::splits::Suggestions;
 use crate::routing::descriptions::{Describer, Question, Unsaid};
+use crate::routing::member::Member;
 use althing_admin::activity::Activity;
 use althing_admin::overview::{ClusterRole, MemberOverview, Overview, ShardLoad};
 use althing_admin::{LayoutStatus, NodeStatus, paths};
@@ -33,6 +34,8 @@ pub(crate) struct Looks {
     overview: OneLook<Arc<Overview>>,
     pub(super) activity: OneLook<Arc<Activity>>,
     pub(super) splits: Suggestions,
+    /// One comparison at a time: each takes up to a MiB for each member, and callers need no certificate.
+    pub(super) why: tokio::sync::Mutex<()>,
 }
 
 /// The shards, as one member sees them.
@@ -59,6 +62,7 @@ impl Describer for Context {
             Question::Status => serde_json::to_vec(&node_status(self, Vec::new())),
             Question::Layout => serde_json::to_vec(&shards(self, observe(self).await)),
             Question::Activity => serde_json::to_vec(&of_this_member(self)),
+            Question::History(query) => serde_json::to_vec(&self.member.recorder.history(&query)),
         };
         json.expect("invariant: numbers, strings and lists always serialise")
             .into()
@@ -74,10 +78,23 @@ pub(super) async fn ask_all<T>(
 where
     T: DeserializeOwned + Send + 'static,
 {
+    let ask = |platform, member| async move { question.ask(&platform, member).await };
+    ask_each(context, members, ask).await
+}
+
+/// The same with several questions for each.
+pub(super) async fn ask_each<F>(
+    context: &Context,
+    members: impl IntoIterator<Item = MemberId>,
+    ask: impl Fn(Member, MemberId) -> F,
+) -> BTreeMap<MemberId, F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
     let mut asked = JoinSet::new();
     for member in members.into_iter().take(ASKED_MAX) {
-        let platform = context.layer.platform.clone();
-        asked.spawn(async move { (member, question.ask(&platform, member).await) });
+        let answer = ask(context.layer.platform.clone(), member);
+        asked.spawn(async move { (member, answer.await) });
     }
     let mut answers = BTreeMap::new();
     while let Some(ended) = asked.join_next().await {

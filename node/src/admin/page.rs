@@ -1,7 +1,7 @@
 //! The OpenAPI document, and the pages for people. They are files of this program, and need nothing from elsewhere.
 
 use super::{
-    activity, health, history, layout, load, members, memory, overview, reads, recovery, retention, scrape, shards,
+    activity, health, history, layout, load, members, memory, overview, reads, recovery, retention, scrape, shards, why,
 };
 use axum::http::header;
 use axum::response::IntoResponse;
@@ -9,8 +9,10 @@ use axum::routing::get;
 use axum::{Json, Router};
 use utoipa::OpenApi;
 
-/// What browsers may load and run on the pages: the files below, and answers of this member.
-const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+/// What browsers may load and run on the pages: the files below, and answers of this member. `keys.js` also asks a client port, on
+/// the browser's own machine only: there a member of `althing up` listens, or a port-forward.
+const CONTENT_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
+                              connect-src 'self' http://127.0.0.1:* https://127.0.0.1:* http://localhost:* https://localhost:*; \
                               base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 const HTML: &str = "text/html; charset=utf-8";
@@ -18,7 +20,7 @@ const CSS: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files of the pages: path, type, content.
-const FILES: [(&str, &str, &str); 8] = [
+const FILES: [(&str, &str, &str); 13] = [
     ("/", HTML, include_str!("page/index.html")),
     ("/docs", HTML, include_str!("page/docs.html")),
     ("/page.css", CSS, include_str!("page/page.css")),
@@ -27,6 +29,11 @@ const FILES: [(&str, &str, &str); 8] = [
     ("/heat.js", SCRIPT, include_str!("page/heat.js")),
     ("/text.js", SCRIPT, include_str!("page/text.js")),
     ("/docs.js", SCRIPT, include_str!("page/docs.js")),
+    ("/keys.js", SCRIPT, include_str!("page/keys.js")),
+    ("/cache.js", SCRIPT, include_str!("../../../playground/edge/cache.js")),
+    ("/state.js", SCRIPT, include_str!("../../../playground/edge/state.js")),
+    ("/why", HTML, include_str!("page/why.html")),
+    ("/why.js", SCRIPT, include_str!("page/why.js")),
 ];
 
 /// Serves the files of the pages.
@@ -61,6 +68,7 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         scrape::metrics,
         health::status,
         history::history,
+        why::why,
         memory::memory,
         overview::overview,
         activity::activity,

@@ -29,6 +29,7 @@ pub(super) async fn shard_statuses(context: &Context) -> Vec<ShardStatus> {
                 term: raft.soft.term.0,
                 commit_index: raft.commit.0,
                 applied_index: view.applied.index.0,
+                first_index: Some(raft.first.0),
                 last_index: raft.last.index.0,
                 last_term: Some(raft.last.term.0),
                 revision: store.map(|store| store.current_revision().0).unwrap_or_default(),

@@ -4,6 +4,7 @@
 //! question says so, as with an unknown command.
 
 use crate::routing::member::Member;
+use althing_admin::history::HistoryQuery;
 use althing_raft::ids::MemberId;
 use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::Rpc;
@@ -26,6 +27,8 @@ pub(crate) enum Question {
     Layout,
     /// What its clients do.
     Activity,
+    /// What it remembers of a time.
+    History(HistoryQuery),
 }
 
 /// A question as it is sent.
@@ -61,7 +64,7 @@ impl Question {
     }
 
     fn write(self) -> Bytes {
-        let json = serde_json::to_vec(&Sent::Describe(self)).expect("invariant: names always serialise");
+        let json = serde_json::to_vec(&Sent::Describe(self)).expect("invariant: names and numbers always serialise");
         json.into()
     }
 

@@ -53,6 +53,8 @@ pub(crate) struct Recorder {
     processors: f64,
     ring: Mutex<Ring>,
     spaces: Mutex<Spaces>,
+    /// The share of its quota that each keyspace held at the last sample, by name.
+    quotas_used: Mutex<BTreeMap<String, f64>>,
 }
 
 /// What only ever grows, as it was at the last sample.
@@ -110,6 +112,7 @@ impl Recorder {
             processors: available_parallelism().map_or(1.0, |processors| processors.get() as f64),
             ring: Mutex::default(),
             spaces: Mutex::default(),
+            quotas_used: Mutex::default(),
         }
     }
 
@@ -137,6 +140,13 @@ impl Recorder {
     #[must_use]
     pub(crate) fn saturation(&self) -> Option<u64> {
         self.ring().saturation()
+    }
+
+    /// The share of its quota that a keyspace holds; 0 without a quota, or if this member does not know all of its shards.
+    #[must_use]
+    pub(crate) fn quota_used(&self, keyspace: &str) -> f64 {
+        let used = self.quotas_used.lock().unwrap_or_else(PoisonError::into_inner);
+        used.get(keyspace).copied().unwrap_or_default()
     }
 
     fn spaces(&self) -> MutexGuard<'_, Spaces> {
@@ -183,6 +193,13 @@ impl Recorder {
                 });
             }
         }
+        let share = |space: &Space| {
+            Some((
+                space.keyspace.clone(),
+                space.held? as f64 / space.capacity.max(1) as f64,
+            ))
+        };
+        *self.quotas_used.lock().unwrap_or_else(PoisonError::into_inner) = spaces.iter().filter_map(share).collect();
         let now = self.clock.lifetime().as_secs();
         self.spaces().record(now, spaces);
     }
@@ -228,7 +245,7 @@ impl Recorder {
         let late = elapsed.map(|elapsed| elapsed.saturating_sub(Duration::from_secs(SAMPLE_SECONDS)));
         sample.set(Series::Pause, late.map(|late| late.as_secs_f64()));
         if let Some(late) = late.filter(|late| *late >= PAUSE_MIN) {
-            let text = format!("was paused for {:.0} s", late.as_secs_f64());
+            let text = format!("was paused for at least {:.0} s", late.as_secs_f64());
             events.push(HistoryEvent::new(EventKind::Paused, "", text));
         }
         let seconds = now.as_secs();

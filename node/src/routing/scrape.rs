@@ -141,6 +141,7 @@ impl Scraper {
         metrics.writes_refused.clear();
         metrics.keyspace_full_in.clear();
         metrics.keyspace_retained.clear();
+        metrics.keyspace_quota_used.clear();
         let forecasts = self.recorder.forecasts();
         let full_in = |keyspace: &str| {
             let forecast = forecasts.iter().find(|forecast| forecast.keyspace == keyspace);
@@ -158,6 +159,8 @@ impl Scraper {
                 refused.set(i64::from(short_of_space || table.full));
                 let keyspace_full_in = metrics.keyspace_full_in.get_or_create_owned(&keyspace);
                 keyspace_full_in.set(full_in(&record.name));
+                let quota_used = metrics.keyspace_quota_used.get_or_create_owned(&keyspace);
+                quota_used.set(self.recorder.quota_used(&record.name));
                 let here = table.shards().iter().filter_map(|route| self.stores.get(route.group));
                 let retained: u64 = here.map(|store| store.rows_size().retained).sum();
                 let keyspace_retained = metrics.keyspace_retained.get_or_create_owned(&keyspace);

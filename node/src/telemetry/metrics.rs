@@ -325,6 +325,8 @@ metrics! { named;
     writes_refused: Family<Keyspace, Gauge> = Family::default(), "althing_writes_refused", "Whether this member refuses puts into a keyspace, because of its quota or of the volume";
     /// Seconds until the quota is used up.
     keyspace_full_in: Family<Keyspace, FloatGauge> = Family::default(), "althing_keyspace_full_in_seconds", "Forecast of the seconds until a keyspace reaches its quota; infinite if it does not, without a quota, or with too little data yet";
+    /// How much of the quota is used.
+    keyspace_quota_used: Family<Keyspace, FloatGauge> = Family::default(), "althing_keyspace_quota_used_ratio", "Share of its quota that a keyspace holds; 0 without a quota, or at a member that does not know all of its shards";
     /// Requests of a keyspace.
     keyspace_requests: Family<Keyspace, Counter> = Family::default(), "althing_keyspace_requests", "Requests of a keyspace's clients, refused ones too";
     /// What was refused because of its limits.

@@ -162,6 +162,7 @@ impl Group {
             term: 1,
             commit_index: self.index,
             applied_index: self.index,
+            first_index: Some(1),
             last_index: self.index,
             last_term: Some(1),
             revision: 1,

@@ -5,12 +5,19 @@
 import { about, bytes, count, fill, hour, write } from '/text.js';
 
 /** Columns that are drawn at least, so that the first minute does not fill the whole width. */
-const COLUMNS_MIN = 15;
+const COLUMNS_MIN = 10;
 /** Columns that decide which ranges are the busiest. */
 const LATELY = 5;
 /** Ranges in the table. */
 const BUSIEST = 8;
 const COLOURS = 5;
+/** The place on the scale of colours, from 0 to 1, that a single request gets: it differs from none. */
+const FAINT = 0.06;
+/** Keys and times that are written at the map's edges at most. More would overlap on a phone. */
+const KEYS_NAMED = 16;
+const TIMES_NAMED = 4;
+/** How the member writes the end of a key that comes right after another. */
+const NEXT = '\\x00';
 
 const METRICS = {
   reads: { of: range => range.reads, text: number => `${count(number)} reads`, short: about },
@@ -24,8 +31,8 @@ const sum = numbers => numbers.reduce((all, number) => all + number, 0);
 
 /** The last answer, for the controls. */
 let last;
-/** What the picture shows: a name and the numbers of each row, when its columns began, and how numbers are written. */
-let drawn = { names: [], rows: [], times: [], text: String };
+/** What the picture shows: the first key, the keys in words and the numbers of each row, when its columns began, and how numbers are written. */
+let drawn = { names: [], spans: [], rows: [], times: [], text: String };
 /** The cell that is read: the name of its row, and its time. */
 let cursor;
 
@@ -46,15 +53,34 @@ function paint() {
   const scale = colours();
   const context = canvas.getContext('2d');
   const image = context.createImageData(times.length, rows.length);
-  const most = Math.log1p(Math.max(1, ...rows.flat()));
+  const most = Math.max(1, ...rows.flat());
   rows.flat().forEach((number, at) => {
-    // By orders of magnitude: next to a hot key, everything else would look the same.
-    const place = Math.log1p(number) / most * (COLOURS - 1);
+    // By the root: in proportion, all beside a hot key would look the same, and by orders of magnitude all would look hot.
+    const place = (number && Math.max(Math.sqrt(number / most), FAINT)) * (COLOURS - 1);
     const step = Math.min(Math.floor(place), COLOURS - 2);
     const colour = scale[step].map((from, part) => from + (scale[step + 1][part] - from) * (place - step));
     image.data.set([...colour, 255], at * 4);
   });
   context.putImageData(image, 0, 0);
+}
+
+/** Writes every so many of the texts along an edge of the map, each at its row or column. `line` is the property of the grid for that. */
+function label(id, texts, most, line) {
+  const every = Math.ceil(texts.length / most);
+  const places = texts.map((_, at) => at).filter(at => at % every === 0 && at + every <= texts.length);
+  find(id).replaceChildren(...places.map((at, number) => {
+    const box = document.createElement('span');
+    box.textContent = texts[at];
+    box.style[line] = `${at + 1} / ${(places[number + 1] ?? texts.length) + 1}`;
+    return box;
+  }));
+}
+
+/** The keys of a row in words, from its first key and that of the next row. */
+function between(first, next = 'the last key') {
+  if (next === first + NEXT) return `only ${first}`;
+  const from = first.endsWith(NEXT) ? `after ${first.slice(0, -NEXT.length)}` : first;
+  return `${from} to ${next.replace(NEXT, '')}`;
 }
 
 /** Puts the frame around the cell that is read, if it is still there. */
@@ -73,13 +99,12 @@ function frame() {
 
 /** Reads one cell. Numbers beyond the edges mean the edge. */
 function read(row, column) {
-  const { names, rows, times, text } = drawn;
+  const { names, spans, rows, times, text } = drawn;
   if (!names.length) return;
   const inside = (number, all) => Math.min(Math.max(number, 0), all - 1);
   const [y, x] = [inside(row, names.length), inside(column, times.length)];
   cursor = { name: names[y], time: times[x] };
-  const until = names[y + 1] ?? 'the last key';
-  write(find('cell'), `${hour(times[x])}: ${text(rows[y][x])}, from ${names[y]} to ${until}`);
+  write(find('cell'), `${hour(times[x])}: ${text(rows[y][x])}, ${spans[y]}`);
   frame();
 }
 
@@ -113,8 +138,8 @@ function choose(names) {
 }
 
 function listBusiest(metric) {
-  const { names, rows, times } = drawn;
-  const all = rows.map((numbers, at) => ({ name: names[at], numbers, lately: sum(numbers.slice(-LATELY)) }));
+  const { spans, rows, times } = drawn;
+  const all = rows.map((numbers, at) => ({ name: spans[at], numbers, lately: sum(numbers.slice(-LATELY)) }));
   const whole = sum(all.map(one => one.lately));
   const busiest = all.filter(one => one.lately > 0).sort((one, other) => other.lately - one.lately).slice(0, BUSIEST);
   const lines = busiest.map(({ name, numbers, lately }) => {
@@ -140,13 +165,17 @@ export function showHeat(activity) {
   const isBusy = column => ranges.some(range => range.reads[column] || range.writes[column]);
   let first = 0;
   while (first < columns - COLUMNS_MIN && !isBusy(first)) first += 1;
+  const names = ranges.map((range, at) => activity.redacted ? `range ${at + 1}` : range.start || 'the first key');
   drawn = {
-    names: ranges.map((range, at) => activity.redacted ? `range ${at + 1}` : range.start || 'the first key'),
+    names,
+    spans: activity.redacted ? names : names.map((name, at) => between(name, names[at + 1])),
     rows: ranges.map(range => metric.of(range).slice(first)),
     times: Array.from({ length: columns - first }, (_, column) => heat.lastBegan - (columns - first - 1 - column) * heat.columnSeconds),
     text: metric.text,
   };
-  write(find('heat-from'), drawn.times.length ? hour(drawn.times[0]) : '');
+  label('heat-keys', names.map(name => name.replace(NEXT, '')), KEYS_NAMED, 'gridRow');
+  label('heat-times', drawn.times.map(hour), TIMES_NAMED, 'gridColumn');
+  write(find('heat-most'), `${metric.text(Math.max(0, ...drawn.rows.flat()))} a minute`);
   paint();
   frame();
   listBusiest(metric);

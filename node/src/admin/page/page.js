@@ -1,6 +1,6 @@
 // The admin page: what the member that serves it says of all members and shards.
 //
-// A test compares the scripts with the API. Variables with a name in `VARIABLES` of page.rs hold JSON of that type and nothing else.
+// A test compares the scripts with the API. Variables with a name in `VARIABLES` of tests.rs hold JSON of that type and nothing else.
 
 import { follow } from '/follow.js';
 import { showHeat } from '/heat.js';
@@ -126,9 +126,10 @@ function showMembers(overview) {
   const layout = overview.layout;
   const leaving = new Set(layout.members.filter(holder => holder.state === 'Draining').map(holder => holder.id));
   const versions = new Set(overview.members.map(member => member.status?.version).filter(Boolean));
-  fill(find('member-rows'), overview.members.map(member => {
+  const byName = (one, other) => one.name.localeCompare(other.name, undefined, { numeric: true });
+  fill(find('member-rows'), [...overview.members].sort(byName).map(member => {
     const status = member.status;
-    const name = `${member.name || member.id}${member.id === overview.asked ? ' (this one)' : ''}`;
+    const name = member.name || member.id;
     const role = `${ROLES[member.role] ?? 'in no cluster'}${leaving.has(member.id) ? ', draining' : ''}`;
     const far = member.lag > FAR_BEHIND;
     const lag = { text: member.lag === undefined ? NONE : count(member.lag), tone: far ? 'warn' : '' };
@@ -218,14 +219,14 @@ const nameOf = id => {
 
 function showSlow(activity) {
   const rows = activity.slow.map(slow => {
-    const waits = slow.waits.map(wait => `${PLACES[wait.place] ?? wait.place} ${span(wait.millis / 1000)}`);
+    const waits = slow.waits.map(wait => `${PLACES[wait.place] ?? wait.place} (${span(wait.millis / 1000)})`);
     const key = slow.range ? `${slow.key} …` : slow.key;
     return [
       { text: span(slow.millis / 1000), tone: slow.millis >= 1000 ? 'bad' : 'warn' },
       clock(slow.ended),
       `${REQUESTS[slow.kind] ?? slow.kind}${OUTCOMES[slow.outcome] ?? ''}`,
       { text: activity.redacted ? NONE : key, tone: 'key', title: `keyspace ${slow.keyspace}` },
-      waits.join(', ') || NONE,
+      waits.join('; ') || NONE,
       nameOf(slow.member),
     ];
   });

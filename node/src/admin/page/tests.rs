@@ -92,7 +92,10 @@ fn the_document_names_every_path_of_the_contract() {
 fn the_page_reads_only_fields_that_the_api_has() {
     let document = document();
     let schemas = &document["components"]["schemas"];
-    let scripts: Vec<_> = files(SCRIPT).filter(|(path, _)| *path != "/docs.js").collect();
+    let of_other_apis = ["/docs.js", "/cache.js", "/state.js"];
+    let scripts: Vec<_> = files(SCRIPT)
+        .filter(|(path, _)| !of_other_apis.contains(path))
+        .collect();
     for (variable, kind) in VARIABLES {
         let known = schemas[kind]["properties"].as_object();
         let known = known.unwrap_or_else(|| panic!("the API has no {kind}"));
@@ -111,7 +114,8 @@ fn the_page_reads_only_fields_that_the_api_has() {
 fn the_pages_ask_and_link_only_paths_that_are_served() {
     let document = document();
     let served = |path: &str| {
-        let path = path.split('#').next().unwrap_or_default();
+        // All scripts lie at the root, so `./state.js` is `/state.js`.
+        let path = path.split('#').next().unwrap_or_default().trim_start_matches('.');
         path.is_empty()
             || path == paths::OPENAPI
             || FILES.iter().any(|(file, ..)| *file == path)

@@ -37,6 +37,8 @@ const COMPLAINT_TIMEOUT: Duration = Duration::from_secs(2);
 const COMPLAINT_MAX: u64 = 4096;
 /// Timeout of a call. A member gives up a change after 5 s and two election timeouts, so its refusal still arrives.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of a call for what a member has in memory, while a person waits: a member that hangs is what they are looking for.
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// The largest answer. The shard map and the metrics of a full cluster take a few megabytes.
 const ANSWER_MAX: usize = 64 << 20;
 /// The operator's certificate in the Secret of members, and its key. Members let it change things.
@@ -177,6 +179,12 @@ impl Members {
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
+}
+
+/// Gives a call up after [`PROMPT_TIMEOUT`].
+pub(super) async fn promptly<T>(call: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let answer = timeout(PROMPT_TIMEOUT, call).await;
+    answer.unwrap_or_else(|_| Err(format!("no answer within {} s", PROMPT_TIMEOUT.as_secs())))
 }
 
 /// Whether a member has certificates, and so speaks TLS.

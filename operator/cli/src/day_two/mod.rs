@@ -33,8 +33,8 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
             transfer::run(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
         DayTwo::Top(args) => {
-            let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
-            top::run(&args, Where::Kubernetes(kubernetes), &cluster).await
+            let read = async || Ok(kubernetes.cluster(&args.cluster).await?.0);
+            top::run(&args, Where::Kubernetes(kubernetes), read).await
         }
         DayTwo::DrainCheck(args) => drain::run(&args, kubernetes).await,
         DayTwo::Split(args) => split::run(&args, kubernetes).await,
@@ -43,11 +43,11 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
     }
 }
 
-/// Runs a command that only asks members, for a cluster on this machine.
-pub(crate) async fn run_here(command: DayTwo, cluster: &RaftCluster) -> Result<(), Error> {
+/// Runs a command that only asks members, for a cluster on this machine. `read` returns the cluster as it is now.
+pub(crate) async fn run_here(command: DayTwo, read: impl AsyncFn() -> Result<RaftCluster, Error>) -> Result<(), Error> {
     match command {
-        DayTwo::TransferLeader(args) => transfer::run(&args, Where::ThisMachine, cluster).await,
-        DayTwo::Top(args) => top::run(&args, Where::ThisMachine, cluster).await,
+        DayTwo::TransferLeader(args) => transfer::run(&args, Where::ThisMachine, &read().await?).await,
+        DayTwo::Top(args) => top::run(&args, Where::ThisMachine, read).await,
         DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => {
             Err(only_in_kubernetes())
         }

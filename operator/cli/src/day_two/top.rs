@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::args::Top;
 use super::duration;
-use super::members::{Member, Members, Purpose, Where};
+use super::members::{Member, Members, Purpose, Where, promptly};
 use super::transfer::LEADER;
 use crate::args::Output;
 use crate::error::Error;
@@ -74,7 +74,7 @@ struct Look {
 }
 
 async fn look(member: &Member) -> (String, Look) {
-    let (status, metrics) = tokio::join!(member.status(), member.read(paths::METRICS));
+    let (status, metrics) = tokio::join!(promptly(member.status()), promptly(member.read(paths::METRICS)));
     let requests = metrics
         .ok()
         .and_then(|metrics| counted(&String::from_utf8_lossy(&metrics), REQUESTS));
@@ -260,8 +260,14 @@ fn shown(paint: Paint, output: Output, all: &[Usage]) -> Result<String, String> 
     Ok(paint.table(&heading, rows.collect()))
 }
 
-pub(super) async fn run(args: &Top, place: Where<'_>, cluster: &RaftCluster) -> Result<(), Error> {
-    let mut members = Members::find(place, cluster, Purpose::Read).await?;
+/// `read` returns the cluster as it is now.
+pub(super) async fn run(
+    args: &Top,
+    place: Where<'_>,
+    read: impl AsyncFn() -> Result<RaftCluster, Error>,
+) -> Result<(), Error> {
+    let mut cluster = read().await?;
+    let mut members = Members::find(place, &cluster, Purpose::Read).await?;
     let (mut screen, mut before) = (Screen::default(), look_at(&members).await);
     loop {
         tokio::time::sleep(INTERVAL).await;
@@ -284,9 +290,14 @@ pub(super) async fn run(args: &Top, place: Where<'_>, cluster: &RaftCluster) -> 
         if !screen.show(text, args.watch).await? {
             return Ok(());
         }
+        let count = |cluster: &RaftCluster| cluster.status.as_ref().map(|status| status.members.len());
+        let count_before = count(&cluster);
+        // The members can be watched while the API server is away.
+        cluster = read().await.unwrap_or(cluster);
         // A member that has restarted needs another way to it.
-        if !members.missing.is_empty() || now.values().any(|look| look.status.is_err()) {
-            members = Members::find(place, cluster, Purpose::Read).await?;
+        let has_gaps = !members.missing.is_empty() || now.values().any(|look| look.status.is_err());
+        if has_gaps || count(&cluster) != count_before {
+            members = Members::find(place, &cluster, Purpose::Read).await?;
         }
         before = now;
     }

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::args::Unusual;
 use super::duration;
-use super::members::{Member, Members, Purpose, Where};
+use super::members::{Member, Members, Purpose, Where, promptly};
 use crate::args::Output;
 use crate::error::Error;
 use crate::show::{paint, print};
@@ -23,31 +23,21 @@ use crate::view::paint::{Paint, Tone};
 const FINDINGS_MAX: usize = 5;
 const VALUES_MAX: usize = 3;
 const EVENTS_MAX: usize = 12;
-/// If an answer takes longer, it does not say how the member's clock differs from this one.
-const PROMPT: Duration = Duration::from_secs(1);
 
-fn wall_millis() -> i64 {
+fn wall_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 async fn ask(member: &Member, windows: &Windows) -> Witness {
     let [now, before] = windows.queries();
     let told = async {
-        let before = member.history(&before).await?;
+        let before = promptly(member.history(&before)).await?;
         let asked = wall_millis();
-        let now = member.history(&now).await?;
-        let answered = wall_millis();
-        let is_prompt = u128::from(asked.abs_diff(answered)) <= PROMPT.as_millis();
-        // In the middle of the call.
-        let ahead = |member: u64| i64::try_from(member).unwrap_or(i64::MAX) - asked.midpoint(answered);
-        Ok::<_, String>(Told {
-            clock_ahead: is_prompt.then(|| ahead(now.wall_millis)),
-            now,
-            before,
-        })
+        let now = promptly(member.history(&now)).await?;
+        Ok::<_, String>(Told::new(now, before, asked..=wall_millis()))
     };
-    let (told, status) = tokio::join!(told, member.status());
+    let (told, status) = tokio::join!(told, promptly(member.status()));
     Witness {
         name: member.name.clone(),
         told: told.map_err(|reason| Silence {
@@ -139,9 +129,11 @@ fn table(paint: Paint, cluster: &str, report: &Report, told: &[String], wide: bo
         let effects = report.effects.iter().map(evidence_line);
         list(&mut text, paint, effects, max(VALUES_MAX));
     }
-    if wide && !report.events.is_empty() {
-        text += "all events\n";
-        list(&mut text, paint, report.events.iter().map(event_line), usize::MAX);
+    let shown = |event: &&MemberEvent| report.findings.iter().any(|finding| finding.events.contains(event));
+    let others: Vec<&MemberEvent> = report.events.iter().rev().filter(|event| !shown(event)).collect();
+    if !others.is_empty() {
+        text += "also happened, the newest first\n";
+        list(&mut text, paint, others.into_iter().map(event_line), max(VALUES_MAX));
     }
     if !told.is_empty() {
         text += "what happens to the cluster now\n";
@@ -218,6 +210,24 @@ mod tests {
     fn a_quiet_window_is_told_so() {
         let text = table(Paint::Mono, "orders", &report(Vec::new()), &[], false);
         assert_eq!(text, "orders: the last 15m against 75m to 15m ago\nnothing unusual\n");
+    }
+
+    #[test]
+    fn events_are_told_also_if_nothing_is_unusual() {
+        let compacted = |seconds_ago| MemberEvent {
+            member: "orders-0".to_owned(),
+            event: HistoryEvent {
+                seconds_ago,
+                ..HistoryEvent::new(EventKind::Compacted, "1", "compacted shard 1")
+            },
+        };
+        let report = Report {
+            events: vec![compacted(1200), compacted(900)],
+            ..report(Vec::new())
+        };
+        let text = table(Paint::Mono, "orders", &report, &[], false);
+        let expected = "also happened, the newest first\n   orders-0  15m ago: compacted shard 1\n   orders-0  20m ago";
+        assert!(text.contains(expected), "{text}");
     }
 
     #[test]

@@ -285,14 +285,22 @@ pub(crate) fn why(layouts: &[ShardLayout]) -> Vec<String> {
                 working.reason, working.message
             ));
         }
-        lines.extend(status.suggested_splits.iter().map(|split| {
-            format!(
-                "ShardLayout {name}: {}; it could be split at {} (docs/layouts.md#suggested-splits).",
-                split.reason, split.key
-            )
-        }));
+        lines.extend(suggested_splits(layout));
     }
     lines
+}
+
+/// One sentence for each split that the members suggest.
+pub(crate) fn suggested_splits(layout: &ShardLayout) -> impl Iterator<Item = String> {
+    let splits = layout.status.iter().flat_map(|status| &status.suggested_splits);
+    splits.map(|split| {
+        format!(
+            "ShardLayout {}: {}; it could be split at {} (docs/layouts.md#suggested-splits).",
+            layout.name_any(),
+            split.reason,
+            split.key
+        )
+    })
 }
 
 /// A size in the largest binary unit that gives a whole number of at least one.
