@@ -10,6 +10,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
 use tonic::Code;
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
@@ -397,17 +398,18 @@ async fn defragmenting_gives_space_back_while_a_member_serves() {
     for round in 0..600 {
         revision = node.put(&format!("k{}", round % 3), &value).await.unwrap();
     }
-    let mut kv = node.kv().await;
-    let compact = CompactionRequest {
-        revision,
-        physical: true,
-    };
-    kv.compact(compact).await.unwrap();
-    let mut client = MaintenanceClient::new(node.channel());
+    let client = MaintenanceClient::new(node.channel());
     let on_disk = |client: MaintenanceClient<tonic::transport::Channel>| async move {
         let mut client = client;
         client.status(StatusRequest {}).await.unwrap().into_inner().db_size
     };
+    // Before the compaction: after it, the member may defragment by itself at any moment.
+    let before = on_disk(client.clone()).await;
+    let compact = CompactionRequest {
+        revision,
+        physical: true,
+    };
+    node.kv().await.compact(compact).await.unwrap();
     // Old revisions are removed in the background.
     eventually("old revisions are swept", || async {
         let mut client = client.clone();
@@ -419,8 +421,12 @@ async fn defragmenting_gives_space_back_while_a_member_serves() {
         }
     })
     .await;
-    let before = on_disk(client.clone()).await;
-    client.defragment(DefragmentRequest {}).await.unwrap();
+    // A client that asks during another defragmentation waits for its turn.
+    let ask = |mut client: MaintenanceClient<_>| async move { client.defragment(DefragmentRequest {}).await };
+    let asked: JoinSet<_> = vec![client.clone(); 4].into_iter().map(ask).collect();
+    for answer in asked.join_all().await {
+        answer.unwrap();
+    }
     let after = on_disk(client.clone()).await;
     assert!(after * 3 < before, "{before} bytes before and {after} after");
     node.put("later", "v").await.unwrap();

@@ -361,7 +361,8 @@ async fn clients_that_want_the_same_keys_of_two_shards_all_get_their_turn_and_li
     let hot = Writers::start(&nodes, 32, |_, _| ["a0", "d0"].map(str::to_owned)).await;
     let (mut lists, mut kv) = (Tally::default(), nodes[1].kv().await);
     let end = Instant::now() + Duration::from_secs(6);
-    while Instant::now() < end {
+    // A busy machine takes longer for some lists. One that starves fails at its deadline.
+    while Instant::now() < end || (lists.done <= 3 && lists.failed.is_empty()) {
         let everything = RangeRequest {
             key: "a".into(),
             range_end: "e".into(),

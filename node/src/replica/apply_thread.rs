@@ -40,6 +40,16 @@ pub(crate) struct ApplyThread {
     pub(crate) imports: Arc<SnapshotImports>,
 }
 
+/// One round of the thread's loop.
+#[derive(Clone, Copy)]
+struct Turn {
+    began: Instant,
+    /// It had nothing to apply.
+    idle: bool,
+    /// Entries were applied a moment ago, here or by the event loop.
+    clients_write: bool,
+}
+
 impl ApplyThread {
     /// Runs until the mailbox is closed and empty.
     pub(crate) fn run(self) {
@@ -104,7 +114,12 @@ impl ApplyThread {
                 // If it is busy it will see what is new by itself.
                 let _ = self.checkpointer.try_send(());
             }
-            sweep_at = self.sweep(idle, began, sweep_at, &mut leaving);
+            let turn = Turn {
+                began,
+                idle,
+                clients_write: !idle || write_at.is_some(),
+            };
+            sweep_at = self.sweep(turn, sweep_at, &mut leaving);
         }
     }
 
@@ -221,19 +236,15 @@ impl ApplyThread {
     }
 
     /// Deletes some of what is not needed any more: a step of each group, and then as many as the time allows that this
-    /// turn took for other things ([`sweep_pace::allowance`]). Says when to go on; `None`: when there was something to apply.
-    fn sweep(
-        &self,
-        idle: bool,
-        began: Instant,
-        due: Option<Instant>,
-        leaving: &mut Vec<Arc<Store>>,
-    ) -> Option<Instant> {
+    /// turn took for other things ([`sweep_pace::allowance`]). Says when to go on ([`sweep_pace::rest`]); `None`: not before
+    /// something is applied. A member that is short of space does not rest.
+    fn sweep(&self, turn: Turn, due: Option<Instant>, leaving: &mut Vec<Arc<Store>>) -> Option<Instant> {
         let now = self.applier.clock.instant();
-        if !idle && due.is_some_and(|due| due > now) {
+        if due.is_some_and(|due| due > now) {
             return due;
         }
-        if !self.disk_space.takes_cleaning() {
+        let free = self.disk_space.free();
+        if !self.disk_space.takes_cleaning(free) {
             return Some(now + SWEEP_PAUSE);
         }
         let step = |store: &Arc<Store>| match self.applier.soon(|| store.compact_step()) {
@@ -260,11 +271,10 @@ impl ApplyThread {
                 true
             }
         });
-        // Without entries the next turn comes at once.
-        if !idle && !busy.is_empty() {
-            let sizes = busy.iter().map(|store| store.rows_size());
-            let allowance =
-                sweep_pace::allowance(now.duration_since(began), sizes.fold(History::default(), History::and));
+        let sizes = busy.iter().map(|store| store.rows_size());
+        let history = sizes.fold(History::default(), History::and);
+        if !turn.idle {
+            let allowance = sweep_pace::allowance(now.duration_since(turn.began), history);
             while !busy.is_empty() && self.applier.clock.instant() < now + allowance {
                 busy.retain(|store| {
                     let swept = step(store);
@@ -275,6 +285,9 @@ impl ApplyThread {
         }
         if busy.is_empty() {
             paused.then_some(now + SWEEP_PAUSE)
+        } else if turn.clients_write && self.disk_space.takes_extras(free) {
+            let ended = self.applier.clock.instant();
+            Some(ended + sweep_pace::rest(ended.duration_since(now), history))
         } else {
             Some(now)
         }

@@ -41,7 +41,7 @@ pub(crate) fn run(kicks: &Receiver<()>, shared: &Shared, disk_space: &DiskSpace)
             Err(RecvTimeoutError::Disconnected) => true,
         };
         // It takes little and lets the log be cut. Without room for that the log keeps what it has; it is the truth.
-        let roomy = disk_space.takes_cleaning();
+        let roomy = disk_space.takes_cleaning(disk_space.free());
         for (group, mvcc) in shared.groups.all().into_iter().filter(|_| roomy) {
             let position = mvcc.applied().position;
             if done.is(group, &mvcc, position) {

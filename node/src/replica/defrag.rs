@@ -18,6 +18,7 @@ use althing_api::keyspace::KeyspaceError;
 use althing_store::{Defragmented, SledOptions, SledStore, StateStore, StoreError};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 /// How often a member looks at its file.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
@@ -62,7 +63,7 @@ impl Fill {
 
 /// How much of its time a copy takes from others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Pace {
+enum Pace {
     /// Half of it: a client waits for the end.
     Brisk,
     /// A fifth.
@@ -128,6 +129,8 @@ pub(crate) struct Defragmenter {
     metrics: Arc<Metrics>,
     /// Bytes of the state store's page cache.
     cache_bytes: u64,
+    /// Held by the defragmentation that runs, also after its client has given up.
+    turn: Arc<Mutex<()>>,
 }
 
 impl Defragmenter {
@@ -141,6 +144,7 @@ impl Defragmenter {
             clock: setup.clock,
             metrics: Arc::clone(&setup.metrics),
             cache_bytes: setup.budgets.store_cache,
+            turn: Arc::default(),
         }
     }
 
@@ -155,17 +159,26 @@ impl Defragmenter {
         stores.iter().map(|(_, store)| store.rows_size().in_use).sum()
     }
 
-    /// Copies what is live into a new file, beside everything else.
+    /// Copies what is live into a new file for a client, beside everything else. A copy that is under way ends first: the client
+    /// cannot know when the member makes one by itself.
     ///
     /// # Errors
-    /// If there is no room for it, another one is under way, or the disk refuses.
-    pub(crate) async fn defragment(self: &Arc<Self>, pace: Pace) -> Result<Defragmented, DefragError> {
+    /// If there is no room for it, or the disk refuses.
+    pub(crate) async fn defragment(self: &Arc<Self>) -> Result<Defragmented, DefragError> {
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        self.run(turn, Pace::Brisk).await
+    }
+
+    async fn run(self: &Arc<Self>, turn: OwnedMutexGuard<()>, pace: Pace) -> Result<Defragmented, DefragError> {
         self.wait_for_sweeps().await;
         self.note("started to defragment the state store".to_owned());
         let this = Arc::clone(self);
         // `apart` says why if the copy did not come to its end.
-        let done = apart(move || this.copy(pace)).await;
-        let done = done.unwrap_or(Err(DefragError::Stopped));
+        let copied = apart(move || {
+            let _turn = turn;
+            this.copy(pace)
+        });
+        let done = copied.await.unwrap_or(Err(DefragError::Stopped));
         match &done {
             Ok(done) => {
                 tracing::info!(
@@ -202,23 +215,31 @@ impl Defragmenter {
         let (engine, in_use) = (self.engine().ok_or(DefragError::Stopped)?, self.in_use());
         let disk_space = &self.volume.disk_space;
         let fits = disk_space.takes_copy(in_use) || disk_space.clear() && disk_space.takes_copy(in_use);
+        let no_room = || DefragError::NoRoom {
+            in_use,
+            free: disk_space.free(),
+        };
         if !fits {
-            let free = disk_space.free();
-            return Err(DefragError::NoRoom { in_use, free });
+            return Err(no_room());
         }
         let options = SledOptions {
             cache_bytes: self.cache_bytes,
         };
         let mut last: Option<Instant> = None;
+        let mut is_full = false;
         let go_on = || {
             if let Some(last) = last {
                 // No batch is applied while a page is copied, and the apply thread must get its turn.
                 std::thread::sleep(self.clock.instant().duration_since(last) * pace.pauses());
             }
             last = Some(self.clock.instant());
-            disk_space.takes_cleaning() && !self.replicas.is_stopping()
+            is_full = !disk_space.takes_cleaning(disk_space.free());
+            !is_full && !self.replicas.is_stopping()
         };
-        Ok(engine.defragment(options, go_on)?)
+        match engine.defragment(options, go_on) {
+            Err(_) if is_full => Err(no_room()),
+            copied => Ok(copied?),
+        }
     }
 
     /// Copies the file whenever it is due, for as long as the node runs.
@@ -230,10 +251,13 @@ impl Defragmenter {
                 continue;
             };
             self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));
+            let Ok(turn) = Arc::clone(&self.turn).try_lock_owned() else {
+                continue;
+            };
             let (started, in_use) = (self.clock.instant(), self.in_use());
             if started >= rested && (Fill { on_disk, in_use }).is_due(self.volume.short_of_space()) {
                 // It says itself what came of it; what was in its way may have changed next time.
-                let _ = self.defragment(Pace::Gentle).await;
+                let _ = self.run(turn, Pace::Gentle).await;
                 let ended = self.clock.instant();
                 rested = ended + (ended.duration_since(started) * REST_TIMES).max(REST_MIN);
             }

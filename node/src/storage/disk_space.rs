@@ -144,10 +144,10 @@ impl DiskSpace {
         free >= self.reserve.saturating_mul(SPARE_RESERVES) && self.takes_commands(free)
     }
 
-    /// Whether there is room for a little that frees more than it takes.
+    /// Whether with so much free there is room for a little that frees more than it takes.
     #[must_use]
-    pub(crate) fn takes_cleaning(&self) -> bool {
-        self.free() >= self.floor / CLEANING_SHARE
+    pub(crate) fn takes_cleaning(&self, free: u64) -> bool {
+        free >= self.floor / CLEANING_SHARE
     }
 
     /// Whether there is room for a copy of so many bytes of rows.

@@ -2,7 +2,7 @@
 
 use super::RoutedKeyspace;
 use super::membership::{listed, meant};
-use crate::replica::defrag::{DefragError, Pace};
+use crate::replica::defrag::DefragError;
 use crate::routing::member::{broken, elsewhere};
 use crate::routing::scratch_places::ScratchPlace;
 use crate::storage::volume_status::VolumeStatus;
@@ -16,7 +16,6 @@ use althing_routing::local::failed;
 use althing_routing::member_info::{Addresses, MemberInfo, with_port};
 use althing_routing::replica_command::{ReplicaCommand, StepDto};
 use althing_shard::multi_raft::GroupView;
-use althing_store::StoreError;
 use althing_store::ops::OpError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -168,10 +167,9 @@ impl RoutedKeyspace {
     }
 
     pub(super) async fn defragment_engine(&self) -> Result<Header, KeyspaceError> {
-        match self.member.defragmenter.defragment(Pace::Brisk).await {
+        match self.member.defragmenter.defragment().await {
             Ok(_) => Ok(self.header()),
             Err(DefragError::NoRoom { .. }) => Err(OpError::NoSpace.into()),
-            Err(DefragError::Store(StoreError::Defragment { .. })) => Err(KeyspaceError::TooManyRequests),
             Err(DefragError::Store(_) | DefragError::Stopped) => Err(KeyspaceError::Stopped),
         }
     }
