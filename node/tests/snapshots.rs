@@ -1,6 +1,6 @@
 //! Snapshots between real processes.
 
-use crate::support::{Node, eventually, leader, loopback, proxy, three};
+use crate::support::{Node, eventually, leader, loopback, proxy, shard, three};
 use althing_api::pb::etcdserverpb::PutRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use std::future::ready;
@@ -29,9 +29,11 @@ async fn put(kv: KvClient<Channel>, key: String, value: String) {
     .await;
 }
 
-/// Writes more than a checkpoint's bytes and the log's tail, so that the leader compacts its log.
-async fn write_past_the_log(leader: &Node) {
+/// Writes more than a checkpoint's bytes and the log's tail, and waits until these members have compacted their logs.
+async fn write_past_the_log(members: &[&Node]) {
     let value = "x".repeat(VALUE_BYTES);
+    let leader = leader(members).await;
+    let begun = shard(&leader.status().await, 1).last_index;
     let kv = leader.kv().await;
     let writers = (0..64).map(|writer| {
         let (kv, value) = (kv.clone(), value.clone());
@@ -44,6 +46,17 @@ async fn write_past_the_log(leader: &Node) {
     for writer in writers.collect::<Vec<_>>() {
         writer.await.unwrap();
     }
+    // A checkpoint runs beside the writes, and may end long after them.
+    for member in members {
+        eventually(&format!("{} compacts its log", member.name), || async {
+            let first = shard(&member.status().await, 1).first_index;
+            let is_compacted = first > Some(begun + 1);
+            is_compacted.then_some(()).ok_or(format!("it begins at {first:?}"))
+        })
+        .await;
+    }
+    // The write-ahead log makes a compaction durable with its next write.
+    put(kv, "after".to_owned(), value).await;
 }
 
 /// Restarts nodes. A leader keeps entries on disk for a member that lacks them, and a restart forgets them.
@@ -74,7 +87,8 @@ async fn a_member_that_missed_what_the_log_no_longer_holds_gets_a_snapshot() {
     let name = leader(&all).await.name.clone();
     let behind = nodes.iter().position(|node| node.name != name).unwrap();
     nodes[behind].kill();
-    write_past_the_log(nodes.iter().find(|node| node.name == name).unwrap()).await;
+    let others: Vec<_> = nodes.iter().filter(|node| node.name != nodes[behind].name).collect();
+    write_past_the_log(&others).await;
     restart(
         nodes
             .iter_mut()
@@ -135,8 +149,7 @@ async fn a_snapshot_whose_connection_breaks_is_carried_on_and_not_begun_anew() {
     first.add(&second).await;
     first.add(&behind).await;
     behind.kill();
-    let lead = leader(&[&first, &second]).await;
-    write_past_the_log(lead).await;
+    write_past_the_log(&[&first, &second]).await;
     assert!(!cutter.cut.load(Ordering::Relaxed));
     restart([&mut first, &mut second].into_iter()).await;
 
@@ -203,7 +216,7 @@ async fn a_member_that_joins_under_writes_needs_one_snapshot_however_long_it_tak
     joining.require(&["--advertise-peer", &brake.address]);
     joining.run();
     first.bootstrap().await;
-    write_past_the_log(&first).await;
+    write_past_the_log(&[&first]).await;
 
     let writes = async {
         brake.held.wait_for(|held| *held).await.unwrap();
