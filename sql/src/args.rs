@@ -1,35 +1,39 @@
 //! The command line. Parsing only.
 
-use crate::session::Limits;
-use crate::store::Members;
+use crate::limits::Limits;
+use crate::server::Port;
+use crate::store::{Backups, Members};
 use clap::{Parser, ValueEnum};
-use std::net::SocketAddr;
 
 /// Ask the keys of a cluster and their history in SQL. Nothing is changed.
 ///
 /// Tables: keys, history, and one for each resource of Kubernetes, such as pods (SHOW TABLES lists them).
-/// Of the past: keys_at(REVISION), objects_at('pods', REVISION), changes(REVISION, REVISION).
-/// Times are revisions too: keys_at('2026-01-31T12:00:00Z'), changes(now() - interval '1 hour', now()).
+/// Of the past: keys AS OF REVISION, pods AS OF REVISION, diff(REVISION, REVISION), changes(REVISION, REVISION).
+/// Times are revisions too: keys AS OF '2026-01-31T12:00:00Z', diff(now() - interval '1 hour', now()).
 #[derive(Parser, Clone, Debug)]
 #[command(name = "althing-sql", version, max_term_width = 110)]
 pub(crate) struct Cli {
     /// The question, such as "SELECT key FROM keys LIMIT 10"
     #[arg(value_name = "SQL", required_unless_present = "listen", conflicts_with = "listen")]
     pub(crate) question: Option<String>,
-    /// Serve psql and other clients of Postgres on this address, until Ctrl-C
-    #[arg(long, value_name = "IP:PORT")]
-    pub(crate) listen: Option<SocketAddr>,
     /// How to show the answer
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
-    #[command(flatten)]
-    pub(crate) members: Members,
-    /// Show the values of Kubernetes' Secrets too
+    /// Also say how many rows were read, and from which members
+    #[arg(long, conflicts_with = "listen")]
+    pub(crate) stats: bool,
+    /// Show the values of Kubernetes' Secrets too. With --listen: let clients without a password say `SET show_secrets = on`
     #[arg(long)]
     pub(crate) show_secrets: bool,
     /// What the keys of Kubernetes' objects begin with, as kube-apiserver's --etcd-prefix
     #[arg(long, value_name = "PREFIX", default_value = "/registry")]
     registry: String,
+    #[command(flatten)]
+    pub(crate) members: Members,
+    #[command(flatten)]
+    pub(crate) backups: Backups,
+    #[command(flatten)]
+    pub(crate) port: Port,
     #[command(flatten)]
     pub(crate) limits: Limits,
 }
@@ -49,11 +53,6 @@ impl Cli {
     /// What the keys of Kubernetes' objects begin with.
     pub(crate) fn registry(&self) -> String {
         format!("{}/", self.registry.trim_end_matches('/'))
-    }
-
-    /// What the keys begin with whose values are hidden.
-    pub(crate) fn hidden(&self) -> Option<Vec<u8>> {
-        (!self.show_secrets).then(|| format!("{}secrets/", self.registry()).into_bytes())
     }
 }
 
@@ -92,13 +91,5 @@ mod tests {
             let parsed = Cli::try_parse_from([&["althing-sql"][..], line].concat());
             assert_eq!(parsed.is_ok(), accepted, "{line:?}");
         }
-    }
-
-    #[test]
-    fn secrets_are_hidden_wherever_the_registry_is() {
-        let hidden = |line: &str| Cli::parse_from(line.split(' ')).hidden();
-        assert_eq!(hidden("sql ?"), Some(b"/registry/secrets/".to_vec()));
-        assert_eq!(hidden("sql ? --registry /k8s/"), Some(b"/k8s/secrets/".to_vec()));
-        assert_eq!(hidden("sql ? --show-secrets"), None);
     }
 }

@@ -2,57 +2,124 @@
 
 use crate::args::{Cli, Output};
 use crate::error::Error;
-use crate::session;
-use crate::store::Store;
+use crate::language;
+use crate::session::{self, Session};
+use crate::store::{Store, View};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::csv::WriterBuilder;
 use datafusion::arrow::error::ArrowError;
 use datafusion::arrow::json::LineDelimitedWriter;
 use datafusion::arrow::util::pretty::pretty_format_batches_with_schema;
+use datafusion::config::Dialect;
 use datafusion::error::DataFusionError;
+use datafusion::execution::SendableRecordBatchStream;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::prelude::{DataFrame, SessionContext};
-use futures::TryStreamExt;
+use datafusion::logical_expr::dml::CopyTo;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::prelude::SessionContext;
+use datafusion::sql::parser::Statement;
+use futures::{TryStreamExt, stream};
+use std::fs::{self, Permissions};
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::time::timeout;
 
+/// Rows of a table for people. All of them are in memory, because the widths of the columns depend on them.
+const TABLE_ROWS_MAX: usize = 10_000;
+
 /// Answers the question of the command line.
 pub(crate) async fn answer(cli: &Cli, question: &str) -> Result<(), Error> {
-    let store = Store::open(&cli.members, cli.members.user.clone(), cli.hidden()).await?;
-    let session = session::open(Arc::new(store), cli.registry(), cli.limits.runtime()?)?;
     let printed = async {
-        let rows = rows(&session, question).await?;
-        print(rows, cli.output).await
+        let (rows, view) = rows(cli, question).await?;
+        print(rows, cli.output).await?;
+        if cli.stats {
+            let counts = view.counts().clone();
+            let members: String = counts.members.iter().flat_map(|address| [" ", address]).collect();
+            let from = if members.is_empty() { "" } else { " from" };
+            eprintln!(
+                "read {} rows in {} partitions{from}{members}",
+                counts.rows, counts.partitions
+            );
+        }
+        Ok(())
     };
     let printed = timeout(cli.limits.time(), printed).await;
-    printed.unwrap_or_else(|_| Err(cli.limits.too_long()))
+    printed.unwrap_or(Err(Error::TooLong(cli.limits.time())))
 }
 
 /// The rows of an answer, which are read as they are taken.
-pub(crate) async fn rows(session: &SessionContext, question: &str) -> Result<DataFrame, Error> {
-    let session = session::statement(session);
-    let plan = session.state().create_logical_plan(question).await?;
+pub(crate) async fn rows(cli: &Cli, question: &str) -> Result<(SendableRecordBatchStream, Arc<View>), Error> {
+    let budget = cli.limits.budget()?;
+    let store = Store::open(cli, cli.members.user.clone(), &budget).await?;
+    store.show_secrets(cli.show_secrets);
+    let (context, view) = Session::open(store, &cli.registry(), &budget)?.statement();
+    let (state, text) = (context.state(), language::plain(question)?.text);
+    let statement = state.sql_to_statement(&text, &Dialect::PostgreSQL)?;
     // The person's own files may be written: COPY (SELECT ...) TO 'FILE'.
-    if let LogicalPlan::Copy(copy) = &plan {
-        session::check(&copy.input)?;
-    } else {
-        session::check(&plan)?;
+    if matches!(statement, Statement::CopyTo(_)) {
+        let LogicalPlan::Copy(mut copy) = state.statement_to_plan(statement).await? else {
+            return Err(Error::ReadOnly);
+        };
+        copy.input = Arc::new(session::checked(Arc::unwrap_or_clone(copy.input))?);
+        return Ok((export(&context, copy, cli.show_secrets).await?, view));
     }
-    Ok(session.execute_logical_plan(plan).await?)
+    let plan = session::plan(&context, statement).await?;
+    let rows = context.execute_logical_plan(plan).await?.execute_stream().await?;
+    Ok((rows, view))
 }
 
-async fn print(rows: DataFrame, output: Output) -> Result<(), Error> {
-    if output == Output::Table {
-        let schema = Arc::clone(rows.schema().inner());
-        let table = pretty_format_batches_with_schema(schema, &rows.collect().await?);
-        return Ok(writeln!(io::stdout(), "{}", table.map_err(DataFusionError::from)?)?);
+/// Writes a file, which gets its name only when it is complete. Only its owner may read one that `has_secrets`. Returns the
+/// row that says how many rows it has.
+async fn export(
+    context: &SessionContext,
+    mut copy: CopyTo,
+    has_secrets: bool,
+) -> Result<SendableRecordBatchStream, Error> {
+    let target = PathBuf::from(&copy.output_url);
+    let is_file = target.extension().is_some() && !copy.output_url.ends_with('/') && copy.partition_by.is_empty();
+    let (Some(parent), Some(name)) = (target.parent().filter(|_| is_file), target.file_name()) else {
+        return Err(Error::Flags(
+            "COPY writes one file\n  name it with its format, such as 'keys.parquet'",
+        ));
+    };
+    let failed = |error: io::Error| DataFusionError::Execution(format!("cannot write {}: {error}", target.display()));
+    let folder = tempfile::Builder::new()
+        .prefix(".althing-sql-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(Path::new(".").join(parent))
+        .map_err(failed)?;
+    let unfinished = folder.path().join(name);
+    copy.output_url = unfinished.display().to_string();
+    let frame = context.execute_logical_plan(LogicalPlan::Copy(copy)).await?;
+    let schema = Arc::clone(frame.schema().inner());
+    let count = frame.collect().await?;
+    if has_secrets {
+        fs::set_permissions(&unfinished, Permissions::from_mode(0o600)).map_err(failed)?;
     }
-    let (mut batches, mut is_first) = (rows.execute_stream().await?, true);
-    while let Some(batch) = batches.try_next().await? {
-        let text = lines(&batch, output, is_first).map_err(DataFusionError::from)?;
-        io::stdout().write_all(&text)?;
-        is_first = false;
+    fs::rename(&unfinished, &target).map_err(failed)?;
+    let rows = stream::iter(count.into_iter().map(Ok));
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows)))
+}
+
+async fn print(mut rows: SendableRecordBatchStream, output: Output) -> Result<(), Error> {
+    let (mut table, mut count) = (Vec::new(), 0);
+    while let Some(batch) = rows.try_next().await? {
+        let is_first = count == 0;
+        count += batch.num_rows();
+        match output {
+            Output::Table if count > TABLE_ROWS_MAX => return Err(Error::LongTable(TABLE_ROWS_MAX)),
+            Output::Table => table.push(batch),
+            Output::Json | Output::Csv if batch.num_rows() == 0 => {}
+            Output::Json | Output::Csv => {
+                io::stdout().write_all(&lines(&batch, output, is_first).map_err(DataFusionError::from)?)?;
+            }
+        }
+    }
+    if output == Output::Table {
+        let table = pretty_format_batches_with_schema(rows.schema(), &table);
+        writeln!(io::stdout(), "{}", table.map_err(DataFusionError::from)?)?;
     }
     Ok(())
 }

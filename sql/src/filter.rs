@@ -34,10 +34,16 @@ impl Position for Key {
     }
 
     fn of(literal: &ScalarValue) -> Option<Self> {
-        literal.try_as_str().flatten().map(Self::from)
+        // A key that is no text is shown as `\x` and digits, and the store does not have it under that name.
+        let text = literal.try_as_str().flatten()?;
+        (!text.starts_with("\\x")).then(|| Self::from(text))
     }
 
     fn like(pattern: &str) -> Option<Part<Self>> {
+        // The pattern may mean keys that are shown as `\x` and digits.
+        if pattern.starts_with(r"\\") {
+            return None;
+        }
         let (mut prefix, mut letters) = (String::new(), pattern.chars());
         let exact = loop {
             match letters.next() {
@@ -106,12 +112,12 @@ impl<T: Position> Interval<T> {
         is_single.then_some(&self.start)
     }
 
-    fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
 
     /// What is in both.
-    fn and(&self, other: &Self) -> Self {
+    pub(crate) fn and(&self, other: &Self) -> Self {
         Self {
             start: self.start.clone().max(other.start.clone()),
             end: match (&self.end, &other.end) {
@@ -214,10 +220,16 @@ impl<T: Position> Part<T> {
         }) = filter
             && is(expr, column)
         {
-            let values = list
-                .iter()
-                .map(|value| Some(Self::exactly(Interval::one(literal(value)?))));
-            return values.reduce(|one, other| Some(one?.or(other?))).flatten();
+            let values = list.iter().map(|value| literal(value).map(Interval::one));
+            let values = Self {
+                intervals: values.collect::<Option<_>>()?,
+                exact: true,
+            };
+            // This sorts them.
+            return Some(values.or(Self {
+                intervals: Vec::new(),
+                exact: true,
+            }));
         }
         if let Expr::Like(Like {
             negated: false,
@@ -279,12 +291,27 @@ pub(crate) fn intervals<T: Position>(filters: &[Expr], column: &str) -> Vec<Inte
     parts.fold(all, |both, part| both.and(&part)).intervals
 }
 
+/// The values that all filters let through of a column; `None`: they do not list them.
+pub(crate) fn listed(filters: &[Expr], column: &str) -> Option<Vec<Key>> {
+    let intervals = intervals::<Key>(filters, column);
+    intervals.iter().map(|interval| interval.single().cloned()).collect()
+}
+
 /// How much of a filter the store applies if it reads the intervals of a column.
 pub(crate) fn applied<T: Position>(filter: &Expr, column: &str) -> TableProviderFilterPushDown {
     match Part::<T>::of(filter, column) {
         Some(Part { exact: true, .. }) => TableProviderFilterPushDown::Exact,
         Some(Part { exact: false, .. }) => TableProviderFilterPushDown::Inexact,
         None => TableProviderFilterPushDown::Unsupported,
+    }
+}
+
+/// The same, if the store reads less because of these columns, and each row still has to be checked.
+pub(crate) fn narrows(filter: &Expr, columns: &[&str]) -> TableProviderFilterPushDown {
+    if columns.iter().any(|column| Part::<Key>::of(filter, column).is_some()) {
+        TableProviderFilterPushDown::Inexact
+    } else {
+        TableProviderFilterPushDown::Unsupported
     }
 }
 
@@ -339,6 +366,8 @@ mod tests {
             ("key = 'a' AND key = 'b'", "exactly"),
             ("key = 'a' AND version = 1", "[a, a.) to check"),
             ("key = 'a' OR version = 1", "everything"),
+            (r"key = '\x61ff'", "everything"),
+            (r"key LIKE '\\x61%'", "everything"),
             ("key <> 'a'", "everything"),
             ("key NOT LIKE 'a%'", "everything"),
             ("key ILIKE 'a%'", "everything"),

@@ -13,8 +13,11 @@ mod ask;
 mod decode;
 mod error;
 mod filter;
+mod language;
+mod limits;
 mod server;
 mod session;
+mod size;
 mod store;
 mod tables;
 #[cfg(test)]
@@ -24,16 +27,30 @@ use args::Cli;
 use clap::Parser;
 use error::Error;
 use std::io::ErrorKind;
+use std::panic::resume_unwind;
 use std::process::ExitCode;
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let done = match (&cli.question, cli.listen) {
+/// DataFusion descends through expressions and plans. This has room for the longest text that `language` lets through. Only the
+/// part that is used takes memory.
+const STACK_BYTES: usize = 256 << 20;
+
+async fn run(cli: Cli) -> Result<(), Error> {
+    match (&cli.question, cli.port.listen) {
         (Some(question), _) => ask::answer(&cli, question).await,
         (None, Some(address)) => server::serve(&cli, address).await,
         (None, None) => Ok(()),
-    };
+    }
+}
+
+fn main() -> ExitCode {
+    let cli = Cli::parse();
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    let runtime = runtime.enable_all().thread_stack_size(STACK_BYTES).build();
+    let runtime = runtime.expect("invariant: a program can start threads");
+    let done = runtime.block_on(runtime.spawn(run(cli)));
+    // A statement that is beyond its time limit may still compute.
+    runtime.shutdown_background();
+    let done = done.unwrap_or_else(|failure| resume_unwind(failure.into_panic()));
     match done {
         Ok(()) => ExitCode::SUCCESS,
         // The reader of the pipe has closed it, as in `althing sql "..." | head -1`.

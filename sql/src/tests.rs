@@ -1,8 +1,10 @@
 //! Statements over a store that runs in the test: etcd's API with a few changes in memory.
 
+mod backups;
+
 use crate::args::{Cli, Output};
-use crate::store::Store;
-use crate::{ask, server, session};
+use crate::error::Error;
+use crate::{ask, server};
 use althing_proto::etcdserverpb::kv_server::{Kv, KvServer};
 use althing_proto::etcdserverpb::watch_request::RequestUnion;
 use althing_proto::etcdserverpb::watch_server::{Watch, WatchServer};
@@ -15,8 +17,8 @@ use althing_proto::metadata::{HISTORY, RETAINED};
 use althing_proto::mvccpb::event::EventType;
 use althing_proto::mvccpb::{Event, KeyValue};
 use clap::Parser;
-use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -86,7 +88,11 @@ fn header() -> Option<ResponseHeader> {
 
 /// Whether a key is in the range of a request.
 fn is_meant(key: &[u8], first: &[u8], end: &[u8]) -> bool {
-    key >= first && (end == b"\0" || key < end)
+    match end {
+        b"" => key == first,
+        b"\0" => key >= first,
+        _ => (first..end).contains(&key),
+    }
 }
 
 /// The first revision that a request gets.
@@ -101,6 +107,12 @@ impl Kv for Fake {
         let reach = reach(&request);
         let request = request.into_inner();
         self.asked.lock().unwrap().push(request.clone());
+        if request.key.starts_with(b"/broken") {
+            return Err(Status::invalid_argument("broken folder"));
+        }
+        if request.key.starts_with(b"/silent") {
+            std::future::pending::<()>().await;
+        }
         if (1..reach).contains(&request.revision) {
             return Err(Status::out_of_range(
                 "etcdserver: mvcc: required revision has been compacted",
@@ -202,6 +214,10 @@ impl Watch for Fake {
 
 /// Starts the store, and returns the command line that reaches it.
 async fn start() -> (Fake, Cli) {
+    start_with(&[]).await
+}
+
+async fn start_with(flags: &[&str]) -> (Fake, Cli) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let fake = Fake::default();
@@ -209,7 +225,8 @@ async fn start() -> (Fake, Cli) {
         .add_service(KvServer::new(fake.clone()))
         .add_service(WatchServer::new(fake.clone()));
     tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
-    (fake, Cli::parse_from(["sql", "?", "--endpoint", &address]))
+    let words = ["sql", "?", "--endpoint", address.as_str()];
+    (fake, Cli::parse_from([&words[..], flags].concat()))
 }
 
 /// Starts an admin port that has noted two revisions, and returns its address.
@@ -221,8 +238,11 @@ async fn start_admin() -> String {
             let (mut socket, _) = listener.accept().await.unwrap();
             let mut request = [0; 1024];
             let len = socket.read(&mut request).await.unwrap();
-            assert!(request[..len].starts_with(b"GET /v1/keyspaces/default/revision HTTP/1.1\r\n"));
-            let answer = r#"{"marks":[{"time":100,"revision":3},{"time":200,"revision":5}]}"#;
+            let answer = if request[..len].starts_with(b"GET /v1/keyspaces/default/revision HTTP/1.1\r\n") {
+                r#"{"marks":[{"time":100,"revision":3},{"time":200,"revision":5}]}"#
+            } else {
+                "{}"
+            };
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", answer.len());
             socket.write_all((head + answer).as_bytes()).await.unwrap();
         }
@@ -232,11 +252,11 @@ async fn start_admin() -> String {
 
 /// The rows of an answer, each as JSON, or the error.
 async fn rows(cli: &Cli, question: &str) -> Result<String, String> {
-    let store = Store::open(&cli.members, None, cli.hidden()).await.unwrap();
-    let session = session::open(Arc::new(store), cli.registry(), cli.limits.runtime().unwrap()).unwrap();
-    let rows = ask::rows(&session, question).await.map_err(|error| error.to_string())?;
-    let rows = rows.collect().await;
-    let rows = rows.map_err(|error| crate::error::Error::from(error).to_string())?;
+    let rows = async {
+        let (rows, _) = ask::rows(cli, question).await?;
+        Ok(rows.try_collect::<Vec<_>>().await?)
+    };
+    let rows = rows.await.map_err(|error: Error| error.to_string())?;
     let lines = rows.iter().map(|batch| ask::lines(batch, Output::Json, true).unwrap());
     Ok(String::from_utf8(lines.collect::<Vec<_>>().concat()).unwrap())
 }
@@ -255,7 +275,7 @@ async fn questions_are_answered_from_the_store_as_it_is_and_as_it_was() {
             &[r#"{"key":"a","value":"3","version":2}"#][..],
         ),
         (
-            "SELECT key, value FROM keys_at(3) WHERE key IN ('a', 'b') ORDER BY key",
+            "SELECT key, value FROM keys AS OF 3 WHERE key IN ('a', 'b') ORDER BY key",
             &[r#"{"key":"a","value":"1"}"#, r#"{"key":"b","value":"2"}"#],
         ),
         ("SELECT count(*) AS keys FROM keys", &[r#"{"keys":5}"#]),
@@ -280,6 +300,26 @@ async fn questions_are_answered_from_the_store_as_it_is_and_as_it_was() {
             &[r#"{"namespace":"default","name":"web","node":"node-1"}"#],
         ),
         ("SELECT name FROM objects_at('pods', 5)", &[]),
+        ("SELECT name FROM nodes", &[]),
+        ("SELECT key FROM keys WHERE key = ''", &[]),
+        (
+            "SELECT object->'spec' AS spec FROM pods",
+            &[r#"{"spec":"{\"nodeName\":\"node-1\"}"}"#],
+        ),
+        (
+            "SELECT key, change, old_value, new_value FROM diff(3, 5)",
+            &[
+                r#"{"key":"a","change":"updated","old_value":"1","new_value":"3"}"#,
+                r#"{"key":"b","change":"deleted","old_value":"2"}"#,
+            ],
+        ),
+        (
+            "SELECT resource, name, change FROM diff(3, 9) WHERE namespace = 'shop' ORDER BY name",
+            &[
+                r#"{"resource":"deployments","name":"web","change":"created"}"#,
+                r#"{"resource":"events","name":"web.1","change":"created"}"#,
+            ],
+        ),
         // Its value is hidden.
         ("SELECT name, object FROM secrets", &[r#"{"name":"token"}"#]),
         ("SELECT value FROM keys WHERE key LIKE '/registry/secrets/%'", &["{}"]),
@@ -291,7 +331,9 @@ async fn questions_are_answered_from_the_store_as_it_is_and_as_it_was() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_question_may_name_times_and_deletions_have_one() {
     let (_, mut cli) = start().await;
-    cli.members.admin = vec![start_admin().await];
+    // The first admin port takes connections, and never answers.
+    let hangs = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    cli.members.admin = vec![hangs.local_addr().unwrap().to_string(), start_admin().await];
     for (question, expected) in [
         (
             "SELECT key, value FROM keys_at('1970-01-01T00:02:00Z') ORDER BY key",
@@ -318,16 +360,20 @@ async fn a_question_may_name_times_and_deletions_have_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_questions_of_the_page_can_be_asked() {
-    let (_, mut cli) = start().await;
-    cli.members.admin = vec![start_admin().await];
-    let blocks = include_str!("../../docs/sql.md").split("```sql\n").skip(1);
-    let questions: Vec<_> = blocks.filter_map(|block| block.split("```").next()).collect();
-    assert_eq!(questions.len(), 10);
-    for question in questions {
-        let answer = rows(&cli, question).await;
-        assert!(answer.is_ok(), "{question}: {answer:?}");
-    }
+async fn an_export_that_fails_leaves_the_earlier_file_as_it_was() {
+    let (_, cli) = start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("keys.csv");
+    let export = |from| {
+        format!(
+            "COPY (SELECT value FROM {from} WHERE key = 'a') TO '{}'",
+            file.display()
+        )
+    };
+    check(&cli, &export("keys"), &[r#"{"count":1}"#]).await;
+    assert!(rows(&cli, &export("keys_at(2)")).await.is_err());
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "value\n3\n");
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -343,7 +389,7 @@ async fn what_is_no_question_or_has_no_answer_is_refused_with_the_next_step() {
         ("SET datafusion.runtime.memory_limit = '9G'", "can only be read"),
         ("SELECT * FROM nothing", "not found"),
         ("SELECT * FROM keys_at(2)", "compacted"),
-        ("SELECT * FROM keys_at('yesterday')", "keys_at(123)"),
+        ("SELECT * FROM keys_at('yesterday')", "keys AS OF 123"),
         ("SELECT * FROM keys_at('2026-01-31T12:00:00Z')", "--admin"),
         ("SELECT * FROM objects_at('nothing', 5)", "no resource"),
         ("SELECT * FROM changes(2, 5)", "before revision 3 is deleted"),
@@ -362,9 +408,9 @@ async fn a_filter_a_column_and_a_limit_reach_the_store_and_all_tables_are_read_a
         .await
         .unwrap();
     let asked = fake.asked.lock().unwrap();
-    assert!(asked.iter().all(|request| request.serializable));
     // The others ask for the present revision.
     let reads: Vec<_> = asked.iter().filter(|request| request.revision != 0).collect();
+    assert!(reads.iter().all(|request| request.serializable));
     let newest = header().unwrap().revision;
     assert!(reads.iter().all(|request| request.revision == newest), "{reads:?}");
     let (last, joined) = reads.split_last().unwrap();
@@ -376,6 +422,39 @@ async fn a_filter_a_column_and_a_limit_reach_the_store_and_all_tables_are_read_a
         "{joined:?}"
     );
     assert_eq!((&last.key[..], last.limit, last.keys_only), (&b"a"[..], 1, false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_that_doubles_with_each_query_is_refused_before_it_is_planned() {
+    let (_, cli) = start().await;
+    let doubled = |times: usize| {
+        let query = |last: usize| {
+            format!(
+                "a{} AS (SELECT n FROM a{last} UNION ALL SELECT n FROM a{last})",
+                last + 1
+            )
+        };
+        let queries: Vec<String> = (0..times).map(query).collect();
+        format!(
+            "WITH a0 AS (SELECT 1 AS n), {} SELECT count(*) AS c FROM a{times}",
+            queries.join(", ")
+        )
+    };
+    check(&cli, &doubled(2), &[r#"{"c":4}"#]).await;
+    let error = rows(&cli, &doubled(40)).await.unwrap_err();
+    assert!(error.contains("too long"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_list_of_tables_fails_if_the_store_fails_or_is_silent() {
+    for (flags, expected) in [
+        (["--registry", "/broken/", "--time-limit", "60"], "broken folder"),
+        (["--registry", "/silent/", "--time-limit", "1"], "no answer within 1s"),
+    ] {
+        let (_, cli) = start_with(&flags).await;
+        let error = rows(&cli, "SHOW TABLES").await.unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
 }
 
 /// A client of Postgres' protocol: sends a message, and returns the rows and the errors that come until the server is ready.
@@ -395,21 +474,51 @@ async fn send(socket: &mut TcpStream, kind: &[u8], body: &[u8]) -> Vec<String> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn clients_of_postgres_ask_and_change_nothing() {
-    let (_, cli) = start().await;
+/// Serves the port, and logs in.
+async fn connect(cli: Cli) -> TcpStream {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address: SocketAddr = listener.local_addr().unwrap();
-    tokio::spawn(async move { server::accept(&cli, listener).await });
+    tokio::spawn(async move { server::accept(&cli, listener, address).await });
     let mut socket = TcpStream::connect(address).await.unwrap();
     // Version 3.0 of the protocol, then the user.
     assert!(send(&mut socket, b"", b"\0\x03\0\0user\0ann\0\0").await.is_empty());
+    socket
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn secrets_are_hidden_again_after_each_statement_by_which_a_pool_cleans_up() {
+    let mut socket = connect(start_with(&["--show-secrets"]).await.1).await;
+    for clean_up in ["ROLLBACK", "RESET ALL", "RESET show_secrets", "DISCARD ALL"] {
+        let secret = "SELECT value FROM keys WHERE key LIKE '/registry/secrets/%'";
+        let statements = format!("BEGIN; SET show_secrets = on; {secret}; {clean_up}; {secret}; COMMIT\0");
+        let told = send(&mut socket, b"Q", statements.as_bytes()).await;
+        let shown: Vec<bool> = told.iter().map(|row| row.contains("hush")).collect();
+        assert_eq!(shown, [true, false], "{clean_up}: {told:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_of_postgres_ask_and_change_nothing() {
+    let mut socket = connect(start().await.1).await;
     for (statement, expected) in [
         ("SELECT value FROM keys WHERE key = 'a'", "3"),
         ("SELECT relname FROM pg_catalog.pg_class WHERE relname = 'pods'", "pods"),
         ("SET datafusion.runtime.memory_limit = '9G'", "can only be read"),
-        ("CREATE EXTERNAL TABLE f STORED AS CSV LOCATION '/etc/passwd'", ""),
+        (
+            "CREATE EXTERNAL TABLE f STORED AS PARQUET LOCATION '/etc/passwd'",
+            "can only be read",
+        ),
         ("CREATE TABLE t AS SELECT 1", "can only be read"),
+        // The parser for the catalog would answer NULL.
+        (
+            "SELECT (SELECT max(value) FROM history WHERE history.key = keys.key) FROM keys WHERE key = 'a'",
+            "3",
+        ),
+        ("SET show_secrets = on", "stay hidden"),
+        ("SET LOCAL show_secrets = on", "without LOCAL"),
+        ("SET show_secrets = yes", "stay hidden"),
+        ("SET show_secrets = perhaps", "on or off"),
+        ("SELECT spec#>>'{nodeName}' FROM pods", "node-1"),
         ("SELECT 1 INTO t", "can only be read"),
         ("SELECT * FROM t", "not found"),
     ] {

@@ -84,7 +84,7 @@ pub fn plan_restore(backups: &[Manifest], point: Point) -> Result<RestorePlan<'_
 ///
 /// # Errors
 /// As [`plan_restore`]. `Key` if the point needs another key.
-pub(crate) fn plan_with_key<'a>(
+pub fn plan_with_key<'a>(
     backups: &'a [Manifest],
     point: Point,
     encryption: Option<&Encryption>,
@@ -119,7 +119,7 @@ pub(crate) fn plan_with_key<'a>(
 ///
 /// # Errors
 /// `NoBackup` names the gap, and the revision before it.
-pub(crate) fn check_no_gap(backups: &[Manifest]) -> Result<(), BackupError> {
+pub fn check_no_gap(backups: &[Manifest]) -> Result<(), BackupError> {
     // Without any plan, the restore has a better error.
     let Ok(plan) = plan_restore(backups, Point::Latest) else {
         return Ok(());

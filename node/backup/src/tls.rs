@@ -43,7 +43,10 @@ impl Tls {
     }
 
     /// For calls of the admin API, also without TLS.
-    pub(crate) fn connector(&self, connect: Duration) -> Result<HttpsConnector<HttpConnector>, BackupError> {
+    ///
+    /// # Errors
+    /// `Key` if a certificate, the private key or the host name cannot be used.
+    pub fn connector(&self, connect: Duration) -> Result<HttpsConnector<HttpConnector>, BackupError> {
         let mut roots = RootCertStore::empty();
         for authority in CertificateDer::pem_slice_iter(&self.authorities) {
             roots.add(authority.map_err(unusable)?).map_err(unusable)?;

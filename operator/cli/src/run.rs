@@ -28,6 +28,7 @@ use crate::sql;
 use crate::target::{self, Facts, Target};
 use crate::ui::Ui;
 use crate::view::members::Host;
+use crate::view::shards::suggested_splits;
 
 /// The largest YAML file. It has room for thousands of objects.
 const MAX_FILE: u64 = 4 * 1024 * 1024;
@@ -410,10 +411,11 @@ impl Supervised {
                     Some(name) => name,
                     None => only_cluster(&self.declared().await?.0, &self.namespace, ON_THIS_MACHINE)?.name_any(),
                 };
-                let (declared, _) = self.cluster_of(&name).await?;
+                let (declared, layouts) = self.cluster_of(&name).await?;
                 let cluster = declared.name_any();
                 let lines = self.client.why(&self.key(&cluster)).await;
-                let lines = self.found("RaftCluster", &cluster, lines)?.lines;
+                let mut lines = self.found("RaftCluster", &cluster, lines)?.lines;
+                lines.extend(layouts.iter().flat_map(suggested_splits));
                 #[cfg(feature = "kubernetes")]
                 if let Some(since) = unusual.since {
                     return day_two::explain_here(since, &unusual, &declared, lines).await;
@@ -451,8 +453,8 @@ impl Supervised {
             #[cfg(feature = "kubernetes")]
             Command::DayTwo(command) => {
                 let name = command.of_members().ok_or_else(day_two::only_in_kubernetes)?;
-                let (cluster, _) = self.cluster_of(name).await?;
-                day_two::run_here(*command, &cluster).await
+                let name = name.to_owned();
+                day_two::run_here(*command, async || Ok(self.cluster_of(&name).await?.0)).await
             }
             Command::Down => self.down().await,
             #[cfg(feature = "backup")]

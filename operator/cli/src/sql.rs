@@ -15,12 +15,14 @@ const FLAG: &str = "--endpoint";
 const VARIABLE: &str = "ETCDCTL_ENDPOINTS";
 /// Its flag for their admin ports, which know the revisions of times.
 const ADMIN_FLAG: &str = "--admin";
+/// Its flag for backups, which need no members.
+const BACKUP_FLAG: &str = "--backup";
 
-/// Whether `althing-sql` is told which members to ask.
+/// Whether `althing-sql` is told which members or backups to ask.
 pub(crate) fn names_members(arguments: &[OsString]) -> bool {
     let is_flag = |argument: &OsString| {
         let argument = argument.to_string_lossy();
-        argument == FLAG || argument.starts_with("--endpoint=")
+        [FLAG, BACKUP_FLAG].contains(&argument.split('=').next().unwrap_or_default())
     };
     std::env::var_os(VARIABLE).is_some() || arguments.iter().any(is_flag)
 }
@@ -48,6 +50,11 @@ pub(crate) fn start(arguments: &[OsString], members: &[String]) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_question_about_backups_needs_no_cluster() {
+        assert!(names_members(&["--backup=here".into(), "SELECT 1".into()]));
+    }
 
     #[test]
     fn the_program_hears_of_both_ports_of_each_member() {

@@ -1,6 +1,6 @@
 //! The fields of Kubernetes' objects: their numbers in protobuf, and their names in JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 /// A message in each line: its name, then `NAME=NUMBER:TYPE` for each field. A field without a type is text, `*` is before
@@ -17,6 +17,28 @@ static KINDS: LazyLock<BTreeMap<&str, Vec<Field>>> = LazyLock::new(|| {
         .map(|(name, fields)| (name, fields.split_whitespace().filter_map(Field::parse).collect()))
         .collect()
 });
+
+/// The kinds that have metadata, in the plural and in small letters, as resources are named.
+static RESOURCES: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+    let is_metadata = |field: &Field| field.holds == Type::Message("meta.v1.ObjectMeta");
+    let objects = KINDS.iter().filter(|(_, fields)| fields.iter().any(is_metadata));
+    let kinds = objects.filter_map(|(name, _)| name.rsplit('.').next());
+    kinds.map(|kind| plural(&kind.to_lowercase())).collect()
+});
+
+fn plural(kind: &str) -> String {
+    match kind.strip_suffix('y') {
+        Some(stem) => format!("{stem}ies"),
+        None if kind.ends_with("ss") => format!("{kind}es"),
+        None if kind.ends_with('s') => kind.to_owned(),
+        None => format!("{kind}s"),
+    }
+}
+
+/// Whether every Kubernetes has a resource of this name.
+pub(crate) fn is_built_in(resource: &str) -> bool {
+    RESOURCES.contains(resource)
+}
 
 /// A field of a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -123,6 +145,14 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn resources_are_named_as_kubectl_has_them() {
+        for name in ["pods", "endpoints", "ingresses", "networkpolicies", "csidrivers"] {
+            assert!(is_built_in(name), "{name}");
+        }
+        assert!(!is_built_in("keys"));
     }
 
     #[test]

@@ -3,17 +3,30 @@
 //! The API server stores custom resources as JSON. Built-in ones are protobuf: a mark, an envelope that names the kind, and
 //! in it the object, which says neither the names nor the types of its fields. `kinds` has those.
 
+mod differences;
 mod kinds;
 mod message;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use differences::differences;
+pub(crate) use kinds::is_built_in;
 use message::{Fields, Sent};
 use serde_json::{Map, Value};
 use std::fmt::Write;
 
 /// What begins an object in protobuf.
 const MARK: &[u8] = b"k8s\0";
+/// How the API server begins a Secret, in protobuf and as JSON.
+const SECRET: [&[u8]; 2] = [
+    b"k8s\0\n\x0c\n\x02v1\x12\x06Secret",
+    br#"{"kind":"Secret","apiVersion":"v1""#,
+];
+
+/// Whether a value is a Secret of Kubernetes.
+pub(crate) fn is_secret(value: &[u8]) -> bool {
+    SECRET.iter().any(|beginning| value.starts_with(beginning))
+}
 
 /// An object of Kubernetes; `None`: the value is something else.
 pub(crate) fn object(value: &[u8]) -> Option<Map<String, Value>> {
@@ -31,7 +44,10 @@ pub(crate) fn text(value: &[u8]) -> String {
     {
         return Value::Object(object).to_string();
     }
-    if let Ok(text) = str::from_utf8(value) {
+    // Clients of Postgres take a zero for the end of a text.
+    if let Ok(text) = str::from_utf8(value)
+        && !text.contains('\0')
+    {
         return text.to_owned();
     }
     value.iter().fold(String::from("\\x"), |mut text, byte| {

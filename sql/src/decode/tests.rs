@@ -55,12 +55,19 @@ fn of_an_unknown_kind_the_metadata_is_read() {
 }
 
 #[test]
+fn a_secret_is_known_by_its_value() {
+    assert!(is_secret(&enveloped("v1", "Secret", b"")));
+    assert!(!is_secret(&enveloped("v1", "ConfigMap", b"")));
+}
+
+#[test]
 fn values_are_shown_as_text_if_they_are_text() {
     for (value, shown) in [
         (&b"plain"[..], "plain"),
         (b"{\"kind\": \"Foo\"}", "{\"kind\": \"Foo\"}"),
         (b"", ""),
         (b"\xff\x00", "\\xff00"),
+        (b"a\0", "\\x6100"),
         // Not an envelope.
         (b"k8s\0\xff", "\\x6b387300ff"),
     ] {

@@ -1,6 +1,7 @@
 //! Points in the history of the store. Pure.
 
 use chrono::{DateTime, Utc};
+use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::logical_expr::Expr;
 use datafusion::scalar::ScalarValue;
 
@@ -18,11 +19,13 @@ impl Moment {
         if let ScalarValue::Int64(revision) = value {
             return revision.filter(|revision| *revision > 0).map(Moment::Revision);
         }
-        if let ScalarValue::TimestampNanosecond(Some(nanos), _) = value {
-            return Some(Moment::Time(DateTime::from_timestamp_nanos(*nanos)));
-        }
-        let time = DateTime::parse_from_rfc3339(value.try_as_str().flatten()?);
-        Some(Moment::Time(time.ok()?.to_utc()))
+        // As with a cast in SQL, a time without a zone is in UTC.
+        let is_time = value.try_as_str().is_some() || value.data_type().is_temporal();
+        let time = value.cast_to(&DataType::Timestamp(TimeUnit::Nanosecond, None));
+        let (true, Ok(ScalarValue::TimestampNanosecond(Some(nanos), _))) = (is_time, time) else {
+            return None;
+        };
+        Some(Moment::Time(DateTime::from_timestamp_nanos(nanos)))
     }
 }
 
@@ -37,6 +40,7 @@ mod tests {
         let noon = Moment::of(&lit("1970-01-01T12:00:00Z"));
         assert_eq!(noon, DateTime::from_timestamp(12 * 3600, 0).map(Moment::Time));
         assert_eq!(noon, Moment::of(&lit("1970-01-01T14:00:00+02:00")));
+        assert_eq!(noon, Moment::of(&lit("1970-01-01 12:00:00")));
         for argument in [
             lit(0_i64),
             lit("yesterday"),

@@ -1,20 +1,19 @@
 //! The table `keys`, and the function `keys_at`: every key with its value.
 
 use super::columns::{Column, Of};
-use super::{Asked, Source};
+use super::{Asked, KEY, Partition, Source, partitioned};
 use crate::decode;
+use crate::error::Error;
 use crate::filter::{self, Key};
-use crate::store::{At, Entry, Moment, Pages, Present, Store, Wanted};
+use crate::store::{Entry, Moment, View, Wanted};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
 use std::sync::Arc;
 
-const KEY: &str = "key";
 const VALUE: &str = "value";
 
 /// The keys of a store.
 #[derive(Debug)]
 pub(super) struct Keys {
-    pub(super) store: Arc<Store>,
     /// `None`: as they are now.
     pub(super) at: Option<Moment>,
 }
@@ -53,16 +52,13 @@ impl Source for Keys {
         filter::applied::<Key>(filter, KEY)
     }
 
-    fn rows(&self, asked: &Asked, present: Arc<Present>) -> Pages<Entry> {
+    async fn read(&self, asked: &Asked, view: &Arc<View>) -> Result<Vec<Partition<Entry>>, Error> {
+        let ranges = filter::intervals::<Key>(&asked.filters, KEY);
         let wanted = Wanted {
+            revision: view.at(self.at, &ranges).await?,
             values: asked.any(&[VALUE]),
             limit: asked.limit,
         };
-        let ranges = filter::intervals::<Key>(&asked.filters, KEY);
-        let at = At {
-            moment: self.at,
-            present,
-        };
-        self.store.entries(ranges, at, wanted)
+        partitioned(view, ranges, move |view, pieces| view.entries(pieces, wanted)).await
     }
 }

@@ -1,23 +1,26 @@
-//! A table for each resource of Kubernetes that has objects in the store.
+//! A table for each resource of Kubernetes.
 
 use super::columns::{Column, Of};
-use super::{Asked, HISTORY, KEYS, Source};
+use super::{Asked, HISTORY, KEYS, Partition, Source, partitioned};
 use crate::decode;
 use crate::error::Error;
 use crate::filter::{self, Interval, Key, Position};
-use crate::store::{At, Entry, Moment, Pages, Present, Store, Wanted};
+use crate::store::{Entry, Moment, Store, View, Wanted};
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown};
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
-use tokio::sync::OnceCell;
+use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
 
-/// Folders of the registry that are looked into: several times as many as a large cluster has resources. What has none of
-/// Kubernetes' keys could have any number.
-const FOLDERS_MAX: usize = 5_000;
+/// How long the list of resources is kept: a question about the catalog needs it for each table.
+const LIST_LIFETIME: Duration = Duration::from_secs(5);
+/// Built-in resources without namespaces that may have many objects. For the others, a filter by name alone reads all objects.
+const WITHOUT_NAMESPACES: [&str; 3] = ["namespaces", "nodes", "persistentvolumes"];
 
-const NAMESPACE: &str = "namespace";
+pub(super) const NAMESPACE: &str = "namespace";
 const NAME: &str = "name";
 /// The columns that need the object itself, and not only its key.
 const OF_OBJECTS: [&str; 4] = ["metadata", "spec", "status", "object"];
@@ -33,20 +36,20 @@ const RENAMED: [(&str, &str); 5] = [
 
 /// A kind of objects, and where they are.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Resource {
+pub(super) struct Resource {
     /// Its name in the plural, as kubectl has it.
-    name: String,
+    pub(super) name: String,
     /// The group of a custom resource, and of the few others that are stored by group.
     group: Option<String>,
     /// What the keys of its objects begin with.
     folder: String,
-    /// Whether its objects are in namespaces.
+    /// Whether its objects may be in namespaces.
     is_namespaced: bool,
 }
 
 impl Resource {
     /// The resource that an object belongs to, by its key; `None`: it is no object of Kubernetes.
-    fn of(registry: &str, key: &str) -> Option<Resource> {
+    pub(super) fn of(registry: &str, key: &str) -> Option<Resource> {
         let path: Vec<&str> = key.strip_prefix(registry)?.split('/').collect();
         let first = path.first()?;
         // A group has the name of a domain.
@@ -71,14 +74,35 @@ impl Resource {
         })
     }
 
+    /// The resource of this name that every Kubernetes has, also without objects.
+    fn built_in(registry: &str, name: &str) -> Option<Resource> {
+        let renamed = RENAMED.iter().find(|(_, known)| *known == name);
+        decode::is_built_in(name).then(|| Resource {
+            name: name.to_owned(),
+            group: None,
+            folder: format!("{registry}{}/", renamed.map_or(name, |(stored, _)| stored)),
+            is_namespaced: !WITHOUT_NAMESPACES.contains(&name),
+        })
+    }
+
+    /// What the keys of its objects in a namespace begin with.
+    pub(super) fn folder_of(&self, namespace: &[u8]) -> Key {
+        [self.folder.as_bytes(), namespace, b"/"].concat()
+    }
+
+    /// The namespace and the name of an object, by its key.
+    pub(super) fn names(&self, key: &[u8]) -> (Option<String>, String) {
+        let path = decode::text(key.strip_prefix(self.folder.as_bytes()).unwrap_or(key));
+        match path.split_once('/') {
+            Some((namespace, name)) => (Some(namespace.to_owned()), name.to_owned()),
+            None => (None, path),
+        }
+    }
+
     /// The keys of the objects that can pass the filters.
     fn ranges(&self, filters: &[Expr]) -> Vec<Interval<Key>> {
         let all = || vec![Interval::beginning_with(&*self.folder)];
-        let named = |column| {
-            let intervals = filter::intervals::<Key>(filters, column);
-            let names = intervals.iter().map(|interval| interval.single().cloned());
-            names.collect::<Option<Vec<Key>>>()
-        };
+        let named = |column| filter::listed(filters, column);
         let below = |folder: &[u8], names: &[Key]| -> Vec<Interval<Key>> {
             let keys = names.iter().map(|name| [folder, &name[..]].concat());
             keys.map(Interval::one).collect()
@@ -90,9 +114,7 @@ impl Resource {
         let Some(namespaces) = named(NAMESPACE) else {
             return all();
         };
-        let folders = namespaces
-            .iter()
-            .map(|namespace| [self.folder.as_bytes(), &namespace[..], b"/"].concat());
+        let folders = namespaces.iter().map(|namespace| self.folder_of(namespace));
         let ranges = folders.flat_map(|folder| match &names {
             Some(names) => below(&folder, names),
             None => vec![Interval::beginning_with(folder)],
@@ -112,7 +134,8 @@ fn by_name(resources: impl IntoIterator<Item = Resource>) -> BTreeMap<String, Re
         }
     }
     for resource in custom {
-        let is_taken = tables.contains_key(&resource.name) || [KEYS, HISTORY].contains(&&*resource.name);
+        let name = &*resource.name;
+        let is_taken = tables.contains_key(name) || [KEYS, HISTORY].contains(&name) || decode::is_built_in(name);
         let name = match &resource.group {
             Some(group) if is_taken => format!("{}.{group}", resource.name),
             Some(_) | None => resource.name.clone(),
@@ -122,62 +145,97 @@ fn by_name(resources: impl IntoIterator<Item = Resource>) -> BTreeMap<String, Re
     tables
 }
 
-/// The resources of a store. They are looked for when a statement first names one.
-#[derive(Debug)]
-pub(crate) struct Resources {
+/// The resources that have objects, by the names of their tables.
+type List = BTreeMap<String, Resource>;
+
+/// The resource of a table. `NAME.GROUP` names it also if the list has it under its short name.
+fn resource_of(list: &List, table: &str) -> Option<Resource> {
+    let in_full = || {
+        let (name, group) = table.split_once('.')?;
+        list.values()
+            .find(|resource| resource.name == name && resource.group.as_deref() == Some(group))
+    };
+    list.get(table).or_else(in_full).cloned()
+}
+
+/// The resources of a store.
+pub(super) struct Resources {
     store: Arc<Store>,
     /// What all keys of the API server begin with.
-    registry: String,
-    found: OnceCell<BTreeMap<String, Resource>>,
+    pub(super) registry: Arc<str>,
+    /// The last list, and when it was made.
+    listed: Mutex<Option<(Instant, Arc<List>)>>,
+}
+
+impl fmt::Debug for Resources {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Resources").field(&self.registry).finish()
+    }
 }
 
 impl Resources {
-    pub(crate) fn new(store: Arc<Store>, registry: String) -> Self {
+    pub(super) fn new(store: Arc<Store>, registry: &str) -> Self {
         Self {
             store,
-            registry,
-            found: OnceCell::new(),
+            registry: registry.into(),
+            listed: Mutex::default(),
         }
     }
 
-    /// All of them, by the names of their tables.
-    pub(crate) async fn all(&self) -> Result<&BTreeMap<String, Resource>, Error> {
-        self.found.get_or_try_init(|| self.find()).await
+    pub(super) async fn has(&self, name: &str) -> Result<bool, Error> {
+        Ok(decode::is_built_in(name) || resource_of(self.listed().await?.as_ref(), name).is_some())
     }
 
-    /// Looks at the first key of each folder.
-    async fn find(&self) -> Result<BTreeMap<String, Resource>, Error> {
-        let (mut rest, mut found) = (Interval::beginning_with(&*self.registry), Vec::new());
-        for _ in 0..FOLDERS_MAX {
-            let (_, Some(key)) = self.store.look(&rest).await? else {
-                break;
-            };
-            rest.start = key.next();
-            if let Some(resource) = Resource::of(&self.registry, &String::from_utf8_lossy(&key)) {
-                let folder = Interval::beginning_with(&*resource.folder);
-                rest.start = folder.end.unwrap_or(rest.start);
-                found.push(resource);
-            }
+    /// Those that have objects now.
+    pub(super) async fn listed(&self) -> Result<Arc<List>, Error> {
+        let mut listed = self.listed.lock().await;
+        if let Some((_, list)) = listed.as_ref().filter(|(made, _)| made.elapsed() < LIST_LIFETIME) {
+            return Ok(Arc::clone(list));
         }
-        Ok(by_name(found))
+        let view = View::of(&self.store);
+        let revision = view.newest(&[self.keys()]).await?;
+        let list = Arc::new(self.find(&view, revision).await?);
+        *listed = Some((Instant::now(), Arc::clone(&list)));
+        Ok(list)
     }
 
-    /// The objects of the resource with this name; `at`: `None` as they are now.
-    pub(super) fn objects(self: &Arc<Self>, name: &str, at: Option<Moment>) -> Objects {
-        Objects {
-            resources: Arc::clone(self),
-            name: name.to_owned(),
-            at,
+    fn keys(&self) -> Interval<Key> {
+        Interval::beginning_with(&*self.registry)
+    }
+
+    /// Those that have objects at a revision.
+    pub(super) async fn find(&self, view: &View, revision: i64) -> Result<List, Error> {
+        let resource = |key: &Key| Resource::of(&self.registry, &String::from_utf8_lossy(key));
+        let behind = |key: &Key| {
+            let end = resource(key).and_then(|resource| Interval::beginning_with(resource.folder).end);
+            // A key that is no text may lie behind the folder that it is shown in.
+            end.unwrap_or_default().max(key.next())
+        };
+        let keys = view.first_keys(self.keys(), revision, behind).await?;
+        Ok(by_name(keys.iter().filter_map(resource)))
+    }
+
+    /// The resource of a table. A built-in one is not looked for, so the user needs no permission for other objects.
+    async fn named(&self, name: &str, view: &View, at: Option<Moment>) -> Result<Resource, Error> {
+        if let Some(resource) = Resource::built_in(&self.registry, name) {
+            return Ok(resource);
         }
+        // The present comes first: in the past, another group may have had the short name.
+        let mut found = resource_of(self.listed().await?.as_ref(), name);
+        if found.is_none() && at.is_some() {
+            found = resource_of(&self.find(view, view.at(at, &[]).await?).await?, name);
+        }
+        found.ok_or_else(|| Error::NoResource(name.to_owned()))
     }
 }
 
 /// The objects of a resource.
 #[derive(Debug)]
 pub(super) struct Objects {
-    resources: Arc<Resources>,
-    name: String,
-    at: Option<Moment>,
+    pub(super) resources: Arc<Resources>,
+    pub(super) name: String,
+    /// `None`: as they are now.
+    pub(super) at: Option<Moment>,
 }
 
 /// An object, as far as it is asked for.
@@ -190,12 +248,7 @@ pub(super) struct Object {
 
 impl Object {
     fn of(resource: &Resource, entry: &Entry) -> Object {
-        let path = entry.key.strip_prefix(resource.folder.as_bytes()).unwrap_or(&entry.key);
-        let path = decode::text(path);
-        let (namespace, name) = match path.split_once('/') {
-            Some((namespace, name)) => (Some(namespace.to_owned()), name.to_owned()),
-            None => (None, path),
-        };
+        let (namespace, name) = resource.names(&entry.key);
         Object {
             namespace,
             name,
@@ -245,35 +298,23 @@ impl Source for Objects {
     ];
 
     fn applied(&self, filter: &Expr) -> TableProviderFilterPushDown {
-        let narrows = |column| filter::applied::<Key>(filter, column) != TableProviderFilterPushDown::Unsupported;
-        if narrows(NAMESPACE) || narrows(NAME) {
-            TableProviderFilterPushDown::Inexact
-        } else {
-            TableProviderFilterPushDown::Unsupported
-        }
+        filter::narrows(filter, &[NAMESPACE, NAME])
     }
 
-    fn rows(&self, asked: &Asked, present: Arc<Present>) -> Pages<Object> {
-        let (resources, name, asked) = (Arc::clone(&self.resources), self.name.clone(), asked.clone());
-        let at = At {
-            moment: self.at,
-            present,
+    async fn read(&self, asked: &Asked, view: &Arc<View>) -> Result<Vec<Partition<Object>>, Error> {
+        let resource = self.resources.named(&self.name, view, self.at).await?;
+        let ranges = resource.ranges(&asked.filters);
+        let wanted = Wanted {
+            revision: view.at(self.at, &ranges).await?,
+            values: asked.any(&OF_OBJECTS),
+            limit: asked.limit,
         };
-        let objects = async move {
-            let Some(resource) = resources.all().await?.get(&name).cloned() else {
-                return Err(Error::NoResource(name));
-            };
-            let wanted = Wanted {
-                values: asked.any(&OF_OBJECTS),
-                limit: asked.limit,
-            };
-            let entries = resources.store.entries(resource.ranges(&asked.filters), at, wanted);
-            Ok(entries.map_ok(move |entries| {
-                let objects = entries.iter().map(|entry| Object::of(&resource, entry));
-                objects.collect::<Vec<_>>()
-            }))
+        let read = move |view: &Arc<View>, pieces: &[_]| {
+            let resource = resource.clone();
+            let objects = move |entries: Vec<Entry>| entries.iter().map(|entry| Object::of(&resource, entry)).collect();
+            view.entries(pieces, wanted).map_ok(objects).boxed()
         };
-        stream::once(objects).try_flatten().boxed()
+        partitioned(view, ranges, read).await
     }
 }
 
@@ -368,5 +409,15 @@ mod tests {
         ] {
             assert_eq!(resource.ranges(&filters), expected, "{filters:?}");
         }
+    }
+
+    #[test]
+    fn a_resource_can_always_be_named_with_its_group() {
+        let [one, other] = ["/r/a.io/clusters/x", "/r/b.io/clusters/x"].map(|key| Resource::of("/r/", key));
+        let list = by_name([one.clone(), other.clone()].into_iter().flatten());
+        assert_eq!(resource_of(&list, "clusters"), one);
+        assert_eq!(resource_of(&list, "clusters.a.io"), one);
+        assert_eq!(resource_of(&list, "clusters.b.io"), other);
+        assert_eq!(resource_of(&list, "clusters.c.io"), None);
     }
 }

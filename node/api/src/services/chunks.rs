@@ -13,6 +13,17 @@ use std::sync::Arc;
 /// Bytes of a chunk, unless a single key has more. Each chunk costs a read; above this size the read costs less than the
 /// transfer.
 const CHUNK_BYTES: u64 = 1 << 20;
+/// Keys of a chunk, about, if they are small. They are listed under the store's lock, and encoded on the thread of the event loop.
+/// Puts wait for both.
+const CHUNK_KEYS: u64 = 1_000;
+/// The least that a chunk may have: no key takes less than a thousandth of this.
+const CHUNK_BYTES_MIN: u64 = 32 << 10;
+
+/// Bytes of the next chunk, after one of at most so many bytes had so many keys. A limit of keys would be simpler, but then
+/// all shards would be asked for each chunk.
+fn next_bytes(bytes: u64, keys: usize) -> u64 {
+    (bytes * CHUNK_KEYS / keys.max(1) as u64).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES)
+}
 
 /// What is left of a range.
 pub(super) struct Chunks {
@@ -92,6 +103,7 @@ impl Chunks {
         match rest {
             Some(rest) if self.range.limit != Some(0) => {
                 self.range.keys = rest;
+                self.range.bytes_max = self.range.bytes_max.map(|bytes| next_bytes(bytes, found.kvs.len()));
                 return Ok(pb::RangeResponse {
                     header: None,
                     more: false,
@@ -114,5 +126,22 @@ impl Chunks {
         };
         let (_, found) = self.keyspace.range(range, self.consistency).await?;
         Ok(found.count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chunks_shrink_for_small_keys_and_grow_again_for_large_ones() {
+        for (bytes, keys, next) in [
+            (CHUNK_BYTES, 16_000, 64 << 10),
+            (CHUNK_BYTES, 100_000, CHUNK_BYTES_MIN),
+            (64 << 10, 1_000, 64 << 10),
+            (64 << 10, 1, CHUNK_BYTES),
+        ] {
+            assert_eq!(next_bytes(bytes, keys), next, "{bytes} {keys}");
+        }
     }
 }

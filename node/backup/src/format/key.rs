@@ -50,7 +50,8 @@ impl Key {
     }
 
     /// What the manifest says of a backup with this key.
-    pub(crate) fn encryption(&self) -> Encryption {
+    #[must_use]
+    pub fn encryption(&self) -> Encryption {
         Encryption {
             key_id: self.id.clone(),
         }

@@ -35,6 +35,11 @@ pub(crate) fn node_args(
     flag("advertise-client", ports.client_url());
     flag("advertise-peer", ports.peer_address());
     flag("advertise-admin", ports.admin_url());
+    // The member's own admin page follows keys at the client port.
+    flag(
+        "cors",
+        format!("{},http://localhost:{}", ports.admin_url(), ports.admin),
+    );
     if !peers.is_empty() {
         flag("initial-peers", peers.join(","));
     }
@@ -116,6 +121,7 @@ mod tests {
             --advertise-client http://127.0.0.1:2389
             --advertise-peer 127.0.0.1:2390
             --advertise-admin http://127.0.0.1:2391
+            --cors http://127.0.0.1:2391,http://localhost:2391
             --initial-peers 127.0.0.1:2380
             --otlp-endpoint http://127.0.0.1:4317
             --trace-sample-ratio 0.5

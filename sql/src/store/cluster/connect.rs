@@ -1,34 +1,37 @@
 //! Connects to a member, as `althing kv` does, and logs a user in.
 
-use super::Store;
-use crate::error::{Error, cause};
+use super::{Cluster, Member};
+use crate::error::{Error, cause, read_file};
+use althing_backup::tls::Tls;
 use althing_proto::etcdserverpb::AuthenticateRequest;
 use althing_proto::etcdserverpb::auth_client::AuthClient;
 use clap::Args;
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
-use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use std::fmt;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tonic::transport::{Endpoint, Uri};
 
+/// The keyspace of clients that name none.
+const DEFAULT_KEYSPACE: &str = "default";
 /// Time limit for connecting: short, because there are other members to ask.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A member that is gone without closing its connection is noticed after these two. An etcd ends connections that ask more
 /// often than every 5 s.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Bytes that a member may send ahead of what a partition has taken: a quarter of a chunk.
+const STREAM_WINDOW: u32 = 256 << 10;
+/// The same for a connection: the most that HTTP/2 allows. With less, the streams that a join does not read yet would use it up,
+/// and stop the stream that the join waits for.
+const CONNECTION_WINDOW: u32 = i32::MAX as u32;
 
 /// The members to ask, and what they are shown. Flags and variables are those of `althing kv` and of etcdctl.
 #[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "The cluster")]
 pub(crate) struct Members {
-    /// Client ports of members, or of an etcd: the first one that answers is used
+    /// Client ports of members, or of an etcd. Name all of them: followers are asked before leaders
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -40,7 +43,7 @@ pub(crate) struct Members {
     /// One of their keyspaces, by its name [default: what the address means]
     #[arg(long, value_name = "NAME")]
     pub(crate) keyspace: Option<String>,
-    /// Admin ports of members, for questions that name a time. They also need --keyspace, unless it is `default`
+    /// Admin ports of members, which know the shards and the revisions of times. They also need --keyspace, unless it is `default`
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub(crate) admin: Vec<String>,
     /// The authority of their certificates, for addresses with https://
@@ -104,13 +107,6 @@ impl fmt::Debug for Login {
     }
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(file).map_err(|source| Error::File {
-        path: file.to_owned(),
-        source,
-    })
-}
-
 /// The URL of an address, which is `HOST:PORT` or a URL.
 pub(super) fn url(address: &str) -> String {
     if address.contains("://") {
@@ -121,67 +117,38 @@ pub(super) fn url(address: &str) -> String {
 }
 
 impl Members {
-    /// Connects to the first member that answers.
-    pub(super) async fn connect(&self) -> Result<Channel, Error> {
+    /// The name of the keyspace.
+    pub(crate) fn keyspace(&self) -> &str {
+        self.keyspace.as_deref().unwrap_or(DEFAULT_KEYSPACE)
+    }
+
+    pub(super) fn connect(&self) -> Result<Vec<Member>, Error> {
         let tls = self.tls()?;
-        let mut causes = Vec::new();
-        for address in &self.endpoint {
-            let connected = match self.reach(address, &tls) {
-                Ok(endpoint) => endpoint.connect().await,
-                Err(error) => Err(error),
-            };
-            match connected {
-                Ok(channel) => return Ok(channel),
-                Err(error) => causes.push(format!("{address}: {}", cause(&error))),
-            }
-        }
-        Err(Error::Unreachable { causes })
+        let member = |address: &String| match self.reach(address, &tls) {
+            Ok(endpoint) => Ok(Member {
+                address: address.clone(),
+                channel: endpoint.connect_lazy(),
+            }),
+            Err(error) => Err(Error::Unreachable(vec![format!("{address}: {}", cause(&error))])),
+        };
+        self.endpoint.iter().map(member).collect()
     }
 
-    /// Connects to admin ports. It shows no certificate: they refuse that of a client, and reading needs none by default.
-    pub(super) fn admin_connector(&self) -> Result<HttpsConnector<HttpConnector>, Error> {
-        let mut roots = RootCertStore::empty();
-        if let Some(file) = &self.cacert {
-            let authorities = read(file)?;
-            let authorities = CertificateDer::pem_slice_iter(&authorities).map_while(Result::ok);
-            // What is no certificate has signed nothing, so the handshake fails.
-            roots.add_parsable_certificates(authorities);
-        }
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("invariant: ring has cipher suites for these versions")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let mut tcp = HttpConnector::new();
-        // The layer above it speaks HTTPS.
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let mut connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
-        let host = self.server_name.clone().map(ServerName::try_from);
-        if let Some(Ok(host)) = host {
-            connector = connector.with_server_name_resolver(FixedServerNameResolver::new(host));
-        }
-        Ok(connector.enable_http1().wrap_connector(tcp))
-    }
-
-    fn tls(&self) -> Result<ClientTlsConfig, Error> {
-        let mut tls = ClientTlsConfig::new();
-        if let Some(file) = &self.cacert {
-            tls = tls.ca_certificate(Certificate::from_pem(read(file)?));
-        }
-        if let (Some(cert), Some(key)) = (&self.cert, &self.key) {
-            tls = tls.identity(Identity::from_pem(read(cert)?, read(key)?));
-        }
-        if let Some(host) = &self.server_name {
-            tls = tls.domain_name(host);
-        }
-        Ok(tls)
+    pub(super) fn tls(&self) -> Result<Tls, Error> {
+        let read = |file: &Option<PathBuf>| file.as_deref().map(read_file).transpose();
+        Ok(Tls {
+            authorities: read(&self.cacert)?.unwrap_or_default(),
+            identity: read(&self.cert)?.zip(read(&self.key)?),
+            host: self.server_name.clone(),
+        })
     }
 
     /// How to reach an address.
-    fn reach(&self, address: &str, tls: &ClientTlsConfig) -> Result<Endpoint, tonic::transport::Error> {
+    fn reach(&self, address: &str, tls: &Tls) -> Result<Endpoint, tonic::transport::Error> {
         let mut endpoint = Endpoint::from_shared(url(address))?
             .connect_timeout(CONNECT_TIMEOUT)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
         let scheme = endpoint.uri().scheme_str().unwrap_or("http").to_owned();
@@ -192,33 +159,29 @@ impl Members {
             endpoint = endpoint.origin(origin);
         }
         if scheme == "https" {
-            endpoint = endpoint.tls_config(tls.clone())?;
+            endpoint = endpoint.tls_config(tls.for_clients())?;
         }
         Ok(endpoint)
     }
 }
 
-impl Store {
-    /// Logs the user in, if there is one.
-    pub(super) async fn log_in(&self) -> Result<(), Error> {
+impl Cluster {
+    /// Logs the user in, if there is one. The old token stays until there is a new one: a request of another partition that had none
+    /// would have the rights of this program's certificate.
+    pub(super) async fn log_in(&self, member: usize) -> Result<(), Error> {
         let Some(login) = &self.login else { return Ok(()) };
-        let request = AuthenticateRequest {
+        let request = self.anonymous(AuthenticateRequest {
             name: login.name.clone(),
             password: login.password.clone(),
-        };
-        // Without the old token, which the store may refuse.
-        *login.token.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        let answer = match AuthClient::new(self.channel.clone())
-            .authenticate(self.request(request))
-            .await
-        {
+        });
+        let mut client = AuthClient::new(self.members[member].channel.clone());
+        let answer = match client.authenticate(request).await {
             // It needs no token, as with etcdctl.
             Err(status) if status.message().contains("authentication is not enabled") => return Ok(()),
-            answer => answer.map_err(|status| Error::refused(&status))?,
+            answer => answer.map_err(|status| self.failed(member, &status))?,
         };
-        // A token that is no text would be refused as none.
-        let token = answer.into_inner().token.parse().ok();
-        *login.token.lock().unwrap_or_else(PoisonError::into_inner) = token;
+        let token = answer.into_inner().token.parse().map_err(|_| Error::NoUser)?;
+        *login.token.lock().unwrap_or_else(PoisonError::into_inner) = Some(token);
         Ok(())
     }
 }

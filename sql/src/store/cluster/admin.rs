@@ -1,0 +1,139 @@
+//! What admin ports say of a keyspace: its shards, and which revision there was at a time. An etcd has no such port.
+
+use super::connect::{CONNECT_TIMEOUT, Members, url};
+use super::in_turn;
+use super::routes::Shard;
+use crate::error::{Error, cause};
+use crate::store::marks::Marks;
+use althing_admin::retention::{RevisionAnswer, RevisionQuery};
+use althing_admin::text::read_key;
+use althing_admin::{KeyspaceList, Partitioning, Problem, RevisionSource, ShardInfo, paths};
+use althing_backup::tls::Tls;
+use bytes::Bytes;
+use futures::StreamExt;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::transport::Uri;
+
+/// Time limit for an answer, which members have in memory.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Largest answer in bytes: a shard has some hundred, and a cluster at most 16384 shards.
+const ANSWER_MAX: usize = 16 << 20;
+
+/// The admin ports of members.
+pub(super) struct Admins {
+    http: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
+    urls: Vec<String>,
+    keyspace: String,
+}
+
+impl Admins {
+    /// Those that the command line names.
+    pub(super) fn of(members: &Members) -> Result<Self, Error> {
+        let mut client = Client::builder(TokioExecutor::new());
+        // The port has few places.
+        client.pool_max_idle_per_host(0);
+        // Admin ports refuse the certificate of a client, and reading needs none by default.
+        let tls = Tls {
+            identity: None,
+            ..members.tls()?
+        };
+        Ok(Self {
+            http: client.build(tls.connector(CONNECT_TIMEOUT)?),
+            urls: members.admin.iter().map(|address| url(address)).collect(),
+            keyspace: members.keyspace().to_owned(),
+        })
+    }
+
+    pub(super) async fn marks(&self) -> Result<Marks, Error> {
+        if self.urls.is_empty() {
+            return Err(Error::NoAdmin);
+        }
+        let answer = self.ask(&RevisionQuery::default().path(&self.keyspace)).await;
+        marks(&answer.map_err(Error::NoMarks)?)
+    }
+
+    /// The shards in the order of their keys; `None`: they are not known, or have hash slots, which etcd's API cannot name.
+    pub(super) async fn shards(&self) -> Option<Vec<Shard>> {
+        let list: KeyspaceList = serde_json::from_slice(&self.ask(paths::KEYSPACES).await.ok()?).ok()?;
+        let keyspace = list.keyspaces.iter().find(|found| found.name == self.keyspace)?;
+        let shard = |info| shard(info, keyspace.source);
+        let shards: Vec<Shard> = match keyspace.partitioning {
+            Partitioning::Range { .. } => keyspace.shards.iter().map(shard).collect::<Option<_>>()?,
+            Partitioning::Hash { .. } => return None,
+        };
+        let are_in_order = shards.is_sorted_by(|one, next| one.start < next.start);
+        (are_in_order && !shards.is_empty()).then_some(shards)
+    }
+
+    /// The first answer. If it is a refusal, the other members would refuse too.
+    async fn ask(&self, path: &str) -> Result<Bytes, String> {
+        let mut causes = Vec::new();
+        let mut calls = Vec::new();
+        for url in &self.urls {
+            calls.push(async move { (url, self.get(&format!("{}{path}", url.trim_end_matches('/'))).await) });
+        }
+        let mut answers = in_turn(calls.into_iter());
+        while let Some((url, answer)) = answers.next().await {
+            match answer {
+                Ok(answer) => return Ok(answer),
+                Err(cause) => causes.push(format!("{url}: {cause}")),
+            }
+        }
+        Err(causes.join("\n  "))
+    }
+
+    async fn get(&self, url: &str) -> Result<Bytes, String> {
+        let url: Uri = url.parse().map_err(|_| "that is no URL".to_owned())?;
+        let exchange = async {
+            let answer = self.http.get(url).await.map_err(|error| cause(&error))?;
+            let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
+            Ok::<_, String>(body.map_err(|error| cause(&*error))?.to_bytes())
+        };
+        let answer = timeout(ANSWER_TIMEOUT, exchange).await;
+        answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_TIMEOUT:?}")))
+    }
+}
+
+fn shard(info: &ShardInfo, source: RevisionSource) -> Option<Shard> {
+    let id = |id: &String| u64::from_str_radix(id, 16).ok();
+    Some(Shard {
+        start: read_key(&info.start).ok()?,
+        leader: info.leader.as_ref().and_then(id),
+        voters: info.voters.iter().filter_map(id).collect(),
+        is_sequenced: source == RevisionSource::Sequenced,
+    })
+}
+
+/// What an admin port answers: marks, or why there are none.
+fn marks(answer: &[u8]) -> Result<Marks, Error> {
+    if let Ok(Problem { message, .. }) = serde_json::from_slice(answer) {
+        return Err(Error::NoMarks(message));
+    }
+    match serde_json::from_slice::<RevisionAnswer>(answer) {
+        Ok(answer) => Ok(Marks(answer.marks)),
+        Err(_) => Err(Error::NoMarks("--admin names another port".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_marks_the_reason_is_said() {
+        let problem = r#"{"reason": "Conflict", "message": "it retains no history", "leader": null}"#;
+        for (answer, expected) in [
+            (problem, "it retains no history"),
+            ("404 page not found", "another port"),
+        ] {
+            let error = marks(answer.as_bytes()).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}
