@@ -8,13 +8,16 @@
 // with a quorum finds the present revision before the next one. Once the cache has come there, nothing was missing when it
 // asked.
 //
+// A keyspace that is dropped and made again has the same cluster id, and counts its revisions anew. So that read also compares the
+// prefix at the cache's revision with what is held: the number of keys, and one key. It follows a broken watch too.
+//
 // Revisions are plain numbers: at a million writes a second, the 2^53 that are exact last for centuries.
 
 /** Keys in a page of a list. With small values a page has some hundred KiB. */
 const PAGE_KEYS = 1000;
 
-/** What an entry costs besides its characters: two strings and a place in a map. */
-const ENTRY_BYTES = 100;
+/** What an entry costs besides its characters: three strings and a place in two maps. */
+const ENTRY_BYTES = 200;
 
 /** Most bytes of a character in memory. */
 const CHAR_BYTES = 2;
@@ -22,13 +25,13 @@ const CHAR_BYTES = 2;
 /** Longest pause after the first failure in milliseconds. Each further failure doubles it, up to the second number. */
 const PAUSES = [250, 30_000];
 
-/** The code of gRPC for a revision that is compacted. */
+/** The code of gRPC for a revision that is compacted, or lies in the future. */
 const OUT_OF_RANGE = 11;
 
 const UTF8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
-/** A prefix of which nothing is known. */
-const NOTHING = { entries: new Map(), bytes: 0, revision: 0 };
+/** A prefix of which nothing is known. `written` has the revision of each key, by its base64: as text, two keys may be the same. */
+const NOTHING = { entries: new Map(), written: new Map(), bytes: 0, revision: 0 };
 
 /** The state of a cache that has asked nothing yet. */
 export function begin(prefix, maxBytes) {
@@ -54,14 +57,21 @@ function listAgain(state) {
   return { ...state, step: 'list', from: state.range.key, draft: NOTHING };
 }
 
+/** Whether a check asks for the newest key, or for the first. The member sorts the prefix for the newest, so only a failure is worth it. */
+const wantsNewest = ({ failures }) => failures > 0;
+
 /** The next request: the path of the method, and the body. */
-export function ask({ step, range, from, draft, held }) {
+export function ask(state) {
+  const { step, range, from, draft, held } = state;
   if (step === 'list') {
     // Revision 0 means the present one.
     const page = { ...range, key: from, limit: PAGE_KEYS, revision: draft.revision };
     return { path: 'kv/range', body: JSON.stringify(page) };
   }
-  if (step === 'check') return { path: 'kv/range', body: JSON.stringify({ ...range, limit: 1, keys_only: true }) };
+  if (step === 'check') {
+    const order = wantsNewest(state) ? { sort_target: 'MOD', sort_order: 'DESCEND' } : {};
+    return { path: 'kv/range', body: JSON.stringify({ ...range, revision: held.revision, limit: 1, keys_only: true, ...order }) };
+  }
   const watch = { ...range, start_revision: held.revision + 1, fragment: true };
   // The second request is answered once the watch has sent everything up to then.
   return { path: 'watch', body: JSON.stringify({ create_request: watch }) + JSON.stringify({ progress_request: {} }) };
@@ -89,6 +99,14 @@ export function timeIsUp(state) {
   if (state.step !== 'watch') return failed(state, 'no answer came in time');
   const next = { ...state, step: 'check' };
   return state.held.revision < state.present.revision ? failed(next, 'the member is behind the others') : next;
+}
+
+/**
+ * The state for another try after a failure. After a watch that had worked, the cache first checks what it holds. Not after each
+ * failure: behind a load balancer that takes a good and a bad member in turn, all watches would get the bad one.
+ */
+export function again(state) {
+  return state.step === 'watch' && state.failures === 1 ? { ...state, step: 'check' } : state;
 }
 
 function tooLarge(state) {
@@ -122,9 +140,19 @@ function takePage(state, { header, kvs = [], more }, asked) {
   return { ...next, draft, from: btoa(`${atob(kvs.at(-1).key)}\0`), error: null };
 }
 
-function takeCheck(state, { header }, asked) {
-  const found = present(header, asked);
-  if (found.cluster !== state.present.cluster || found.revision < state.held.revision) return replaced(state);
+/** Whether the answer to a check fits what is held. */
+function fits(state, { count = 0, kvs: [kv] = [] }) {
+  const { written } = state.held;
+  if (Number(count) !== written.size) return false;
+  if (!kv) return true;
+  const revision = Number(kv.mod_revision);
+  if (written.get(kv.key) !== revision) return false;
+  return !wantsNewest(state) || [...written.values()].every(other => other <= revision);
+}
+
+function takeCheck(state, answer, asked) {
+  const found = present(answer.header, asked);
+  if (found.cluster !== state.present.cluster || found.revision < state.held.revision || !fits(state, answer)) return replaced(state);
   return hold({ ...state, step: 'watch', present: found }, state.held);
 }
 
@@ -146,19 +174,22 @@ function takeNews(state, { header, created, canceled, compact_revision: compacte
 /** What is held after some events. */
 function change(held, events) {
   const entries = new Map(held.entries);
+  const written = new Map(held.written);
   let { bytes } = held;
   for (const { type, kv } of events) {
     const key = text(kv.key);
     if (entries.has(key)) bytes -= size(key, entries.get(key));
     if (type === 'DELETE') {
       entries.delete(key);
+      written.delete(kv.key);
     } else {
       const value = text(kv.value ?? '');
       entries.set(key, value);
+      written.set(kv.key, Number(kv.mod_revision));
       bytes += size(key, value);
     }
   }
-  return { ...held, entries, bytes };
+  return { ...held, entries, written, bytes };
 }
 
 function size(key, value) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
-import { ask, begin, changes, failed, pause, take, timeIsUp } from './state.js';
+import { again, ask, begin, changes, failed, pause, take, timeIsUp } from './state.js';
 import { base64 } from './testing.js';
 
 const at = revision => ({ cluster_id: '12', revision: String(revision) });
@@ -10,6 +10,8 @@ const put = (key, value, revision) => ({
 });
 const deleted = (key, revision) => ({ type: 'DELETE', kv: { key: base64(key), mod_revision: String(revision) } });
 const page = (revision, entries, more) => ({ header: at(revision), kvs: entries.map(([key, value]) => put(key, value, 1).kv), more });
+/** The answer to a check. By default it fits `LISTED`. */
+const checked = (revision, count = 2, key = 'f/a', written = 1) => ({ header: at(revision), count: String(count), kvs: [put(key, '', written).kv] });
 const news = result => ({ result: { header: at(0), ...result } });
 
 /** Most bytes in these tests: there is room for a few entries. */
@@ -46,21 +48,21 @@ test('after each answer the cache holds one revision, and knows what to ask next
     ['a new watch', [...LISTED, CREATED], [a, b], 5, 1, 'watch from 6', null],
     ['news without changes', [...LISTED, CREATED, news({ header: at(8) })], [a, b], 8, 1, 'watch from 9', null],
     ['a watch whose time is up', [...LISTED, CREATED, timeIsUp], [a, b], 5, 1, 'check', null],
-    ['a check that finds nothing new', [...LISTED, CREATED, timeIsUp, { header: at(5) }], [a, b], 5, 4, 'watch from 6', null],
-    ['a check that finds a newer revision', [...LISTED, CREATED, timeIsUp, { header: at(9) }], [a, b], 5, 1, 'watch from 6', null],
+    ['a check that finds nothing new', [...LISTED, CREATED, timeIsUp, checked(5)], [a, b], 5, 4, 'watch from 6', null],
+    ['a check that finds a newer revision', [...LISTED, CREATED, timeIsUp, checked(9)], [a, b], 5, 1, 'watch from 6', null],
     [
       'a watch that has not come to the revision of the check',
-      [...LISTED, timeIsUp, { header: at(9) }, CREATED, news({ header: at(8) })],
+      [...LISTED, timeIsUp, checked(9), CREATED, news({ header: at(8) })],
       [a, b], 8, 1, 'watch from 9', null,
     ],
     [
       'a watch that has come there',
-      [...LISTED, timeIsUp, { header: at(9) }, CREATED, news({ events: [put('f/a', '3', 9)] })],
+      [...LISTED, timeIsUp, checked(9), CREATED, news({ events: [put('f/a', '3', 9)] })],
       [['f/a', '3'], b], 9, 3, 'watch from 10', null,
     ],
     [
       'a watch that does not come there in time',
-      [...LISTED, timeIsUp, { header: at(9) }, CREATED, timeIsUp],
+      [...LISTED, timeIsUp, checked(9), CREATED, timeIsUp],
       [a, b], 5, 1, 'check', 'the member is behind the others',
     ],
     ['a page that does not come', [timeIsUp], [], 0, -Infinity, 'list from f/ at 0', 'no answer came in time'],
@@ -106,7 +108,7 @@ test('after each answer the cache holds one revision, and knows what to ask next
     ],
     [
       'a new keyspace under the same name',
-      [...LISTED, timeIsUp, { header: at(4) }],
+      [...LISTED, timeIsUp, checked(4)],
       [a, b], 5, 1, 'list from f/ at 0', 'the keyspace is another one than before',
     ],
     [
@@ -128,7 +130,7 @@ test('after each answer the cache holds one revision, and knows what to ask next
     const state = after(...answers);
     const { path, body } = ask(state);
     const { key, revision: listed, create_request: created } = JSON.parse(body.replace('{"progress_request":{}}', ''));
-    const read = listed === undefined ? 'check' : `list from ${atob(key)} at ${listed}`;
+    const read = state.step === 'list' ? `list from ${atob(key)} at ${listed}` : 'check';
     const asked = path === 'watch' ? `watch from ${created.start_revision}` : read;
     assert.deepEqual([...state.held.entries].sort(), entries, name);
     assert.deepEqual([state.held.revision, state.asOf, asked, state.error], [revision, asOf, next, error], name);
@@ -176,4 +178,30 @@ test('pauses grow from failure to failure up to a limit, until a watch has news'
   assert.equal(pause(state, 1), 30_000);
   state = failed(take(state, news({ header: at(9) }), 9), 'no connection');
   assert.equal(pause(state, 1), 250);
+});
+
+test('a cache checks after a broken watch, but not after each try to watch again', () => {
+  const broken = failed(after(...LISTED, CREATED), 'reset');
+  assert.equal(again(broken).step, 'check');
+  assert.equal(again(failed(broken, 'refused')).step, 'watch');
+});
+
+test('a check notices a keyspace that was made again and has a higher revision', () => {
+  const watching = after(...LISTED, CREATED, news({ events: [put('f/b', '3', 6), put('f/c', '4', 7), deleted('f/c', 8)] }));
+  const [state, routine] = [again(failed(watching, 'reset')), timeIsUp(watching)];
+  const asked = [state, routine].map(one => JSON.parse(ask(one).body));
+  assert.deepEqual(asked.map(one => [one.revision, one.sort_target]), [[8, 'MOD'], [8, undefined]]);
+  assert.deepEqual([1, 2].map(written => take(routine, checked(20, 2, 'f/a', written), 9).step), ['watch', 'list']);
+  for (const [name, answer, step] of [
+    ['the same', checked(20, 2, 'f/b', 6), 'watch'],
+    ['no keys', { header: at(20) }, 'list'],
+    ['more keys', checked(20, 3, 'f/b', 6), 'list'],
+    ['another key', checked(20, 2, 'f/x', 6), 'list'],
+    ['another revision of the key', checked(20, 2, 'f/b', 7), 'list'],
+    ['an older key as the newest', checked(20, 2, 'f/a', 1), 'list'],
+    ['a refused revision', { error: 'future', message: 'future', code: 11 }, 'list'],
+  ]) {
+    assert.equal(take(state, answer, 9).step, step, name);
+  }
+  assert.equal(after({ header: at(5) }, timeIsUp, { header: at(9) }).step, 'watch');
 });

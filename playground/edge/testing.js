@@ -60,9 +60,15 @@ export async function startProxy(host, port, random, cutsMax) {
     });
   });
   proxy.endpoint = `http://127.0.0.1:${await listen(server)}`;
+  /** Breaks the connections that are open, and returns how many. */
+  proxy.cutAll = () => {
+    const alive = [...clients].filter(client => !client.destroyed);
+    alive.forEach(client => client.destroy());
+    return alive.length;
+  };
   proxy.goDown = () => {
     proxy.isDown = true;
-    clients.forEach(client => client.destroy());
+    proxy.cutAll();
   };
   proxy.close = () => {
     proxy.goDown();
@@ -92,8 +98,9 @@ export async function startMember(random) {
     const revision = request.revision || states.length - 1;
     if (revision < compacted) return { error: 'compacted', message: 'compacted', code: 11, details: [] };
     const all = within(states[revision], request).sort(([one], [other]) => (one < other ? -1 : 1));
-    const kvs = all.slice(0, request.limit).map(([key, value]) => ({ key: base64(key), value: base64(value) }));
-    return { header: header(), kvs, more: all.length > kvs.length || undefined };
+    if (request.sort_target === 'MOD') all.sort(([, one], [, other]) => other.mod_revision - one.mod_revision);
+    const kvs = all.slice(0, request.limit).map(([, kv]) => kv);
+    return { header: header(), kvs, count: String(all.length), more: all.length > kvs.length || undefined };
   }
 
   function send(watch) {
@@ -144,8 +151,8 @@ export async function startMember(random) {
         if (value === undefined) {
           if (state.delete(key)) events.push([key, { type: 'DELETE', kv }]);
         } else {
-          state.set(key, value);
-          events.push([key, { kv: { ...kv, value: base64(value) } }]);
+          state.set(key, { ...kv, value: base64(value) });
+          events.push([key, { kv: state.get(key) }]);
         }
       }
       states.push(state);
@@ -159,11 +166,39 @@ export async function startMember(random) {
       compacted = revision;
     },
     async stateAt(revision, prefix) {
-      return new Map([...states[revision]].filter(([key]) => key.startsWith(prefix)));
+      return new Map([...states[revision]].filter(([key]) => key.startsWith(prefix)).map(([key, kv]) => [key, plain(kv.value)]));
     },
     close() {
       server.closeAllConnections();
       server.close();
+    },
+  };
+}
+
+/** A real member at a URL, with the functions of `startMember`. `call` sends any request of the service KV. */
+export function realMember(url) {
+  const { hostname: host, port } = new URL(url);
+  async function call(path, request) {
+    const response = await fetch(`${url}/v3/kv/${path}`, { method: 'POST', body: JSON.stringify(request) });
+    if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
+    return response.json();
+  }
+  return {
+    host,
+    port,
+    call,
+    async write(changes) {
+      const success = changes.map(([text, value]) => {
+        const key = base64(text);
+        return value === undefined ? { request_delete_range: { key } } : { request_put: { key, value: base64(value) } };
+      });
+      return Number((await call('txn', { success })).header.revision);
+    },
+    compact: revision => call('compaction', { revision }),
+    async stateAt(revision, prefix) {
+      // Not by the range that the cache works out for the prefix: that is checked too.
+      const { kvs = [] } = await call('range', { key: base64('\0'), range_end: base64('\0'), revision });
+      return new Map(kvs.map(({ key, value }) => [plain(key), plain(value)]).filter(([key]) => key.startsWith(prefix)));
     },
   };
 }
