@@ -240,10 +240,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
     // The watch's copy may be old, and the status has facts that must not be lost: the cluster id, and that the cluster
     // exists.
     let Some(raw) = turn::latest(context, guarded).await? else {
-        context.applied().forget(&key);
-        context.memory().forget(&key);
-        context.standings().remove(&key);
-        context.metrics.forget(&namespace, &name);
+        context.forget_cluster(&namespace, &name);
         // Not `await_change`: `health` expects another reconciliation of every object that the watch still has.
         return Ok(Action::requeue(RARELY));
     };

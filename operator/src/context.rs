@@ -73,6 +73,15 @@ impl Context {
         admin.unwrap_or(&self.plain).clone()
     }
 
+    /// Forgets a cluster that is gone. Its metrics would keep their last values, and its alerts would never end.
+    pub(crate) fn forget_cluster(&self, namespace: &str, name: &str) {
+        let key = format!("{namespace}/{name}");
+        self.applied.forget(&key);
+        self.memory.forget(&key);
+        self.standings().remove(&key);
+        self.metrics.forget(namespace, name);
+    }
+
     /// Counts a failure, and returns how long to wait.
     pub(crate) fn failed(&self, key: &str) -> Duration {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);

@@ -234,6 +234,10 @@ async fn clusters(
             Arc::clone(context),
         )
         .for_each(|outcome| {
+            // The controller does not reconcile a cluster that its watch has seen deleted.
+            if let Err(controller::Error::ObjectNotFound(gone)) = &outcome {
+                context.forget_cluster(gone.namespace.as_deref().unwrap_or_default(), &gone.name);
+            }
             ended(outcome, health, &RaftCluster::kind(&()), scope, objects.len());
             std::future::ready(())
         })

@@ -14,10 +14,23 @@ groups:
           description: "The cluster has fewer live members than its configuration names. The operator replaces lost pods by itself; this one has not come back."
           runbook_url: RUNBOOKS/AlthingMemberDown.md
           dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # Pods that find no node have no address, so Prometheus has no targets for them. And no member tells of a shard whose
+      # replicas are all gone. Then only the operator knows. Its word counts if Prometheus misses a voter too.
       - alert: AlthingNoLeader
         expr: |
           max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0
           or label_replace(max by (namespace, althing_cluster) (up{job="althing"}) == 0, "shard", "(all)", "", "")
+          or label_replace(
+            max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="QuorumHealthy",status="False"}, "althing_cluster", "", "name")) > 0
+              unless on (namespace, althing_cluster) up{job="althing"},
+            "shard", "(all)", "", ""
+          )
+          or label_replace(
+            max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="QuorumHealthy",status="False"}, "althing_cluster", "", "name")) > 0
+              and count by (namespace, althing_cluster) (up{job="althing"} == 1) < max by (namespace, althing_cluster) (althing_raft_voters)
+              unless on (namespace, althing_cluster) max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0,
+            "shard", "(unknown)", "", ""
+          )
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -61,9 +74,14 @@ groups:
           description: "Members that left the configuration do not count for its majority any more, so the cluster looks well and bears fewer losses than it should."
           runbook_url: RUNBOOKS/AlthingMembersMissing.md
           dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # Members count planned changes too. Each pod that the operator starts accounts for two: a member hands its shards over
+      # before it stops, and gets some back afterwards.
       - alert: AlthingLeaderChangesOften
         expr: |
           max by (namespace, althing_cluster, shard) (increase(althing_raft_leader_changes_total[15m])) > 5
+          unless max by (namespace, althing_cluster, shard) (increase(althing_raft_leader_changes_total[15m]))
+            <= on (namespace, althing_cluster) group_left ()
+            5 + 2 * sum by (namespace, althing_cluster) (label_join(increase(althing_operator_steps_total{step="StartMember"}[15m]), "althing_cluster", "", "name"))
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} of {{ $labels.namespace }}/{{ $labels.althing_cluster }} changed its leader {{ $value | humanize }} times in 15 minutes"
@@ -80,9 +98,10 @@ groups:
           description: "Clients hold all connections that the member has for them ({{ $value | humanize }}). It serves these; others wait."
           runbook_url: RUNBOOKS/AlthingClientsWait.md
           dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # One refusal keeps the expression true for a whole window. So the window is much shorter than `for`.
       - alert: AlthingKeyspaceLimited
         expr: |
-          sum by (namespace, althing_cluster, keyspace) (increase(althing_keyspace_refused_total[10m])) > 0
+          sum by (namespace, althing_cluster, keyspace) (increase(althing_keyspace_refused_total[3m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -92,9 +111,11 @@ groups:
           dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
   - name: althing-performance
     rules:
+      # A sync that never ends is in no histogram.
       - alert: AlthingSlowFsync
         expr: |
-          histogram_quantile(0.99, sum by (namespace, althing_cluster, pod, le) (rate(althing_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
+          max by (namespace, althing_cluster, pod) (althing_wal_wait_seconds) > 10
+          or histogram_quantile(0.99, sum by (namespace, althing_cluster, pod, le) (rate(althing_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -204,9 +225,10 @@ groups:
           description: "When it ends, members refuse each other and their clients. The condition CertificatesValid of the RaftCluster says when that is, and what to do."
           runbook_url: RUNBOOKS/AlthingCertificatesEnd.md
           dashboard_url: "GRAFANA/d/althing-operator?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # The operator tries twice a minute. The window is short for the same reason as that of AlthingKeyspaceLimited.
       - alert: AlthingStepRefused
         expr: |
-          sum by (namespace, althing_cluster, step) (label_join(increase(althing_operator_steps_refused_total[10m]), "althing_cluster", "", "name")) > 0
+          sum by (namespace, althing_cluster, step) (label_join(increase(althing_operator_steps_refused_total[3m]), "althing_cluster", "", "name")) > 0
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -99,6 +99,48 @@ tests:
               description: "The cluster has fewer live members than its configuration names. The operator replaces lost pods by itself; this one has not come back."
               runbook_url: RUNBOOKS/AlthingMemberDown.md
               dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=c
+  - name: a cluster whose pods have no address is leaderless by the operator's word; a new cluster is not
+    interval: 15s
+    input_series:
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-0"}', values: '1x8 stale'}
+      - {series: 'althing_cluster_condition{namespace="n",name="c",type="QuorumHealthy",status="False"}', values: '0x8 1x20'}
+      - {series: 'althing_cluster_condition{namespace="n",name="new",type="QuorumHealthy",status="False"}', values: '0x28'}
+      - {series: 'althing_cluster_condition{namespace="n",name="new",type="QuorumHealthy",status="Unknown"}', values: '1x28'}
+      # Only the operator cannot reach this one.
+      - {series: 'up{job="althing",namespace="n",althing_cluster="far",pod="far-0"}', values: '1x28'}
+      - {series: 'althing_cluster_condition{namespace="n",name="far",type="QuorumHealthy",status="False"}', values: '1x28'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: AlthingNoLeader, exp_alerts: []}
+      - eval_time: 4m
+        alertname: AlthingNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, althing_cluster: c, shard: "(all)"}
+            exp_annotations:
+              summary: "Shard (all) of n/c has no leader"
+              description: "Writes and linearizable reads of this shard fail until a majority of its voters can talk to each other."
+              runbook_url: RUNBOOKS/AlthingNoLeader.md
+              dashboard_url: GRAFANA/d/althing-shards?var-namespace=n&var-cluster=c
+  - name: a shard whose only replica is gone is leaderless by the operator's word
+    interval: 15s
+    input_series:
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-0"}', values: '1x28'}
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-1"}', values: '1x28'}
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-2"}', values: '1x8 0x20'}
+      - {series: 'althing_raft_voters{namespace="n",althing_cluster="c",pod="c-0",shard="0"}', values: '3x28'}
+      - {series: 'althing_raft_has_leader{namespace="n",althing_cluster="c",pod="c-0",shard="0"}', values: '1x28'}
+      - {series: 'althing_raft_has_leader{namespace="n",althing_cluster="c",pod="c-2",shard="5"}', values: '1x8 stale'}
+      - {series: 'althing_cluster_condition{namespace="n",name="c",type="QuorumHealthy",status="False"}', values: '0x8 1x20'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: AlthingNoLeader, exp_alerts: []}
+      - eval_time: 4m
+        alertname: AlthingNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, althing_cluster: c, shard: "(unknown)"}
+            exp_annotations:
+              summary: "Shard (unknown) of n/c has no leader"
+              description: "Writes and linearizable reads of this shard fail until a majority of its voters can talk to each other."
+              runbook_url: RUNBOOKS/AlthingNoLeader.md
+              dashboard_url: GRAFANA/d/althing-shards?var-namespace=n&var-cluster=c
   - name: one hand-over is nothing, a new leader every minute is an alert
     interval: 1m
     input_series:
@@ -106,6 +148,23 @@ tests:
     alert_rule_test:
       - {eval_time: 18m, alertname: AlthingLeaderChangesOften, exp_alerts: []}
       - eval_time: 40m
+        alertname: AlthingLeaderChangesOften
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, althing_cluster: c, shard: "1"}
+            exp_annotations:
+              summary: "Shard 1 of n/c changed its leader 15 times in 15 minutes"
+              description: "Each change costs a pause of about an election timeout. Slow disks, starved CPUs and lossy networks are the usual causes."
+              runbook_url: RUNBOOKS/AlthingLeaderChangesOften.md
+              dashboard_url: GRAFANA/d/althing-shards?var-namespace=n&var-cluster=c&var-shard=1
+  - name: the hand-overs of a rolling restart are nothing, and they hide no leader that changes every minute
+    interval: 1m
+    input_series:
+      - {series: 'althing_raft_leader_changes_total{namespace="n",althing_cluster="rolls",pod="rolls-0",shard="1"}', values: '1x9 9x20'}
+      - {series: 'althing_operator_steps_total{namespace="n",name="rolls",step="StartMember"}', values: '5x9 10x20'}
+      - {series: 'althing_raft_leader_changes_total{namespace="n",althing_cluster="c",pod="c-0",shard="1"}', values: '1+1x30'}
+      - {series: 'althing_operator_steps_total{namespace="n",name="c",step="StartMember"}', values: '3x9 6x20'}
+    alert_rule_test:
+      - eval_time: 20m
         alertname: AlthingLeaderChangesOften
         exp_alerts:
           - exp_labels: {severity: warning, namespace: n, althing_cluster: c, shard: "1"}
@@ -131,6 +190,23 @@ tests:
           - exp_labels: {severity: warning, namespace: n, althing_cluster: c, pod: c-0}
             exp_annotations:
               summary: "The log's disk of n/c-0 is slow: p99 fsync 199ms"
+              description: "Every write waits for the fsync of a majority. Above 100 ms elections begin to suffer too."
+              runbook_url: RUNBOOKS/AlthingSlowFsync.md
+              dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
+  - name: a sync that never ends is a slow one
+    interval: 15s
+    input_series:
+      - {series: 'althing_wal_fsync_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-0",le="0.1"}', values: '10x80'}
+      - {series: 'althing_wal_fsync_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-0",le="+Inf"}', values: '10x80'}
+      - {series: 'althing_wal_wait_seconds{namespace="n",althing_cluster="c",pod="c-0"}', values: '0+15x80'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: AlthingSlowFsync, exp_alerts: []}
+      - eval_time: 6m
+        alertname: AlthingSlowFsync
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, althing_cluster: c, pod: c-0}
+            exp_annotations:
+              summary: "The log's disk of n/c-0 is slow: p99 fsync 6m 0s"
               description: "Every write waits for the fsync of a majority. Above 100 ms elections begin to suffer too."
               runbook_url: RUNBOOKS/AlthingSlowFsync.md
               dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
@@ -283,10 +359,10 @@ tests:
     interval: 30s
     input_series:
       - {series: 'althing_keyspace_refused_total{namespace="n",althing_cluster="c",pod="c-0",keyspace="orders"}', values: '0x10 0+1x70'}
-      - {series: 'althing_keyspace_refused_total{namespace="n",althing_cluster="c",pod="c-0",keyspace="audit"}', values: '0x10 9x70'}
+      - {series: 'althing_keyspace_refused_total{namespace="n",althing_cluster="c",pod="c-0",keyspace="audit"}', values: '0x10 9+9x3 36x66'}
     alert_rule_test:
       - {eval_time: 10m, alertname: AlthingKeyspaceLimited, exp_alerts: []}
-      - eval_time: 30m
+      - eval_time: 16m
         alertname: AlthingKeyspaceLimited
         exp_alerts:
           - exp_labels: {severity: warning, namespace: n, althing_cluster: c, keyspace: orders}
@@ -331,14 +407,14 @@ tests:
               description: "When it ends, members refuse each other and their clients. The condition CertificatesValid of the RaftCluster says when that is, and what to do."
               runbook_url: RUNBOOKS/AlthingCertificatesEnd.md
               dashboard_url: GRAFANA/d/althing-operator?var-namespace=n&var-cluster=c
-  - name: one refusal is nothing, the same one again and again is reported with its step
+  - name: refusals for two minutes are nothing, the same one again and again is reported with its step
     interval: 30s
     input_series:
       - {series: 'althing_operator_steps_refused_total{namespace="n",name="c",step="GrowVolume",pod="o-1"}', values: '0x10 0+1x70'}
-      - {series: 'althing_operator_steps_refused_total{namespace="n",name="c",step="CreateVolume",pod="o-1"}', values: '0x10 1x70'}
+      - {series: 'althing_operator_steps_refused_total{namespace="n",name="c",step="CreateVolume",pod="o-1"}', values: '0x10 1+1x3 4x66'}
     alert_rule_test:
       - {eval_time: 10m, alertname: AlthingStepRefused, exp_alerts: []}
-      - eval_time: 30m
+      - eval_time: 16m
         alertname: AlthingStepRefused
         exp_alerts:
           - exp_labels: {severity: warning, namespace: n, althing_cluster: c, step: GrowVolume}

@@ -148,6 +148,8 @@ async fn job<K: Run>(context: &Context, namespace: &str, raw: &K) -> Result<JobS
     let pods = pods.map_err(Error::kube(format!("list the pods of Job {name}")))?.items;
     let said = last_words(&pods);
     Ok(match end {
+        // Kubernetes completes the Job a moment later. The last words are the report, and no trouble.
+        None if has_succeeded(&pods) => JobSeen::Running { trouble: None },
         None => {
             let trouble = said
                 .or_else(|| hindrance(&pods))
@@ -193,6 +195,12 @@ fn states(pods: &[Pod]) -> impl Iterator<Item = &ContainerState> {
     let containers = statuses.flat_map(|status| status.container_statuses.iter().flatten());
     let ours = containers.filter(|container| container.name == CONTAINER);
     ours.flat_map(|container| container.last_state.iter().chain(&container.state))
+}
+
+/// Whether the program has ended well in one of its tries.
+fn has_succeeded(pods: &[Pod]) -> bool {
+    let mut ended = states(pods).filter_map(|state| state.terminated.as_ref());
+    ended.any(|ended| ended.exit_code == 0)
 }
 
 /// What the program wrote last, in any of its tries.
@@ -298,6 +306,13 @@ mod tests {
         assert!(last_words(&pods(&[long])).is_some_and(|words| words.len() <= MESSAGE_MAX));
         let silent = json!({"terminated": {"exitCode": 137}});
         assert!(last_words(&pods(&[silent])).is_some_and(|words| words.contains("137")));
+    }
+
+    #[test]
+    fn a_program_that_has_ended_well_is_told_from_one_that_has_failed() {
+        let ended = |code: i32| json!({"terminated": {"exitCode": code}});
+        assert!(has_succeeded(&pods(&[ended(1), ended(0)])));
+        assert!(!has_succeeded(&pods(&[ended(1), json!({"running": {}})])));
     }
 
     #[test]

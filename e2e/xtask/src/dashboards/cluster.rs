@@ -1,8 +1,12 @@
 //! One cluster. Below its health, the rows follow a request from the client to the disk and back.
 
 use super::dashboard::{Dashboard, Row, closed, golden_signals, open};
-use super::panel::{Look, Unit, graph, heatmap, stat, table, trend};
+use super::panel::{Look, Unit, baseline, graph, heatmap, stat, table};
 use super::{CLUSTER, MARKS, NAMESPACE, NONE_IS_BETTER, NONE_IS_NEEDED, PLAIN};
+
+/// The 99th percentile of the time of reads and writes.
+const P99: &str = "histogram_quantile(0.99, sum by (le) (rate(althing_grpc_request_duration_seconds_bucket{CLUSTER,REQUESTS}[RATE])))";
+const TRAFFIC: &str = "sum(rate(althing_grpc_requests_total{CLUSTER}[RATE]))";
 
 pub(super) fn dashboard() -> Dashboard {
     Dashboard {
@@ -11,7 +15,16 @@ pub(super) fn dashboard() -> Dashboard {
         description: "One RaftCluster: whether it is healthy, and where its requests wait. The rows follow a request from the client to the disk and back.",
         variables: &[NAMESPACE, CLUSTER],
         marks: &MARKS,
-        rows: vec![signals(), health(), clients(), consensus(), log(), state(), reads()],
+        rows: vec![
+            signals(),
+            health(),
+            clients(),
+            consensus(),
+            log(),
+            state(),
+            reads(),
+            usual(),
+        ],
     }
 }
 
@@ -23,7 +36,7 @@ fn signals() -> Row {
             "Latency of reads and writes of keys: 99th percentile and median.",
             &[
                 (
-                    "histogram_quantile(0.99, sum by (le) (rate(althing_grpc_request_duration_seconds_bucket{CLUSTER,REQUESTS}[RATE])))",
+                    P99,
                     "p99",
                 ),
                 (
@@ -35,21 +48,30 @@ fn signals() -> Row {
         graph(
             "Traffic",
             Unit::RequestsPerSecond,
-            "Client requests by method. A stream, such as a watch stream, counts once.",
-            &[(
-                "sum by (method) (rate(althing_grpc_requests_total{CLUSTER}[RATE]))",
-                "{{method}}",
-            )],
+            "All requests of clients, and those for keys by method. A stream, such as a watch stream, counts once.",
+            &[
+                (TRAFFIC, "all"),
+                ("sum by (method) (rate(althing_grpc_requests_total{CLUSTER,REQUESTS}[RATE]))", "{{method}}"),
+            ],
         ),
         graph(
             "Errors",
             Unit::Share,
-            "Share of the requests that failed because of the cluster: it was not available, too slow, or full. Wrong requests do not count.",
-            &[(
-                "(sum(rate(althing_grpc_requests_total{CLUSTER,FAULTS}[RATE])) or vector(0)) / sum(rate(althing_grpc_requests_total{CLUSTER}[RATE]))",
-                "failed",
-            )],
-        ),
+            "Share of the requests that failed because the cluster was not available or too slow, and of those that it refused because a keyspace or a volume was at a limit. Wrong requests do not count.",
+            &[
+                (
+                    r#"(sum(rate(althing_grpc_requests_total{CLUSTER,FAULTS,code!="ResourceExhausted"}[RATE])) or vector(0)) / sum(rate(althing_grpc_requests_total{CLUSTER}[RATE]))"#,
+                    "failed",
+                ),
+                (
+                    r#"(sum(rate(althing_grpc_requests_total{CLUSTER,code=~"ResourceExhausted"}[RATE])) or vector(0)) / sum(rate(althing_grpc_requests_total{CLUSTER}[RATE]))"#,
+                    "refused at a limit",
+                ),
+            ],
+        )
+        .coloured("failed", "red")
+        .coloured("refused at a limit", "orange")
+        .see("keyspaces"),
         graph(
             "Saturation",
             Unit::Share,
@@ -57,12 +79,13 @@ fn signals() -> Row {
             &[
                 (
                     "max(rate(althing_wal_fsync_duration_seconds_sum{CLUSTER}[RATE]))",
-                    "disk of the log",
+                    "log disk",
                 ),
                 (
                     "1 - min(althing_volume_free_bytes{CLUSTER} / althing_volume_size_bytes{CLUSTER})",
-                    "space of the volume",
+                    "volume",
                 ),
+                ("max(althing_keyspace_quota_used_ratio{CLUSTER})", "quota"),
                 (
                     "max(althing_client_connections{CLUSTER} / althing_client_connections_max{CLUSTER})",
                     "connections",
@@ -73,6 +96,7 @@ fn signals() -> Row {
                 ),
             ],
         )
+        .reaches(1.0)
         .see("members"),
     ])
 }
@@ -100,7 +124,7 @@ fn health() -> Row {
             .runbook("AlthingMembersMissing")
             .sized(3, 4),
             stat(
-                "Survives the loss of",
+                "Members to spare",
                 Unit::Count,
                 "How many voters may still fail before the quorum is lost: running members minus a majority of the voters.",
                 r#"count(up{job="althing",CLUSTER} == 1) - (floor(max(althing_raft_voters{CLUSTER}) / 2) + 1)"#,
@@ -109,7 +133,7 @@ fn health() -> Row {
             .runbook("AlthingQuorumAtRisk")
             .sized(3, 4),
             stat(
-                "Shards without leader",
+                "Leaderless shards",
                 Unit::Count,
                 "Shards for which no member knows a leader. They accept no writes.",
                 "count(max by (shard) (althing_raft_has_leader{CLUSTER}) == 0) or vector(0)",
@@ -119,9 +143,9 @@ fn health() -> Row {
             .see("shards")
             .sized(3, 4),
             stat(
-                "Keyspaces that refuse puts",
+                "Full keyspaces",
                 Unit::Count,
-                "Keyspaces that are at their quota, or have a member with a full volume.",
+                "Keyspaces that refuse puts: they are at their quota, or have a member with a full volume.",
                 "count(max by (keyspace) (althing_writes_refused{CLUSTER}) == 1) or vector(0)",
                 NONE_IS_NEEDED,
             )
@@ -129,17 +153,17 @@ fn health() -> Row {
             .see("keyspaces")
             .sized(3, 4),
             stat(
-                "Leader changes, 1 h",
+                "New leaders, 1 h",
                 Unit::Count,
                 "At each change, writes pause for about an election timeout.",
-                "max(increase(althing_raft_leader_changes_total{CLUSTER}[1h]))",
+                "round(max(increase(althing_raft_leader_changes_total{CLUSTER}[1h])))",
                 &[("green", None), ("orange", Some(3.0)), ("red", Some(10.0))],
             )
             .runbook("AlthingLeaderChangesOften")
             .see("shards")
             .sized(3, 4),
             stat(
-                "Newest backup",
+                "Age of backup",
                 Unit::Seconds,
                 "Time since the newest successful backup began. With several schedules, the longest of these times.",
                 r#"max(time() - (althing_backup_newest_timestamp_seconds{DECLARED,work="Backup"} > 0)) or vector(-1)"#,
@@ -199,7 +223,8 @@ fn health() -> Row {
                 "members",
                 "${namespace:queryparam}&${cluster:queryparam}&var-pod=${__data.fields.Member}",
             )
-            .sized(14, 7),
+            .sorted("Member", false)
+.sized(16, 6),
             graph(
                 "Leaders per member",
                 Unit::Count,
@@ -208,7 +233,7 @@ fn health() -> Row {
             )
             .steps()
             .see("shards")
-            .sized(10, 7),
+            .sized(8, 6),
         ],
     )
 }
@@ -242,15 +267,12 @@ fn clients() -> Row {
             ),
             graph(
                 "Connections",
-                Unit::Count,
-                "Client connections, and how many each member accepts. Further clients wait.",
-                &[
-                    ("max by (pod) (althing_client_connections{CLUSTER})", "{{pod}}"),
-                    (
-                        "max by (pod) (althing_client_connections_max{CLUSTER})",
-                        "{{pod}} at most",
-                    ),
-                ],
+                Unit::Share,
+                "Client connections, as a share of those that the member accepts. At 100 %, further clients wait.",
+                &[(
+                    "max by (pod) (althing_client_connections{CLUSTER} / althing_client_connections_max{CLUSTER})",
+                    "{{pod}}",
+                )],
             )
             .runbook("AlthingClientsWait"),
             graph(
@@ -394,25 +416,18 @@ fn state() -> Row {
                 &[("max by (pod) (althing_apply_lag{CLUSTER})", "{{pod}}")],
             )
             .runbook("AlthingApplyLag"),
-            trend(
-                "Revision",
-                Unit::Count,
-                "Newest revision of each keyspace. Its slope is the rate of writes.",
-                &[("max by (keyspace) (althing_store_revision{CLUSTER})", "{{keyspace}}")],
-            )
-            .see("keyspaces"),
             graph(
                 "Full in",
                 Unit::Seconds,
-                "Forecast of the time until a member's volume or a keyspace's quota is full. 30 days means 30 days or more.",
+                "Forecast of the time until a member's volume or a keyspace's quota is full. There is none beyond 30 days, or while the members have too little history.",
                 &[
                     (
-                        "clamp_max(min by (pod) (althing_volume_full_in_seconds{CLUSTER}), 2592000)",
-                        "volume of {{pod}}",
+                        r#"min by (pod) (althing_volume_full_in_seconds{CLUSTER}) < 2592000 or on () label_replace(vector(2592000), "pod", "no forecast", "", "")"#,
+                        "volume: {{pod}}",
                     ),
                     (
-                        "clamp_max(min by (keyspace) (althing_keyspace_full_in_seconds{CLUSTER}), 2592000)",
-                        "quota of {{keyspace}}",
+                        r#"min by (keyspace) (althing_keyspace_full_in_seconds{CLUSTER}) < 2592000 or on () label_replace(vector(2592000), "keyspace", "no forecast", "", "")"#,
+                        "quota: {{keyspace}}",
                     ),
                 ],
             )
@@ -430,13 +445,10 @@ fn reads() -> Row {
                 Unit::RequestsPerSecond,
                 "Reads that a member answered from its own state, and reads for which it asked the leader first. With ReadIndex, the default, it always asks.",
                 &[
+                    ("sum(rate(althing_reads_local{CLUSTER}[RATE]))", "by the member itself"),
                     (
-                        "sum by (pod) (rate(althing_reads_local{CLUSTER}[RATE]))",
-                        "{{pod}} by itself",
-                    ),
-                    (
-                        "sum by (pod) (rate(althing_reads_by_index{CLUSTER}[RATE]))",
-                        "{{pod}} asked the leader",
+                        "sum(rate(althing_reads_by_index{CLUSTER}[RATE]))",
+                        "after asking the leader",
                     ),
                 ],
             ),
@@ -445,13 +457,10 @@ fn reads() -> Row {
                 Unit::RequestsPerSecond,
                 "Under roster leases, a read waits until the newest write of its keys is committed. If that takes too long, the member asks the leader.",
                 &[
+                    ("sum(rate(althing_reads_held{CLUSTER}[RATE]))", "waited"),
                     (
-                        "sum by (pod) (rate(althing_reads_held{CLUSTER}[RATE]))",
-                        "{{pod}} waited",
-                    ),
-                    (
-                        "sum by (pod) (rate(althing_reads_bounced{CLUSTER}[RATE]))",
-                        "{{pod}} asked after all",
+                        "sum(rate(althing_reads_bounced{CLUSTER}[RATE]))",
+                        "asked the leader after all",
                     ),
                 ],
             ),
@@ -461,7 +470,30 @@ fn reads() -> Row {
                 "Number of shards in which the member can now answer linearizable reads without asking the leader.",
                 &[("sum by (pod) (althing_read_lease{CLUSTER})", "{{pod}}")],
             )
+            .steps()
             .see("shards"),
+        ],
+    )
+}
+
+fn usual() -> Row {
+    closed(
+        "Is it as usual?",
+        vec![
+            baseline(
+                "p99 of latency, and its usual range",
+                Unit::Seconds,
+                "Latency of reads and writes of keys: 99th percentile.",
+                P99,
+            )
+            .sized(12, 8),
+            baseline(
+                "Traffic, and its usual range",
+                Unit::RequestsPerSecond,
+                "Requests of clients.",
+                TRAFFIC,
+            )
+            .sized(12, 8),
         ],
     )
 }

@@ -20,7 +20,7 @@ pub(super) struct Variable {
     pub(super) several: bool,
 }
 
-/// Events that are marked in all panels. The query gives a number above zero while there are any.
+/// Events that are marked in all panels. The query gives a number above zero at each of them.
 pub(super) struct Mark {
     pub(super) name: &'static str,
     pub(super) colour: &'static str,
@@ -94,7 +94,7 @@ impl Mark {
     fn json(&self) -> Value {
         json!({
             "name": self.name, "enable": true, "hide": false, "iconColor": self.colour, "datasource": datasource(),
-            "expr": fill(self.query), "step": "60s", "titleFormat": self.name, "textFormat": self.text,
+            "expr": fill(self.query), "step": "15s", "titleFormat": self.name, "textFormat": self.text,
             "useValueForTime": false,
         })
     }

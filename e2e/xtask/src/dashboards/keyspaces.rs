@@ -1,7 +1,7 @@
 //! The keyspaces of one cluster, and so its tenants: which one asks for much, and which one is at a limit.
 
 use super::dashboard::{Dashboard, Row, Variable, golden_signals, open};
-use super::panel::{Look, Unit, graph, table, trend};
+use super::panel::{Look, Unit, graph, table};
 use super::{CLUSTER, MARKS, NAMESPACE};
 
 const KEYSPACE: Variable = Variable {
@@ -10,6 +10,8 @@ const KEYSPACE: Variable = Variable {
     query: "label_values(althing_keyspace_requests_total{CLUSTER}, keyspace)",
     several: true,
 };
+
+const QUOTA_USED: &str = "max by (keyspace) (althing_keyspace_quota_used_ratio{KEYSPACES})";
 
 pub(super) fn dashboard() -> Dashboard {
     Dashboard {
@@ -29,8 +31,8 @@ fn signals() -> Row {
             Unit::Seconds,
             "Latency of reads and writes in all keyspaces together: 99th percentile. Members do not measure it for each keyspace. The admin page lists slow requests with their keys.",
             &[(
-                "histogram_quantile(0.99, sum by (method, le) (rate(althing_grpc_request_duration_seconds_bucket{CLUSTER,REQUESTS}[RATE])))",
-                "{{method}}",
+                "histogram_quantile(0.99, sum by (le) (rate(althing_grpc_request_duration_seconds_bucket{CLUSTER,REQUESTS}[RATE])))",
+                "all keyspaces together",
             )],
         )
         .see("cluster"),
@@ -44,7 +46,7 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Errors",
+            "Errors: refused at a limit",
             Unit::RequestsPerSecond,
             "Requests, watches, leases and connections that were refused because the keyspace was at a limit.",
             &[(
@@ -54,12 +56,13 @@ fn signals() -> Row {
         )
         .runbook("AlthingKeyspaceLimited"),
         graph(
-            "Saturation",
-            Unit::Count,
-            "1 while puts are refused, because the keyspace is at its quota or a member's volume is full.",
-            &[("max by (keyspace) (althing_writes_refused{KEYSPACES})", "{{keyspace}}")],
+            "Saturation: quota used",
+            Unit::Share,
+            "Share of its quota that each keyspace holds. At the dashed line it refuses puts. A keyspace without a quota stays at zero.",
+            &[(QUOTA_USED, "{{keyspace}}")],
         )
-        .steps()
+        .limit(1.0)
+        .runbook("AlthingFullSoon")
         .runbook("AlthingWritesRefused"),
     ])
 }
@@ -78,6 +81,7 @@ fn list() -> Row {
                         Look::YesNo,
                         "1 - max by (keyspace) (althing_writes_refused{KEYSPACES})",
                     ),
+                    ("Quota used", Look::AtMost(0.85), QUOTA_USED),
                     (
                         "Requests",
                         Look::Number(Unit::RequestsPerSecond),
@@ -92,11 +96,6 @@ fn list() -> Row {
                         "Traffic",
                         Look::Number(Unit::BytesPerSecond),
                         "sum by (keyspace) (rate(althing_keyspace_bytes_total{KEYSPACES}[RATE]))",
-                    ),
-                    (
-                        "Changes",
-                        Look::Number(Unit::PerSecond),
-                        "max by (keyspace) (rate(althing_store_revision{KEYSPACES}[RATE]))",
                     ),
                     (
                         "Watches",
@@ -115,7 +114,8 @@ fn list() -> Row {
                     ),
                 ],
             )
-            .sorted("Requests", true),
+            .sorted("Requests", true)
+            .sized(24, 6),
         ],
     )
 }
@@ -151,12 +151,16 @@ fn usage() -> Row {
                 &[("max by (keyspace) (althing_keyspace_leases{KEYSPACES})", "{{keyspace}}")],
             )
             .sized(6, 8),
-            trend(
-                "Revision",
-                Unit::Count,
-                "Newest revision. Its slope is the rate of writes.",
-                &[("max by (keyspace) (althing_store_revision{KEYSPACES})", "{{keyspace}}")],
+            graph(
+                "Quota is full in",
+                Unit::Seconds,
+                "Forecast of the time until a keyspace refuses puts. There is none beyond 30 days, or while the members have too little history.",
+                &[(
+                    r#"min by (keyspace) (althing_keyspace_full_in_seconds{KEYSPACES}) < 2592000 or on () label_replace(vector(2592000), "keyspace", "no forecast", "", "")"#,
+                    "{{keyspace}}",
+                )],
             )
+            .runbook("AlthingFullSoon")
             .sized(6, 8),
         ],
     )

@@ -52,7 +52,7 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Saturation",
+            "Saturation: disk of the log",
             Unit::Share,
             "Share of the time in which the write-ahead log is being synced. Near 100 %, clients wait for the disk.",
             &[(
@@ -60,6 +60,7 @@ fn signals() -> Row {
                 "{{pod}}",
             )],
         )
+        .reaches(1.0)
         .runbook("AlthingSlowFsync"),
     ])
 }
@@ -97,16 +98,17 @@ fn disk() -> Row {
                 )],
             )
             .limit(0.15)
+.reaches(1.0)
             .runbook("AlthingVolumeAlmostFull")
             .runbook("AlthingWritesRefused"),
             graph(
                 "Bytes on disk",
                 Unit::Bytes,
-                "Size of the log, size of the state store, and the part of the store that is in use. New rows reuse the rest.",
+                "Size of the log, size of the state store, and the part of the store that is in use, each at the chosen member where it is largest. New rows reuse the rest.",
                 &[
-                    ("sum by (pod) (althing_wal_bytes{MEMBERS})", "{{pod}} log"),
-                    ("sum by (pod) (althing_store_bytes{MEMBERS})", "{{pod}} store"),
-                    ("sum by (pod) (althing_store_bytes_in_use{MEMBERS})", "{{pod}} store in use"),
+                    ("max(althing_wal_bytes{MEMBERS})", "log"),
+                    ("max(althing_store_bytes{MEMBERS})", "store"),
+                    ("max(althing_store_bytes_in_use{MEMBERS})", "store in use"),
                 ],
             ),
             graph(
@@ -114,7 +116,7 @@ fn disk() -> Row {
                 Unit::Seconds,
                 "How long the present write of the log has taken so far. More than a second means that the volume does not answer.",
                 &[("max by (pod) (althing_wal_wait_seconds{MEMBERS})", "{{pod}}")],
-            ),
+            ).reaches(1.0),
             graph(
                 "Keys",
                 Unit::Count,
@@ -130,26 +132,29 @@ fn process() -> Row {
         "Process",
         vec![
             graph(
-                "Processor",
+                "Processor cores",
                 Unit::Count,
                 "Cores in use.",
                 &[(
                     "sum by (pod) (rate(process_cpu_seconds_total{MEMBERS}[RATE]))",
                     "{{pod}}",
                 )],
-            ),
+            )
+.sized(6, 8),
             graph(
                 "Memory",
                 Unit::Bytes,
                 "Resident memory.",
                 &[("sum by (pod) (process_resident_memory_bytes{MEMBERS})", "{{pod}}")],
-            ),
+            )
+.sized(6, 8),
             graph(
                 "Memory by part",
                 Unit::Bytes,
                 "About the bytes that each part takes, of all chosen members together. `other` is what no part counts: threads, and free memory that the process keeps.",
                 &[("sum by (part) (althing_memory_bytes{MEMBERS})", "{{part}}")],
-            ),
+            )
+.sized(6, 8),
             graph(
                 "File descriptors",
                 Unit::Share,
@@ -158,7 +163,8 @@ fn process() -> Row {
                     "max by (pod) (process_open_fds{MEMBERS} / process_max_fds{MEMBERS})",
                     "{{pod}}",
                 )],
-            ),
+            )
+.sized(6, 8),
         ],
     )
 }

@@ -62,41 +62,37 @@ const NAMESPACES: Variable = Variable {
 };
 
 /// What happens to a cluster, for the panels about its members.
-const MARKS: [Mark; 6] = [
+const MARKS: [Mark; 5] = [
     Mark {
         name: "New leader",
         colour: "blue",
-        query: "max by (shard) (increase(althing_raft_leader_changes_total{CLUSTER}[1m])) > 0",
-        text: "shard {{shard}}",
+        // One mark for all shards: a restart may change hundreds of leaders.
+        query: "count(max by (shard) (althing_raft_term{CLUSTER}) > max by (shard) (althing_raft_term{CLUSTER} BEFORE))",
+        text: "The terms on the dashboard of shards say where",
     },
     Mark {
-        name: "Shard split, merged or moved",
+        name: "Split, merge or move",
         colour: "yellow",
-        query: "sum by (kind) (increase(althing_operations_ended_total{CLUSTER}[1m])) > 0",
+        query: r#"sum by (kind) (althing_operations_ended_total{CLUSTER,kind=~"split|merge|move"} > althing_operations_ended_total{CLUSTER} BEFORE)"#,
         text: "{{kind}}",
     },
     Mark {
         name: "Restart",
         colour: "red",
-        query: "resets(process_cpu_seconds_total{CLUSTER}[1m]) > 0",
-        text: "{{pod}}",
+        // A new pod has another address, and so other series, in which `resets` would find nothing.
+        query: "max by (pod) (process_cpu_seconds_total{CLUSTER} unless process_cpu_seconds_total{CLUSTER} >= process_cpu_seconds_total{CLUSTER} BEFORE)",
+        text: "{{pod}} has started, or answers again",
     },
     Mark {
         name: "Rollout or repair",
         colour: "purple",
-        query: r#"sum by (step) (increase(althing_operator_steps_total{DECLARED,step=~"StartMember|StopMember|AddLearner|RemoveMember"}[1m])) > 0"#,
-        text: "{{step}}; kubectl get events says why",
-    },
-    Mark {
-        name: "Operator changes the cluster",
-        colour: "super-light-purple",
-        query: r#"max by (name) (althing_cluster_condition{DECLARED,type="Progressing",status="True"}) > 0"#,
-        text: "until the cluster is as declared",
+        query: "sum by (name) (althing_operator_steps_total{DECLARED,CHANGES} > althing_operator_steps_total{DECLARED} BEFORE)",
+        text: "kubectl get events says why",
     },
     Mark {
         name: "Backup",
         colour: "green",
-        query: "sum by (schedule, work) (changes(althing_backup_newest_timestamp_seconds{DECLARED}[1m])) > 0",
+        query: "sum by (schedule, work) (althing_backup_newest_timestamp_seconds{DECLARED} > althing_backup_newest_timestamp_seconds{DECLARED} BEFORE)",
         text: "{{schedule}} {{work}}",
     },
 ];

@@ -15,13 +15,13 @@ const MARKS: [Mark; 2] = [
     Mark {
         name: "Rollout or repair",
         colour: "purple",
-        query: r#"sum by (name, step) (increase(althing_operator_steps_total{CHOSEN,step=~"StartMember|StopMember|AddLearner|RemoveMember"}[1m])) > 0"#,
-        text: "{{name}}: {{step}}",
+        query: "sum by (name) (althing_operator_steps_total{CHOSEN,CHANGES} > althing_operator_steps_total{CHOSEN} BEFORE)",
+        text: "{{name}}",
     },
     Mark {
         name: "Backup",
         colour: "green",
-        query: "sum by (name, schedule, work) (changes(althing_backup_newest_timestamp_seconds{CHOSEN}[1m])) > 0",
+        query: "sum by (name, schedule, work) (althing_backup_newest_timestamp_seconds{CHOSEN} > althing_backup_newest_timestamp_seconds{CHOSEN} BEFORE)",
         text: "{{name}}: {{schedule}} {{work}}",
     },
 ];
@@ -40,7 +40,7 @@ pub(super) fn dashboard() -> Dashboard {
 fn signals() -> Row {
     golden_signals([
         graph(
-            "Latency",
+            "Latency of reconciliations",
             Unit::Seconds,
             "Duration of a reconciliation: 99th percentile.",
             &[(
@@ -49,7 +49,7 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Traffic",
+            "Traffic: reconciliations",
             Unit::PerSecond,
             "Reconciliations, by the kind of the object.",
             &[(
@@ -67,7 +67,7 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Saturation",
+            "Saturation: reconciliations at once",
             Unit::Count,
             "How many reconciliations run at the same time, on average.",
             &[(
@@ -102,7 +102,7 @@ fn health() -> Row {
                 "Steps refused, 1 h",
                 Unit::Count,
                 "Steps that the API server or a member refused in the last hour.",
-                "sum(increase(althing_operator_steps_refused_total{CHOSEN}[1h])) or vector(0)",
+                "round(sum(increase(althing_operator_steps_refused_total{CHOSEN}[1h]))) or vector(0)",
                 NONE_IS_BETTER,
             )
             .runbook("AlthingStepRefused"),
@@ -154,12 +154,12 @@ fn health() -> Row {
                     (
                         "Steps taken, 1 h",
                         Look::Number(Unit::Count),
-                        "sum by (namespace, name) (increase(althing_operator_steps_total{CHOSEN}[1h]))",
+                        "round(sum by (namespace, name) (increase(althing_operator_steps_total{CHOSEN}[1h])))",
                     ),
                     (
                         "Steps refused, 1 h",
                         Look::Number(Unit::Count),
-                        "sum by (namespace, name) (increase(althing_operator_steps_refused_total{CHOSEN}[1h]))",
+                        "round(sum by (namespace, name) (increase(althing_operator_steps_refused_total{CHOSEN}[1h])))",
                     ),
                 ],
             )
@@ -169,7 +169,7 @@ fn health() -> Row {
                 "var-namespace=${__data.fields.Namespace}&var-cluster=${__data.fields.Cluster}",
             )
             .sorted("As declared", false)
-            .sized(24, 8),
+            .sized(24, 5),
         ],
     )
 }
@@ -183,31 +183,23 @@ fn steps() -> Row {
                 Unit::Count,
                 "During a rollout, StopMember and StartMember alternate. Events of the RaftCluster give the reasons.",
                 &[(
-                    "sum by (step) (increase(althing_operator_steps_total{CHOSEN}[RATE]))",
+                    "round(sum by (step) (increase(althing_operator_steps_total{CHOSEN}[RATE])))",
                     "{{step}}",
                 )],
             )
-            .sized(6, 8),
+            .steps()
+            .sized(12, 8),
             graph(
                 "Steps refused",
                 Unit::Count,
                 "Steps that the API server or a member refused.",
                 &[(
-                    "sum by (step) (increase(althing_operator_steps_refused_total{CHOSEN}[RATE]))",
+                    "round(sum by (step) (increase(althing_operator_steps_refused_total{CHOSEN}[RATE])))",
                     "{{step}}",
                 )],
             )
+            .steps()
             .runbook("AlthingStepRefused")
-            .sized(6, 8),
-            graph(
-                "Reconciliations by outcome",
-                Unit::PerSecond,
-                "For all clusters. `ok` means that nothing failed.",
-                &[(
-                    "sum by (kind, outcome) (rate(althing_operator_reconcile_total[RATE]))",
-                    "{{kind}} {{outcome}}",
-                )],
-            )
             .sized(6, 8),
             graph(
                 "Replica that leads",

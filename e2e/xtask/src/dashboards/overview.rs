@@ -45,14 +45,15 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Saturation",
+            "Saturation: disk of the log",
             Unit::Share,
             "Share of the time in which the write-ahead log is being synced, at the busiest member. Near 100 %, clients wait for the disk.",
             &[(
                 "max by (namespace, althing_cluster) (rate(althing_wal_fsync_duration_seconds_sum{ANY}[RATE]))",
                 "{{namespace}}/{{althing_cluster}}",
             )],
-        ),
+        )
+        .reaches(1.0),
     ])
 }
 
@@ -161,7 +162,7 @@ fn clusters() -> Row {
                 "var-namespace=${__data.fields.Namespace}&var-cluster=${__data.fields.Cluster}",
             )
             .sorted("Ready", false)
-            .sized(24, 14),
+            .sized(24, 7),
         ],
     )
 }

@@ -31,10 +31,20 @@ impl Unit {
             Self::PerSecond => "ops",
         }
     }
+
+    /// An axis reaches at least so far. For lines that stay at zero, Grafana would choose 100, which is 10,000 % of a share.
+    fn least_top(self) -> f64 {
+        match self {
+            Self::Count | Self::RequestsPerSecond | Self::PerSecond => 1.0,
+            Self::Share => 0.01,
+            Self::Seconds => 0.001,
+            Self::Bytes | Self::BytesPerSecond => 1024.0,
+        }
+    }
 }
 
 /// A query, and the legend of its lines, with `{{label}}` for the value of a label.
-pub(super) type Query = (&'static str, &'static str);
+pub(super) type Query<'a> = (&'a str, &'a str);
 
 /// Colours, each from a number on; the first one has no number, and is for all below the second.
 pub(super) type Levels = &'static [(&'static str, Option<f64>)];
@@ -50,6 +60,8 @@ pub(super) enum Look {
     YesNo,
     /// A share that is bad below this number.
     AtLeast(f64),
+    /// A share of a limit, which is bad from this number on. 0 stands for no limit.
+    AtMost(f64),
     /// Not the query's values, but those of a label.
     Label(&'static str),
 }
@@ -57,7 +69,9 @@ pub(super) enum Look {
 impl Look {
     /// What Grafana sets for the column.
     fn properties(self) -> Value {
-        let coloured = json!({"id": "custom.cellOptions", "value": {"type": "color-background"}});
+        let coloured = json!({"id": "custom.cellOptions", "value": {"type": "color-text"}});
+        let share = json!({"id": "unit", "value": Unit::Share.name()});
+        let levels = |below, limit, above| json!({"id": "thresholds", "value": thresholds(&[(below, None), (above, Some(limit))])});
         match self {
             Self::Number(unit) => json!([{"id": "unit", "value": unit.name()}]),
             Self::YesNo => {
@@ -67,11 +81,12 @@ impl Look {
                 });
                 json!([{"id": "mappings", "value": [{"type": "value", "options": words}]}, coloured])
             }
-            Self::AtLeast(limit) => json!([
-                {"id": "unit", "value": Unit::Share.name()},
-                {"id": "thresholds", "value": thresholds(&[("red", None), ("green", Some(limit))])},
-                coloured,
-            ]),
+            Self::AtLeast(limit) => json!([share, levels("red", limit, "green"), coloured]),
+            Self::AtMost(limit) => {
+                let none = json!({"0": {"text": "–", "color": "text", "index": 0}});
+                let words = json!({"id": "mappings", "value": [{"type": "value", "options": none}]});
+                json!([share, levels("green", limit, "red"), words, coloured])
+            }
             Self::Label(_) => json!([]),
         }
     }
@@ -88,21 +103,59 @@ pub(super) struct Panel {
 }
 
 /// Lines over time, from zero on.
-pub(super) fn graph(title: &str, unit: Unit, description: &str, queries: &[Query]) -> Panel {
+pub(super) fn graph(title: &str, unit: Unit, description: &str, queries: &[Query<'_>]) -> Panel {
     let mut panel = trend(title, unit, description, queries);
     panel.defaults()["min"] = json!(0);
+    panel.reaches(unit.least_top())
+}
+
+/// One line, on a band that shows where it was for nine tenths of the last six hours. No alert depends on the band: what is
+/// unusual may be right.
+pub(super) fn baseline(title: &str, unit: Unit, description: &str, expr: &str) -> Panel {
+    const TOP: &str = "usually below";
+    const BOTTOM: &str = "usually above";
+    // `>= 0` leaves out the times without requests, at which a percentile is no number.
+    let [top, bottom] = [0.95, 0.05].map(|share| format!("quantile_over_time({share}, ({expr} >= 0)[6h:])"));
+    let description =
+        format!("{description} The band has nine tenths of the values of the last six hours. No alert depends on it.");
+    let mut panel = graph(
+        title,
+        unit,
+        &description,
+        &[(expr, "now"), (&top, TOP), (&bottom, BOTTOM)],
+    );
+    panel.defaults()["custom"]["fillOpacity"] = json!(0);
+    for edge in [TOP, BOTTOM] {
+        panel.set(edge, "custom.lineWidth", &json!(0));
+        panel = panel.coloured(edge, "blue");
+    }
+    panel.set(TOP, "custom.fillBelowTo", &json!(BOTTOM));
+    panel.set(TOP, "custom.fillOpacity", &json!(20));
     panel
 }
 
 /// The same for large numbers of which only the change counts.
-pub(super) fn trend(title: &str, unit: Unit, description: &str, queries: &[Query]) -> Panel {
+pub(super) fn trend(title: &str, unit: Unit, description: &str, queries: &[Query<'_>]) -> Panel {
     let target =
-        |(&(expr, legend), id): (&Query, char)| json!({"refId": id, "expr": fill(expr), "legendFormat": legend});
+        |(&(expr, legend), id): (&Query<'_>, char)| json!({"refId": id, "expr": fill(expr), "legendFormat": legend});
     let targets = queries.iter().zip('A'..='Z').map(target).collect();
-    let mut panel = Panel::new("timeseries", title, unit, description, (8, 8), targets);
+    let is_p99 = queries
+        .iter()
+        .all(|(expr, _)| expr.starts_with("histogram_quantile(0.99,"));
+    let title = if is_p99 {
+        format!("{title}, p99")
+    } else {
+        title.to_owned()
+    };
+    let mut panel = Panel::new("timeseries", &title, unit, description, (8, 8), targets);
     panel.defaults()["custom"] = json!({
-        "drawStyle": "line", "lineInterpolation": "linear", "lineWidth": 1, "fillOpacity": 10, "showPoints": "never",
+        "drawStyle": "line", "lineInterpolation": "linear", "lineWidth": 1, "fillOpacity": 5, "showPoints": "never",
     });
+    if queries.iter().any(|(_, legend)| legend.contains("{{method}}")) {
+        // `Put` instead of `etcdserverpb.KV/Put`.
+        let options = json!({"regex": r"/^.*\//", "renamePattern": ""});
+        panel.json["transformations"] = json!([{"id": "renameByRegex", "options": options}]);
+    }
     panel.json["options"] = json!({
         "legend": {"showLegend": true, "displayMode": "list", "placement": "bottom", "calcs": []},
         "tooltip": {"mode": "multi", "sort": "desc"},
@@ -131,8 +184,9 @@ pub(super) fn stat(title: &str, unit: Unit, description: &str, expr: &str, level
     let target = json!({"refId": "A", "expr": fill(expr), "legendFormat": "", "instant": true});
     let mut panel = Panel::new("stat", title, unit, description, (4, 4), vec![target]);
     panel.defaults()["thresholds"] = thresholds(levels);
+    panel.defaults()["decimals"] = json!(0);
     panel.json["options"] = json!({
-        "colorMode": "background", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]},
+        "colorMode": "value", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]},
     });
     panel
 }
@@ -213,6 +267,26 @@ impl Panel {
         &mut self.json["fieldConfig"]["defaults"]
     }
 
+    /// Sets a property of the line or the column with this name.
+    fn set(&mut self, name: &str, property: &str, value: &Value) {
+        let properties = json!([{"id": property, "value": value}]);
+        if let Some(overrides) = self.json["fieldConfig"]["overrides"].as_array_mut() {
+            overrides.push(json!({"matcher": {"id": "byName", "options": name}, "properties": properties}));
+        }
+    }
+
+    /// Gives the line with this legend a colour of its own.
+    pub(super) fn coloured(mut self, legend: &str, colour: &str) -> Self {
+        self.set(legend, "color", &json!({"mode": "fixed", "fixedColor": colour}));
+        self
+    }
+
+    /// Lets the axis reach at least this number, such as the whole of a share.
+    pub(super) fn reaches(mut self, value: f64) -> Self {
+        self.defaults()["custom"]["axisSoftMax"] = json!(value);
+        self
+    }
+
     pub(super) fn sized(mut self, width: usize, height: usize) -> Self {
         (self.width, self.height) = (width, height);
         self
@@ -239,12 +313,13 @@ impl Panel {
         let defaults = self.defaults();
         defaults["custom"]["thresholdsStyle"] = json!({"mode": "dashed"});
         defaults["thresholds"] = thresholds(&[("green", None), ("red", Some(value))]);
-        self
+        self.reaches(value)
     }
 
-    /// For numbers that jump: draws steps instead of slopes.
+    /// For whole numbers, which jump: draws steps instead of slopes.
     pub(super) fn steps(mut self) -> Self {
         self.defaults()["custom"]["lineInterpolation"] = json!("stepAfter");
+        self.defaults()["decimals"] = json!(0);
         self
     }
 
@@ -268,10 +343,7 @@ impl Panel {
             uid(dashboard)
         );
         let link = json!({"title": format!("Open {dashboard}"), "url": url});
-        let property = json!({"id": "links", "value": [link]});
-        if let Some(overrides) = self.json["fieldConfig"]["overrides"].as_array_mut() {
-            overrides.push(json!({"matcher": {"id": "byName", "options": column}, "properties": [property]}));
-        }
+        self.set(column, "links", &json!([link]));
         self
     }
 

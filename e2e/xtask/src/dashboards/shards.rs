@@ -25,7 +25,7 @@ pub(super) fn dashboard() -> Dashboard {
 fn signals() -> Row {
     golden_signals([
         graph(
-            "Latency",
+            "Latency of commits",
             Unit::Seconds,
             "Time from the proposal of a write until a majority has it on disk: 99th percentile.",
             &[(
@@ -34,7 +34,7 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Traffic",
+            "Traffic: writes",
             Unit::PerSecond,
             "Writes that were applied.",
             &[(
@@ -43,7 +43,7 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Errors",
+            "Errors of writes",
             Unit::PerSecond,
             "Writes that were refused, or whose outcome is unknown to the client. Some are normal while a shard moves.",
             &[(
@@ -52,16 +52,13 @@ fn signals() -> Row {
             )],
         ),
         graph(
-            "Saturation",
+            "Saturation: entries that wait",
             Unit::Count,
             "Log entries that wait to be applied, or to reach the member that is furthest behind.",
-            &[
-                ("max by (shard) (althing_apply_lag{SHARDS})", "shard {{shard}} to apply"),
-                (
-                    "max by (shard) (althing_raft_peer_lag{SHARDS})",
-                    "shard {{shard}} to receive",
-                ),
-            ],
+            &[(
+                "max by (shard) (althing_apply_lag{SHARDS} or althing_raft_peer_lag{SHARDS})",
+                "shard {{shard}}",
+            )],
         ),
     ])
 }
@@ -79,7 +76,7 @@ fn health() -> Row {
             )
             .sized(6, 4),
             stat(
-                "Shards without leader",
+                "Leaderless shards",
                 Unit::Count,
                 "Shards for which no member knows a leader. They accept no writes.",
                 "count(max by (shard) (althing_raft_has_leader{CLUSTER}) == 0) or vector(0)",
@@ -88,10 +85,10 @@ fn health() -> Row {
             .runbook("AlthingNoLeader")
             .sized(6, 4),
             stat(
-                "Leader changes, 1 h",
+                "New leaders, 1 h",
                 Unit::Count,
                 "Leader changes of the shard that had most.",
-                "max(increase(althing_raft_leader_changes_total{SHARDS}[1h]))",
+                "round(max(increase(althing_raft_leader_changes_total{SHARDS}[1h])))",
                 &[("green", None), ("orange", Some(3.0)), ("red", Some(10.0))],
             )
             .runbook("AlthingLeaderChangesOften")
@@ -146,7 +143,8 @@ fn health() -> Row {
                     ),
                 ],
             )
-            .sorted("Writes", true),
+            .sorted("Writes", true)
+.sized(24, 10),
         ],
     )
 }
@@ -182,7 +180,8 @@ fn load() -> Row {
                 "Bytes of the shards that each member has replicas of.",
                 &[("sum by (pod) (althing_shard_bytes{CLUSTER})", "{{pod}}")],
             )
-            .see("members"),
+            .see("members")
+            .sized(12, 8),
             graph(
                 "Shards per member",
                 Unit::Count,
@@ -199,7 +198,9 @@ fn load() -> Row {
                     ),
                 ],
             )
-            .runbook("AlthingShardsWithoutLeader"),
+            .steps()
+            .runbook("AlthingShardsWithoutLeader")
+            .sized(12, 8),
         ],
     )
 }
@@ -209,52 +210,46 @@ fn leaders() -> Row {
         "Leaders",
         vec![
             graph(
-                "Leader",
+                "Leaders per member",
                 Unit::Count,
-                "1 for the member that leads the shard. In a gap, the shard has no leader.",
-                &[(
-                    "max by (pod, shard) (althing_raft_leader{SHARDS})",
-                    "{{pod}} shard {{shard}}",
-                )],
+                "How many of the chosen shards each member leads. Choose one shard to see which member led it when.",
+                &[("sum by (pod) (althing_raft_leader{SHARDS})", "{{pod}}")],
             )
-            .steps(),
+            .steps()
+            .sized(6, 8),
             trend(
                 "Term",
                 Unit::Count,
                 "The Raft term. It rises with each election.",
-                &[(
-                    "max by (pod, shard) (althing_raft_term{SHARDS})",
-                    "{{pod}} shard {{shard}}",
-                )],
+                &[("max by (shard) (althing_raft_term{SHARDS})", "shard {{shard}}")],
             )
             .steps()
-            .runbook("AlthingLeaderChangesOften"),
-            trend(
-                "Commit index",
-                Unit::Count,
-                "Grows with every entry. A flat line under load is a stall.",
+            .runbook("AlthingLeaderChangesOften")
+            .sized(6, 8),
+            graph(
+                "Entries committed",
+                Unit::PerSecond,
+                "Zero while clients write is a stall.",
                 &[(
-                    "max by (pod, shard) (althing_raft_commit_index{SHARDS})",
-                    "{{pod}} shard {{shard}}",
+                    "max by (shard) (rate(althing_raft_commit_index{SHARDS}[RATE]))",
+                    "shard {{shard}}",
                 )],
-            ),
+            )
+            .sized(6, 8),
             graph(
                 "Entries that wait",
                 Unit::Count,
-                "Committed entries that a member has not applied, and entries that the leader has and a member lacks.",
+                "Committed entries that a member has not applied, and entries that the leader has and a member lacks, in the chosen shard where they are most.",
                 &[
+                    ("max by (pod) (althing_apply_lag{SHARDS})", "{{pod}} to apply"),
                     (
-                        "max by (pod, shard) (althing_apply_lag{SHARDS})",
-                        "{{pod}} shard {{shard}} to apply",
-                    ),
-                    (
-                        r#"max by (peer, shard) (althing_raft_peer_lag{SHARDS}) * on (peer) group_left (pod) max by (peer, pod) (label_join(althing_member_info{CLUSTER}, "peer", "", "member_id"))"#,
-                        "{{pod}} shard {{shard}} to receive",
+                        r#"max by (peer) (althing_raft_peer_lag{SHARDS}) * on (peer) group_left (pod) max by (peer, pod) (label_join(althing_member_info{CLUSTER}, "peer", "", "member_id"))"#,
+                        "{{pod}} to receive",
                     ),
                 ],
             )
             .runbook("AlthingApplyLag")
-            .sized(24, 8),
+            .sized(6, 8),
         ],
     )
 }
@@ -276,7 +271,7 @@ fn operations() -> Row {
                 Unit::Count,
                 "Operations that ended in the last hour, completed or given up.",
                 &[(
-                    "sum by (kind) (increase(althing_operations_ended_total{CLUSTER}[1h]))",
+                    "round(sum by (kind) (increase(althing_operations_ended_total{CLUSTER}[1h])))",
                     "{{kind}}",
                 )],
             )
@@ -292,24 +287,21 @@ fn reads() -> Row {
             graph(
                 "Read leases",
                 Unit::Count,
-                "1 if the member may answer linearizable reads without asking the leader.",
-                &[(
-                    "max by (pod, shard) (althing_read_lease{SHARDS})",
-                    "{{pod}} shard {{shard}}",
-                )],
+                "In how many of the chosen shards a member may answer linearizable reads without asking the leader.",
+                &[("sum by (pod) (althing_read_lease{SHARDS})", "{{pod}}")],
             )
             .steps()
             .sized(12, 8),
             graph(
                 "Rosters",
                 Unit::Count,
-                "How many followers may answer linearizable reads without asking the leader, and how many rosters this term had before.",
+                "How many followers may answer linearizable reads without asking the leader, and how many rosters this term had before, each in the chosen shard that has most.",
                 &[
                     (
-                        "max by (shard) (althing_roster_responders{SHARDS})",
-                        "shard {{shard}} responders",
+                        "max(althing_roster_responders{SHARDS})",
+                        "responders",
                     ),
-                    ("max by (shard) (althing_roster_epoch{SHARDS})", "shard {{shard}} rosters"),
+                    ("max(althing_roster_epoch{SHARDS})", "earlier rosters"),
                 ],
             )
             .steps()

@@ -2,7 +2,7 @@
 //! cluster's members.
 
 /// Each word with what it stands for, which may have words from below it.
-const WORDS: [(&str, &str); 10] = [
+const WORDS: [(&str, &str); 12] = [
     // Series of members: of the chosen ones, and of the chosen shards and keyspaces.
     ("MEMBERS", r#"CLUSTER,pod=~"$pod""#),
     ("SHARDS", r#"CLUSTER,shard=~"$shard""#),
@@ -20,8 +20,12 @@ const WORDS: [(&str, &str); 10] = [
         "FAULTS",
         r#"code=~"Unavailable|DeadlineExceeded|ResourceExhausted|Internal|Unknown|DataLoss""#,
     ),
+    // Steps of the operator that rollouts, repairs and changes of size consist of.
+    ("CHANGES", r#"step=~"StartMember|StopMember|AddLearner|RemoveMember""#),
     // At least four scrapes, as Grafana knows them.
     ("RATE", "$__rate_interval"),
+    // The value at the point before, so that a mark stands at the first point after its event.
+    ("BEFORE", "offset $__interval"),
 ];
 
 /// A query as Grafana takes it.
