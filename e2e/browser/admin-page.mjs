@@ -1,53 +1,30 @@
-// node admin-page.mjs LIBRARY FOLDER MEMBERS: uses the admin page as a person would, while clients are busy, a shard is split and a
-// member is killed. MEMBERS is JSON: the name, URLs and process id of each.
+// node admin-page.mjs LIBRARY FOLDER MEMBERS MINUTES: uses the admin page as a person would, while clients are busy, a shard is split and
+// a member is killed. MEMBERS is JSON: the name, URLs and process id of each. The clients first run for MINUTES, which fills the heat
+// map for the pictures. With 0, no pictures are saved.
 
 import assert from 'node:assert/strict';
 import { setTimeout as pass } from 'node:timers/promises';
 
+import { startClients } from './admin-clients.mjs';
 import { DESK, PHONE, fileOf, fits, openPage, subjects, until, withBrowser } from './chromium.mjs';
+import { shrink } from './shrink.mjs';
 
-/** Keys of the load, most of them in the second half, so that the heat map has bright and dark rows. */
-const KEYS = 200;
-/** Time between two requests of a client, in milliseconds, and how many clients there are. */
-const INTERVAL = 20;
-const CLIENTS = 4;
 /** Milliseconds for which the other members stand still: slow for clients, and shorter than an election timeout. */
 const STALL = 400;
-/** Steps of the Tab key after which the heat map must have been reached. */
-const TABS_MAX = 40;
+/** Milliseconds after which they do so again if the page lists no slow request. It has asked twice by then. */
+const STALL_AGAIN = 12_000;
+/** Steps of the Tab key after which each control must have been reached. */
+const TABS_MAX = 60;
 /** Sum of red, green and blue below which a colour is dark. */
 const DARK = 200;
+/** The picture of a phone shows so many pixels of the page: down to the heat map. */
+const PHONE_PICTURE = 1_260;
 
 const members = JSON.parse(subjects[0]);
+const minutes = Number(subjects[1]);
 /** The page is that of the first member. The last one is killed. */
 const [asked, ...others] = members;
 const victim = others.at(-1);
-const coded = text => Buffer.from(text).toString('base64');
-const key = number => coded(`/orders/${String(number).padStart(4, '0')}`);
-
-/** Sends a request to the member's JSON gateway. */
-const send = (path, request, signal) =>
-  fetch(`${asked.client}/v3/${path}`, { method: 'POST', body: JSON.stringify(request), signal });
-
-/** Clients that read and write until the signal, with a watch and a lease. */
-function begin(signal) {
-  const client = async seed => {
-    for (let number = seed; !signal.aborted; number += 7) {
-      const half = number % 5 ? KEYS / 2 : 0;
-      const at = half + ((number * number) % (KEYS / 2));
-      const [path, request] = number % 3 ? ['kv/range', { key: key(at) }] : ['kv/put', { key: key(at), value: coded(`${number}`) }];
-      // Some fail when a member is lost, and the page is what counts.
-      await send(path, request, signal).then(answer => answer.text()).catch(() => '');
-      await pass(INTERVAL);
-    }
-  };
-  const keep = request => request.catch(error => assert(signal.aborted, error));
-  return [
-    ...Array.from({ length: CLIENTS }, (_, seed) => client(seed)),
-    keep(send('watch', { create_request: { key: key(0), range_end: key(KEYS) } }, signal).then(answer => answer.text())),
-    keep(send('lease/grant', { TTL: 600 }, signal).then(answer => answer.text())),
-  ];
-}
 
 /** Lets the members other than the asked one stand still for a moment. */
 async function stall() {
@@ -71,89 +48,158 @@ const declare = keyspace =>
     return false;
   });
 
-async function use(browser) {
-  const page = await openPage(browser, { viewport: DESK, colorScheme: 'light' });
+/** What a person does with a page. */
+function person(page) {
   const text = id => page.locator(id).textContent();
-  const shows = (id, words) => until(`${id} says ${words}`, async () => (await text(id)).includes(words));
   const rows = id => page.locator(`${id} tr`).allTextContents();
-  const save = (name, options) => page.screenshot({ path: fileOf(name), ...options });
-  const colour = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
+  const focus = () => page.evaluate(() => document.activeElement.id || document.activeElement.value || document.activeElement.textContent);
+  return {
+    page,
+    text,
+    rows,
+    focus,
+    press: key => page.keyboard.press(key),
+    shows: (id, words) => until(`${id} says ${words}`, async () => (await text(id)).includes(words)),
+    hasRow: (id, pattern) => until(`${id} has a row like ${pattern}`, async () => (await rows(id)).some(row => pattern.test(row))),
+    async tabTo(control, key = 'Tab') {
+      for (let tabs = 0; (await focus()) !== control; tabs += 1) {
+        assert(tabs < TABS_MAX, `${key} does not lead to ${control}, but to ${await focus()}`);
+        await page.keyboard.press(key);
+      }
+    },
+    /** Saves the page from its top down to `end`, which is a number of pixels or an element. Without `end`, all of it. */
+    async save(name, end) {
+      if (!minutes) return;
+      const bottom = element => element.getBoundingClientRect().bottom + scrollY + 8;
+      const height = typeof end === 'string' ? await page.locator(end).evaluate(bottom) : end;
+      const clip = height && { x: 0, y: 0, width: page.viewportSize().width, height };
+      await page.screenshot({ path: fileOf(name), fullPage: true, clip });
+      shrink(fileOf(name));
+    },
+  };
+}
 
-  await page.goto(asked.admin);
+async function readsLiveData({ shows, rows, hasRow, text }) {
   await shows('#headline', 'All 3 members serve');
   assert.equal((await rows('#member-rows')).length, members.length);
-  await until('the map has the load', async () => (await rows('#busiest-rows')).some(row => row.includes('/orders/')));
-  await until('a client has a watch', async () => (await rows('#client-rows')).some(row => row.includes('127.0.0.1')));
-  await stall();
-  await until('slow requests are listed', async () => (await rows('#slow-rows')).some(row => row.includes('/orders/')));
+  await hasRow('#busiest-rows', /%/);
+  await hasRow('#client-rows', /^127\.0\.0\.1.*default3[1-9]/);
   const then = await text('#fresh');
+  let next = 0;
+  await until('slow requests are listed', async () => {
+    // On a busy machine, a stall may end before the member has got a request.
+    if (Date.now() > next) {
+      await stall();
+      next = Date.now() + STALL_AGAIN;
+    }
+    return (await rows('#slow-rows')).some(row => /\/(carts|orders|stock)\//.test(row));
+  });
   await until('the page asks again', async () => (await text('#fresh')) !== then);
-  console.log('The page shows members, load, clients and slow requests, and follows them.');
+}
 
-  // By keyboard alone.
-  const focus = () => page.evaluate(() => document.activeElement.id || document.activeElement.textContent);
-  await page.keyboard.press('Tab');
+async function usesTheKeyboard({ page, press, focus, tabTo, shows, text }) {
+  await press('Tab');
   assert.equal(await focus(), 'Skip to the content');
-  await page.keyboard.press('Enter');
-  for (let tabs = 0; (await focus()) !== 'heat-map'; tabs += 1) {
-    assert(tabs < TABS_MAX, `the Tab key does not lead to the heat map, but to ${await focus()}`);
-    await page.keyboard.press('Tab');
-  }
-  await page.keyboard.press('End');
-  await shows('#cell', ', from ');
-  const last = await text('#cell');
-  await page.keyboard.press('ArrowLeft');
-  await until('the arrow key reads another cell', async () => (await text('#cell')) !== last);
-  await page.locator('#pause').focus();
-  await page.keyboard.press('Enter');
-  await shows('#fresh', 'Paused');
-  await page.keyboard.press('Enter');
-  await shows('#fresh', 'Live');
-  await page.locator('#shard-filter').focus();
+  await press('Enter');
+  await tabTo('shard-filter');
   await page.keyboard.type('nothing');
   await shows('#shard-rows', 'No shard matches.');
-  await page.locator('#shard-filter').fill('');
-  console.log('The keyboard reaches everything.');
+  await press('Escape');
+  await shows('#shard-rows', 'default');
+  await tabTo('reads');
+  for (const unit of ['writes', 'B', 'reads']) {
+    await press('ArrowRight');
+    await shows('#heat-most', `${unit} a minute`);
+  }
+  await tabTo('heat-map');
+  await press('End');
+  await shows('#cell', ' reads, ');
+  const last = await text('#cell');
+  await press('ArrowLeft');
+  assert.notEqual(await text('#cell'), last, 'the arrow key reads no other cell');
+  await tabTo('pause', 'Shift+Tab');
+  await press('Enter');
+  await shows('#fresh', 'Paused');
+  await press('Enter');
+  await shows('#fresh', 'Live');
+  await page.locator('#pause').blur();
+}
 
-  await declare({ shards: 3, partitioning: { range: { splitKeys: ['/orders/0100', '/orders/0150'] } } });
-  await until('the page has three shards', async () => {
+async function seesASplit({ page, rows, save }) {
+  await declare({ shards: 3, partitioning: { range: { splitKeys: ['/orders/', '/stock/'] } } });
+  await until('the page has three shards that serve', async () => {
     const shards = await rows('#shard-rows');
-    return shards.length === 3 && shards.every(row => members.some(({ name }) => row.includes(name)));
+    return shards.length === 3 && shards.every(row => /orders-\d.*(serves|idle)$/.test(row));
   });
   assert(await fits(page), 'the page is wider than the window');
-  await page.evaluate(() => scrollTo(0, 0));
-  await save('admin-page', { fullPage: true });
-  console.log('A shard was split while the page was open.');
+  await save('admin-page');
+}
 
-  const light = await colour();
+async function usesAPhoneInTheDark({ page, save }) {
+  const brightness = async () => {
+    const colour = await page.evaluate(() => getComputedStyle(document.body).backgroundColor);
+    return colour.match(/\d+/g).slice(0, 3).reduce((sum, part) => sum + Number(part), 0);
+  };
+  assert((await brightness()) > DARK, 'the page is dark in the light');
   await page.emulateMedia({ colorScheme: 'dark' });
-  const dark = await colour();
-  const sum = dark.match(/\d+/g).slice(0, 3).map(Number).reduce((one, other) => one + other);
-  assert(dark !== light && sum < DARK, `the dark page is ${dark}`);
-  await save('admin-page-dark');
+  assert((await brightness()) < DARK, 'the page is light in the dark');
   await page.setViewportSize(PHONE);
   assert(await fits(page), 'the page is wider than a phone');
-  await save('admin-page-phone');
+  await save('admin-page-phone', PHONE_PICTURE);
   await page.setViewportSize(DESK);
-  await page.emulateMedia({ colorScheme: 'light' });
-  console.log('The page fits a phone, and is dark if the system is.');
+}
 
+async function seesALostMember({ shows, save }) {
   process.kill(victim.pid, 'SIGKILL');
   await shows('#headline', '2 of 3 members serve');
   await shows('#findings', `${victim.name} does not answer`);
   await shows('#advice', 'A majority serves');
-  await save('admin-page-lost-member');
-  console.log('The page tells that a member was killed.');
+  await save('admin-page-lost-member', 'section[aria-labelledby=shards]');
+}
 
+async function asksWhy({ page, shows, tabTo, press, save }) {
+  await page.emulateMedia({ colorScheme: 'light' });
+  await page.getByRole('link', { name: 'What has changed' }).click();
+  await page.waitForURL('**/why*');
+  await page.locator('[name=sinceSeconds]').selectOption('60');
+  await tabTo('Compare');
+  await press('Enter');
+  await shows('#compared', 'the last 1 min');
+  await shows('#report', victim.name);
+  await save('admin-page-why', '#report > section:first-child');
+  await page.setViewportSize(PHONE);
+  assert(await fits(page), 'the page of changes is wider than a phone');
+}
+
+async function readsTheApi({ page }) {
   await page.goto(`${asked.admin}/docs`);
   await until('the calls of the API are listed', async () => (await page.locator('#calls section').count()) > 10);
 }
 
-const end = new AbortController();
-const clients = begin(end.signal);
+const STEPS = [
+  [readsLiveData, 'The page shows members, load, clients and slow requests, and follows them.'],
+  [seesASplit, 'A shard was split while the page was open.'],
+  [usesTheKeyboard, 'The keyboard works the filter, the heat map and the pause.'],
+  [usesAPhoneInTheDark, 'The page fits a phone, and is dark if the system is.'],
+  [seesALostMember, 'The page tells that a member was killed.'],
+  [asksWhy, 'The page of changes names that member.'],
+  [readsTheApi, 'The calls of the API are listed.'],
+];
+
+async function use(browser) {
+  const page = await openPage(browser, { viewport: DESK, colorScheme: 'light', locale: 'en-GB' });
+  await page.goto(asked.admin);
+  for (const [step, done] of STEPS) {
+    const began = Date.now();
+    await step(person(page));
+    console.log(`${done} (${Math.round((Date.now() - began) / 1000)} s)`);
+  }
+}
+
+const stopClients = startClients(asked.client);
 try {
+  await pass(minutes * 60_000);
   await withBrowser(use);
 } finally {
-  end.abort();
-  await Promise.all(clients);
+  await stopClients();
 }

@@ -1,223 +1,101 @@
-// Draws one dashboard with the components of Grafana's own panels. `window.picture` has its panels with their places, the answers
-// to its queries by panel and query, and the events to mark.
+// Draws a dashboard with the components of Grafana's own panels, when `draw.mjs` calls `window.draw`.
 
 import 'uplot/dist/uPlot.min.css';
 
-import { createTheme, dateTime, FieldType, getDisplayProcessor, ThemeContext } from '@grafana/data';
-import { BigValue, GlobalStyles, PanelChrome, Table, TimeSeries } from '@grafana/ui';
-import { Component } from 'react';
+import { ThemeContext } from '@grafana/data';
+import { GlobalStyles, Icon, InlineField, Input, PanelChrome, Stack, Text } from '@grafana/ui';
+import { flushSync } from 'react-dom';
 import { createRoot } from 'react-dom/client';
 
-const { placed, height: all, answers, marks, from, to, step } = window.picture;
-const theme = createTheme({ colors: { mode: 'dark' } });
-const range = { from: dateTime(from * 1000), to: dateTime(to * 1000), raw: { from: 'now-15m', to: 'now' } };
+import { framesOf, theme } from './frames.js';
+import { HEAD } from './layout.mjs';
+import { clock, KINDS } from './panels.jsx';
 
-/** A column of numbers or texts, with the settings that say how they look. */
-function field(name, type, values, settings, state = {}) {
-  const config = { ...settings };
-  if (config.thresholds) {
-    // JSON has no word for the lowest number.
-    const steps = config.thresholds.steps.map((level) => ({ ...level, value: level.value ?? -Infinity }));
-    config.thresholds = { ...config.thresholds, steps };
-  }
-  const made = { name, type, values, config, state };
-  made.display = getDisplayProcessor({ field: made, theme, timeZone: 'utc' });
-  return made;
-}
-
-function legend(format, labels) {
-  return format.replace(/\{\{\s*(\w+)\s*\}\}/g, (_, label) => labels[label] ?? '');
-}
-
-/** The beginning of each event. The query stays above zero for a minute. */
-const events = marks.flatMap(({ colour, series }) =>
-  series.flatMap(({ values }) =>
-    values
-      .filter(([time], at) => at === 0 || time - values[at - 1][0] > step * 1.5)
-      .map(([time]) => ({ colour: theme.visualization.getColorByName(colour), time: time * 1000 })),
-  ),
-);
-
-function mark(plot) {
-  const { ctx, bbox } = plot;
-  ctx.save();
-  ctx.setLineDash([5, 5]);
-  for (const { colour, time } of events) {
-    const x = plot.valToPos(time, 'x', true);
-    ctx.strokeStyle = colour;
-    ctx.beginPath();
-    ctx.moveTo(x, bbox.top);
-    ctx.lineTo(x, bbox.top + bbox.height);
-    ctx.stroke();
-  }
-  ctx.restore();
-}
-
-function Graph({ panel, width, height }) {
-  const frames = [];
-  panel.targets.forEach(({ legendFormat }, at) => {
-    for (const { metric, values } of answers[panel.id][at]) {
-      const times = values.map(([time]) => time * 1000);
-      const numbers = values.map(([, value]) => (value === 'NaN' ? null : Number(value)));
-      const settings = {
-        ...panel.fieldConfig.defaults,
-        displayName: legend(legendFormat, metric),
-        color: { mode: 'palette-classic' },
-      };
-      const state = { seriesIndex: frames.length };
-      const fields = [field('Time', FieldType.time, times, {}), field('Value', FieldType.number, numbers, settings, state)];
-      frames.push({ fields, length: times.length });
-    }
-  });
-  if (frames.length === 0) {
-    return 'No data';
-  }
+/** What Grafana has above the panels. In place of the switch of each mark, it has the mark's colour. */
+function Head({ dashboard, variables, marks, from, to }) {
+  const chosen = dashboard.templating.list.filter(({ type }) => type === 'query');
   return (
-    <TimeSeries frames={frames} timeRange={range} timeZone="utc" width={width} height={height} legend={panel.options.legend}>
-      {(builder) => {
-        builder.addHook('draw', mark);
-        return null;
-      }}
-    </TimeSeries>
+    <div style={{ height: HEAD, padding: '12px 8px 0' }}>
+      <Stack direction="column" gap={1.5}>
+        <Stack justifyContent="space-between">
+          <Text variant="h4">{dashboard.title}</Text>
+          <Text color="secondary">
+            <Icon name="clock-nine" /> {clock(from)} to {clock(to)} UTC
+          </Text>
+        </Stack>
+        <Stack alignItems="baseline" gap={1}>
+          {chosen.map(({ name, label, multi }) => (
+            <InlineField key={name} label={label}>
+              <Input readOnly width={multi ? 8 : 14} value={multi ? 'All' : variables[name]} />
+            </InlineField>
+          ))}
+          {marks.map(({ name, colour }) => (
+            <span key={name} style={{ marginLeft: 12, fontSize: 12 }}>
+              <span style={{ borderLeft: `2px dashed ${theme.visualization.getColorByName(colour)}`, paddingLeft: 6 }}>{name}</span>
+            </span>
+          ))}
+        </Stack>
+      </Stack>
+    </div>
   );
 }
 
-function Stat({ panel, width, height }) {
-  const value = answers[panel.id][0][0]?.value ?? null;
-  const { display } = field('Value', FieldType.number, [value], panel.fieldConfig.defaults);
-  return <BigValue value={display(value)} width={width} height={height} theme={theme} colorMode="background" graphMode="none" textMode="value" />;
-}
-
-/** Joins the answers of all queries to rows, as Grafana's transformation `merge` does. */
-function Rows({ panel, width, height }) {
-  const { indexByName: order, renameByName: names } = panel.transformations.at(-1).options;
-  const columns = Object.keys(order).sort((one, other) => order[one] - order[other]);
-  const keys = columns.filter((column) => answers[panel.id].every((series) => series.every(({ metric }) => column in metric)));
-  const rows = new Map();
-  answers[panel.id].forEach((series, at) => {
-    for (const { metric, value } of series) {
-      const key = JSON.stringify(keys.map((label) => metric[label]));
-      rows.set(key, { ...rows.get(key), ...metric, [`Value #${panel.targets[at].refId}`]: value });
-    }
-  });
-  const fields = columns.map((column) => {
-    const settings = { ...panel.fieldConfig.defaults, displayName: names[column], custom: {} };
-    for (const { matcher, properties } of panel.fieldConfig.overrides) {
-      for (const { id, value } of matcher.options === names[column] ? properties : []) {
-        if (id === 'custom.cellOptions') {
-          settings.custom.cellOptions = value;
-        } else if (id !== 'links') {
-          settings[id] = value;
-        }
-      }
-    }
-    const type = column.startsWith('Value #') ? FieldType.number : FieldType.string;
-    const values = [...rows.values()].map((row) => row[column] ?? null);
-    return field(names[column], type, values, type === FieldType.string ? { ...settings, unit: undefined } : settings);
-  });
-  const frame = { fields, length: rows.size };
-  return <Table data={frame} width={width} height={height} columnMinWidth={60} initialSortBy={panel.options.sortBy} />;
-}
-
-/** Grafana's library has no heatmap, so this one is ours. */
-function Heatmap({ panel, width, height }) {
-  const limit = ({ metric }) => (metric.le === '+Inf' ? Infinity : Number(metric.le));
-  const buckets = [...answers[panel.id][0]].sort((one, other) => limit(one) - limit(other));
-  const upTo = buckets.map(({ values }) => new Map(values.map(([time, value]) => [time, Number(value)])));
-  const times = [...new Set(buckets.flatMap(({ values }) => values.map(([time]) => time)))].sort((one, other) => one - other);
-  // A bucket counts all below its limit.
-  const counts = upTo.map((bucket, at) => times.map((time) => (bucket.get(time) ?? 0) - (upTo[at - 1]?.get(time) ?? 0)));
-  const used = counts.map((row) => row.some((count) => count > 0));
-  const [first, last] = [used.indexOf(true), used.lastIndexOf(true)];
-  if (first < 0) {
-    return 'No data';
-  }
-  const shown = counts.slice(first, last + 1);
-  const most = Math.max(...shown.flat());
-  const { display } = field('le', FieldType.number, [], { unit: 's' });
-  const left = 60;
-  const [cellWidth, cellHeight] = [(width - left) / times.length, height / shown.length];
+function Row({ panel }) {
   return (
-    <svg width={width} height={height} fontSize={12} fill={theme.colors.text.primary}>
-      {shown.map((row, at) => {
-        const y = height - (at + 1) * cellHeight;
-        const { text, suffix } = display(limit(buckets[first + at]));
-        return (
-          <g key={at}>
-            <text x={left - 6} y={y + cellHeight / 2 + 4} textAnchor="end">
-              {limit(buckets[first + at]) === Infinity ? 'more' : `${text}${suffix ?? ''}`}
-            </text>
-            {row.map((count, time) =>
-              count > 0 ? (
-                <rect
-                  key={time}
-                  x={left + time * cellWidth}
-                  y={y}
-                  width={cellWidth}
-                  height={cellHeight - 1}
-                  fill={theme.visualization.getColorByName('orange')}
-                  opacity={0.15 + (0.85 * count) / most}
-                />
-              ) : null,
-            )}
-          </g>
-        );
-      })}
-    </svg>
+    <Stack alignItems="center" height={4}>
+      <Icon name={panel.collapsed ? 'angle-right' : 'angle-down'} />
+      <Text variant="h5">{panel.title}</Text>
+      {panel.collapsed && (
+        <Text color="secondary" variant="bodySmall" italic>
+          ({panel.panels.length} panels)
+        </Text>
+      )}
+    </Stack>
   );
 }
 
-const KINDS = { timeseries: Graph, stat: Stat, table: Rows, heatmap: Heatmap };
-
-/** Says in its place that a panel cannot be drawn, so that the others are. */
-class Guard extends Component {
-  state = {};
-
-  static getDerivedStateFromError(error) {
-    return { error };
-  }
-
-  render() {
-    return this.state.error ? `Not drawn: ${this.state.error.message}` : this.props.children;
-  }
+function Panel({ panel, frames, width, height, picture }) {
+  const Kind = KINDS[panel.type];
+  const padding = panel.type === 'stat' || panel.type === 'table' ? 'none' : 'md';
+  return (
+    <PanelChrome title={panel.title} description={panel.description} {...{ width, height, padding }}>
+      {(width, height) => <Kind {...{ panel, frames, width, height, picture }} />}
+    </PanelChrome>
+  );
 }
 
-function Dashboard() {
-  const page = {
-    position: 'relative',
-    height: all,
-    background: theme.colors.background.canvas,
-    color: theme.colors.text.primary,
-    font: '14px Inter, "Liberation Sans", sans-serif',
-  };
+function Dashboard({ picture }) {
   return (
-    <div style={page}>
-      {placed.map(({ panel, left, top, width, height }) => {
-        const Kind = KINDS[panel.type];
-        return (
-          <div key={panel.id} style={{ position: 'absolute', left, top, width, height }}>
-            {Kind ? (
-              <PanelChrome title={panel.title} width={width} height={height}>
-                {(innerWidth, innerHeight) => (
-                  <Guard>
-                    <Kind panel={panel} width={innerWidth} height={innerHeight} />
-                  </Guard>
-                )}
-              </PanelChrome>
-            ) : (
-              <h2 style={{ margin: '6px 0', fontSize: 16, fontWeight: 500 }}>{panel.title}</h2>
-            )}
-          </div>
-        );
-      })}
+    <div style={{ position: 'relative', height: picture.height, background: theme.colors.background.canvas }}>
+      {picture.hasHead && <Head {...picture} />}
+      {picture.placed.map(({ left, top, ...place }) => (
+        <div key={place.panel.id} style={{ position: 'absolute', left, top }}>
+          {place.panel.type === 'row' ? <Row {...place} /> : <Panel {...place} picture={picture} />}
+        </div>
+      ))}
     </div>
   );
 }
 
 // The script that draws fails at its end if the page has reported an error.
-createRoot(document.getElementById('root'), { onCaughtError: reportError }).render(
-  <ThemeContext.Provider value={theme}>
-    <GlobalStyles />
-    <Dashboard />
-  </ThemeContext.Provider>,
-);
+const root = createRoot(document.getElementById('root'), { onCaughtError: reportError });
+
+const show = content =>
+  flushSync(() =>
+    root.render(
+      <ThemeContext.Provider value={theme}>
+        <GlobalStyles />
+        {content}
+      </ThemeContext.Provider>,
+    ),
+  );
+
+window.draw = async picture => {
+  show(null);
+  // A canvas does not draw its text again when a font arrives.
+  await document.fonts.load('12px Inter');
+  for (const place of picture.placed.filter(({ panel }) => panel.type !== 'row')) {
+    place.frames = await framesOf(place.panel, place.answers, picture.step);
+  }
+  show(<Dashboard picture={picture} />);
+};

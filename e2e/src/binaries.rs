@@ -365,6 +365,18 @@ pub(crate) fn lock_cache() -> Result<(PathBuf, File)> {
     Ok((cache, lock))
 }
 
+/// The folder of the cache with this name. If it is missing, `build` fills it, while the user reads what is `doing`.
+pub(crate) fn cached(name: &str, doing: &str, build: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+    let (cache, _lock) = lock_cache()?;
+    let folder = cache.join(name);
+    if !folder.exists() {
+        let step = Step::begin(doing.to_owned());
+        fill(&folder, build)?;
+        step.done();
+    }
+    Ok(folder)
+}
+
 /// Makes a folder of the cache, which `build` fills under another name. A failure leaves nothing in the cache.
 pub(crate) fn fill(folder: &Path, build: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let name = folder.file_name().unwrap_or_default().to_string_lossy();
@@ -385,16 +397,21 @@ pub(crate) fn fill(folder: &Path, build: impl FnOnce(&Path) -> Result<()>) -> Re
 
 /// Twelve hex digits that change with every input of a build: the files of a folder, and its settings.
 pub(crate) fn fingerprint(source: &Path, settings: &str) -> Result<String> {
-    let mut hash = Sha256::new();
-    hash.update(settings);
     let mut files: Vec<PathBuf> = fs::read_dir(source)
         .map_err(Error::io("list", source))?
         .map(|entry| entry.map(|entry| entry.path()).map_err(Error::io("list", source)))
         .collect::<Result<_>>()?;
     files.sort();
+    fingerprint_of(&files, settings)
+}
+
+/// The same for some files.
+pub(crate) fn fingerprint_of(files: &[PathBuf], settings: &str) -> Result<String> {
+    let mut hash = Sha256::new();
+    hash.update(settings);
     for file in files {
         hash.update(file.file_name().unwrap_or_default().as_encoded_bytes());
-        hash.update(fs::read(&file).map_err(Error::io("read", &file))?);
+        hash.update(fs::read(file).map_err(Error::io("read", file))?);
     }
     Ok(hash
         .finalize()

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
@@ -54,8 +55,17 @@ impl Authority {
     /// # Errors
     /// As [`Authority::create`].
     pub(crate) fn issue(&self, identity: &Identity) -> Result<()> {
+        self.issue_until(identity, CertificateParams::default().not_after.into())
+    }
+
+    /// The same, for a certificate that ends at this time.
+    ///
+    /// # Errors
+    /// As [`Authority::create`].
+    pub(crate) fn issue_until(&self, identity: &Identity, ends: SystemTime) -> Result<()> {
         let failed = || certificate_error(&identity.user);
         let mut params = CertificateParams::new(identity.names.clone()).map_err(failed())?;
+        params.not_after = ends.into();
         params
             .distinguished_name
             .push(DnType::CommonName, identity.user.as_str());

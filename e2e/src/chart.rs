@@ -274,6 +274,19 @@ impl Dashboard {
         list.filter_map(|variable| variable["name"].as_str()).collect()
     }
 
+    /// For each variable that asks Prometheus for its values: the series, and the label that has the values.
+    pub fn choices(&self) -> Vec<(&str, &str)> {
+        let list = self.json["templating"]["list"].as_array().into_iter().flatten();
+        list.filter_map(|variable| {
+            let query = variable["query"]["query"].as_str()?;
+            query
+                .strip_prefix("label_values(")?
+                .strip_suffix(')')?
+                .rsplit_once(", ")
+        })
+        .collect()
+    }
+
     /// The queries of the events that are marked in all panels.
     pub fn marks(&self) -> Vec<&str> {
         let list = self.json["annotations"]["list"].as_array().into_iter().flatten();

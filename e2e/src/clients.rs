@@ -86,12 +86,7 @@ pub static CLIENTS: [Client; 7] = [
     },
     Client {
         name: "python",
-        build: |source, into| {
-            let install = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
-            let mut pip = Command::new("python3");
-            pip.args(install).arg("--target").arg(into);
-            run(pip.arg("--requirement").arg(source.join("requirements.txt"))).map(drop)
-        },
+        build: pip,
         start: |source, built| Start {
             words: vec!["python3".into(), source.join("client.py")],
             finds: Some(("PYTHONPATH", built.to_owned())),
@@ -117,6 +112,14 @@ pub static CLIENTS: [Client; 7] = [
         start: |_, built| Start::alone(built.join("client")),
     },
 ];
+
+/// Installs the packages of Python that `requirements.txt` of a folder lists into another folder.
+pub(crate) fn pip(source: &Path, into: &Path) -> Result<()> {
+    let install = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
+    let mut pip = Command::new("python3");
+    pip.args(install).arg("--target").arg(into);
+    run(pip.arg("--requirement").arg(source.join("requirements.txt"))).map(drop)
+}
 
 /// Builds a program of a Go module.
 fn go(source: &Path, into: &Path, package: &str) -> Result<()> {

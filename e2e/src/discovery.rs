@@ -70,9 +70,13 @@ impl Drop for Watch {
     }
 }
 
-/// Writes a new file and renames it, so that Prometheus never reads an incomplete list.
 fn write(testbed: &Testbed, file: &Path) -> Result<()> {
-    let found = targets(&testbed.get(&[OBJECTS, "--all-namespaces"])?);
+    publish(&testbed.get(&[OBJECTS, "--all-namespaces"])?, file)
+}
+
+/// Writes the [`targets`] of a list into a new file and renames it, so that Prometheus never reads a part of them.
+pub(crate) fn publish(list: &Value, file: &Path) -> Result<()> {
+    let found = targets(list);
     let partial = file.with_extension("partial");
     fs::write(&partial, found.to_string()).map_err(Error::io("write", &partial))?;
     fs::rename(&partial, file).map_err(Error::io("replace", file))

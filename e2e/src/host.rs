@@ -51,7 +51,7 @@ const PACKAGES: [Package; 12] = [
         name: "musl-tools",
     },
     Package {
-        proof: "/usr/bin/prometheus",
+        proof: PROMETHEUS,
         name: "prometheus",
     },
     Package {
@@ -64,6 +64,9 @@ const PACKAGES: [Package; 12] = [
     },
     VALGRIND,
 ];
+
+/// Where Debian installs Prometheus.
+pub(crate) const PROMETHEUS: &str = "/usr/bin/prometheus";
 
 /// Counts the instructions of fixed work.
 const VALGRIND: Package = Package {
@@ -83,12 +86,24 @@ const BROWSER: [Package; 2] = [
     },
 ];
 
+/// Makes the pictures for the docs small.
+const PNGQUANT: Package = Package {
+    proof: "/usr/bin/pngquant",
+    name: "pngquant",
+};
+
 /// The Rust target of the images: static, so that an image needs one file only.
 pub const IMAGE_TARGET: &str = "x86_64-unknown-linux-musl";
 
 /// Whether this process may create namespaces and mounts.
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
+}
+
+/// Gives this thread the lowest priority, and so all threads and processes that it starts.
+pub fn take_lowest_priority() {
+    // If the system refuses, the work only competes with other work.
+    let _ = rustix::process::setpriority_process(None, 19);
 }
 
 /// Fails where the bed cannot run at all.
@@ -138,6 +153,50 @@ pub fn has_valgrind() -> bool {
 /// As [`install_packages`].
 pub fn install_browser() -> Result<()> {
     install(&BROWSER)
+}
+
+/// Installs the program that makes pictures small, if it is missing.
+///
+/// # Errors
+/// As [`install_packages`].
+pub fn install_pngquant() -> Result<()> {
+    install(&[PNGQUANT])
+}
+
+/// The file with Postgres' driver for Java.
+pub(crate) const JDBC_DRIVER: &str = "/usr/share/java/postgresql.jar";
+
+/// Clients of Postgres that ask `althing-sql`: psql and Python's, then Java's and what runs its source.
+const SQL_CLIENTS: [Package; 4] = [
+    Package {
+        proof: "/usr/bin/psql",
+        name: "postgresql-client",
+    },
+    Package {
+        proof: "/usr/lib/python3/dist-packages/psycopg",
+        name: "python3-psycopg",
+    },
+    Package {
+        proof: JDBC_DRIVER,
+        name: "libpostgresql-jdbc-java",
+    },
+    Package {
+        proof: "/usr/bin/javac",
+        name: "default-jdk-headless",
+    },
+];
+
+/// Installs the clients of Postgres that are missing. Java takes 300 MB, and comes only with `jdbc`.
+///
+/// # Errors
+/// As [`install_packages`].
+pub fn install_sql_clients(jdbc: bool) -> Result<()> {
+    install(if jdbc { &SQL_CLIENTS } else { &SQL_CLIENTS[..2] })
+}
+
+/// Whether Java and its driver for Postgres are installed.
+pub fn has_jdbc() -> bool {
+    SQL_CLIENTS[2..].iter().all(|package| Path::new(package.proof).exists())
 }
 
 fn install(packages: &[Package]) -> Result<()> {

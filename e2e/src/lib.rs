@@ -26,10 +26,12 @@ pub mod clients;
 pub mod command;
 #[cfg(feature = "workload")]
 pub mod control_plane;
+pub mod dashboard_schema;
 #[cfg(feature = "workload")]
 pub mod differential;
 #[cfg(feature = "observability")]
 pub mod discovery;
+pub mod edge;
 pub mod error;
 mod etcd_flags;
 pub mod host;
@@ -49,10 +51,11 @@ pub mod progress;
 pub mod prometheus;
 #[cfg(feature = "observability")]
 pub mod promql;
-#[cfg(feature = "observability")]
-pub mod recording;
+mod script_cluster;
 #[cfg(feature = "workload")]
 pub mod single;
+#[cfg(feature = "workload")]
+pub mod sql;
 pub mod testbed;
 #[cfg(feature = "workload")]
 pub mod workload;

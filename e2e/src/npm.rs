@@ -3,11 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::binaries::{fill, fingerprint, lock_cache};
+use crate::binaries::{cached, fingerprint};
 use crate::command::run;
 use crate::error::{Error, Result};
 use crate::paths;
-use crate::progress::Step;
 
 /// Installs the packages that the lock file of a folder lists into another folder. No package runs a script of its own.
 pub(crate) fn install(source: &Path, into: &Path) -> Result<()> {
@@ -22,12 +21,7 @@ pub(crate) fn install(source: &Path, into: &Path) -> Result<()> {
 /// The folder with the packages for `e2e/NAME/library`. They are fetched if the cache lacks them.
 pub(crate) fn library(name: &str) -> Result<PathBuf> {
     let source = paths::checkout().join("e2e").join(name).join("library");
-    let (cache, _lock) = lock_cache()?;
-    let library = cache.join(format!("{name}-{}", fingerprint(&source, "")?));
-    if !library.exists() {
-        let step = Step::begin(format!("fetching the packages for {name}"));
-        fill(&library, |into| install(&source, into))?;
-        step.done();
-    }
-    Ok(library)
+    let folder = format!("{name}-{}", fingerprint(&source, "")?);
+    let doing = format!("fetching the packages for {name}");
+    cached(&folder, &doing, |into| install(&source, into))
 }

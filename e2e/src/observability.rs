@@ -28,7 +28,7 @@ pub enum Kind {
 pub type Metric = (&'static str, Kind);
 
 /// The metrics that a member exports.
-pub const MEMBER_METRICS: [Metric; 72] = [
+pub const MEMBER_METRICS: [Metric; 73] = [
     ("althing_member_info", Kind::Gauge),
     ("althing_raft_leader", Kind::Gauge),
     ("althing_raft_has_leader", Kind::Gauge),
@@ -66,6 +66,7 @@ pub const MEMBER_METRICS: [Metric; 72] = [
     ("althing_store_revision", Kind::Gauge),
     ("althing_writes_refused", Kind::Gauge),
     ("althing_keyspace_full_in_seconds", Kind::Gauge),
+    ("althing_keyspace_quota_used_ratio", Kind::Gauge),
     ("althing_keyspace_requests", Kind::Counter),
     ("althing_keyspace_refused", Kind::Counter),
     ("althing_keyspace_bytes", Kind::Counter),
@@ -150,20 +151,27 @@ pub struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Replaces the variables of a query by their values.
-    ///
-    /// # Errors
-    /// The query uses a variable that is unknown here.
-    pub fn fill(&self, expr: &str) -> Result<String> {
-        let variables = [
+    /// Names and values of all variables.
+    pub fn variables(&self) -> [(&str, &str); 7] {
+        [
             ("__rate_interval", self.rate_interval),
+            // The time between two points of a mark.
+            ("__interval", "15s"),
             ("namespace", self.namespace),
             ("cluster", self.cluster),
             // These variables allow several values; the default is all.
             ("pod", ".*"),
             ("shard", ".*"),
             ("keyspace", ".*"),
-        ];
+        ]
+    }
+
+    /// Replaces the variables of a query by their values.
+    ///
+    /// # Errors
+    /// The query uses a variable that is unknown here.
+    pub fn fill(&self, expr: &str) -> Result<String> {
+        let variables = self.variables();
         let filled = variables.into_iter().fold(expr.to_owned(), |text, (name, value)| {
             text.replace(&format!("${{{name}}}"), value)
                 .replace(&format!("${name}"), value)
@@ -191,8 +199,24 @@ impl fmt::Display for PanelTable {
     }
 }
 
-/// Waits until every query of every panel returns data with the labels that its legend uses. Also tries the queries of
-/// marks.
+/// Parts of selectors whose series exist only after something has gone wrong.
+const ONLY_IN_TROUBLE: [&str; 4] = ["ALERTS{", "code=~", r#"outcome!="ok""#, r#"outcome!="applied""#];
+
+/// Whether Prometheus has series for each selector of a query. An answer alone does not show that: `or vector(0)` also hides a
+/// wrong label.
+fn reads_what_exists(prometheus: &Prometheus, expr: &str) -> std::result::Result<(), String> {
+    for selector in selectors(expr) {
+        let may_lack = ONLY_IN_TROUBLE.iter().any(|part| selector.contains(part));
+        let samples = prometheus.query(&selector).map_err(|error| error.to_string())?;
+        if samples.is_empty() && !may_lack {
+            return Err(format!("reads {selector}, which is not there"));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until every query of every panel returns data with the labels that its legend uses, and every variable has values to
+/// choose from. All series that panels and marks read must exist.
 ///
 /// # Errors
 /// Prometheus refuses a query, or a query has no data when the time is up. The error names the panel.
@@ -202,10 +226,16 @@ pub fn check_panels(
     scope: &Scope<'_>,
     limit: Duration,
 ) -> Result<PanelTable> {
-    // They have no data while nothing happens, so Prometheus only has to accept them.
-    for query in dashboard.marks() {
-        prometheus.query(&scope.fill(query)?)?;
+    let marks = dashboard.marks().into_iter().map(|query| scope.fill(query));
+    let marks: Vec<String> = marks.collect::<Result<_>>()?;
+    // They have no data while nothing happens, but Prometheus has to accept them.
+    for query in &marks {
+        prometheus.query(query)?;
     }
+    let choices = dashboard.choices().into_iter();
+    // Series without the label are counted without any label, so `unless` removes them.
+    let choices = choices.map(|(series, label)| scope.fill(&format!("count by ({label}) ({series}) unless vector(0)")));
+    let choices: Vec<String> = choices.collect::<Result<_>>()?;
     let queries: Vec<(String, Target<'_>, String)> = dashboard
         .panels()
         .iter()
@@ -223,6 +253,7 @@ pub fn check_panels(
             if samples.is_empty() {
                 return Err(format!("panel `{title}` has no data for {expr}"));
             }
+            reads_what_exists(prometheus, expr).map_err(|why| format!("panel `{title}` {why}"))?;
             for label in legend_labels(target.legend) {
                 if samples.iter().any(|sample| !sample.labels.contains_key(label)) {
                     return Err(format!(
@@ -231,6 +262,14 @@ pub fn check_panels(
                 }
             }
             table.push((title.clone(), samples.len()));
+        }
+        for query in &marks {
+            reads_what_exists(prometheus, query).map_err(|why| format!("a mark {why}"))?;
+        }
+        for query in &choices {
+            if prometheus.query(query).map_err(|error| error.to_string())?.is_empty() {
+                return Err(format!("a variable has no values: {query}"));
+            }
         }
         Ok(Ok(PanelTable(table)))
     })?

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
@@ -13,9 +14,10 @@ use serde_json::{Value, json};
 
 use crate::background::{Background, bound};
 use crate::chart::Monitor;
-use crate::command::wait_until;
+use crate::command::{run, wait_until};
 use crate::discovery::{Watch, scrapes};
 use crate::error::{Error, Result};
+use crate::host::PROMETHEUS;
 use crate::http::call;
 use crate::machine::check_alive;
 use crate::process::ProcessId;
@@ -25,7 +27,8 @@ use crate::testbed::Testbed;
 const INTERVAL: &str = "2s";
 /// Time limit of the start. Prometheus opens an empty database in about a second.
 const READY_LIMIT: Duration = Duration::from_secs(60);
-const PROGRAM: &str = "/usr/bin/prometheus";
+/// The folder of the database, in that of a run.
+const DATA: &str = "data";
 /// Where it listens. All of 127.0.0.0/8 is loopback, and clients' connections take ports at 127.0.0.1.
 const HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
@@ -35,6 +38,8 @@ pub struct Prometheus {
     address: SocketAddr,
     process: ProcessId,
     log: PathBuf,
+    /// The folder of its database.
+    data: PathBuf,
     /// The same process; `None` if it runs on a machine of a test bed.
     _child: Option<Background>,
     /// Updates the targets until it is dropped; `None` if the targets are fixed.
@@ -70,6 +75,8 @@ pub struct ActiveAlert {
     pub firing: bool,
     /// The alert's labels, including those of the rule.
     pub labels: BTreeMap<String, String>,
+    /// Its texts and links, with the values of its labels in them.
+    pub annotations: BTreeMap<String, String>,
 }
 
 impl Prometheus {
@@ -87,15 +94,18 @@ impl Prometheus {
         let scrapes: Vec<Value> = monitors.iter().flat_map(|monitor| scrapes(monitor, &targets)).collect();
         let (address, args) = prepare(&folder, &scrapes, rules)?;
         let watch = Watch::start(testbed, &targets)?;
-        let process =
-            testbed
-                .control()?
-                .clone()
-                .start("prometheus", &log, testbed.search_path(), Path::new(PROGRAM), &args)?;
+        let process = testbed.control()?.clone().start(
+            "prometheus",
+            &log,
+            testbed.search_path(),
+            Path::new(PROMETHEUS),
+            &args,
+        )?;
         Self {
             address,
             process,
             log,
+            data: folder.join(DATA),
             _child: None,
             _watch: Some(watch),
         }
@@ -110,7 +120,7 @@ impl Prometheus {
         let log = folder.join("prometheus.log");
         let (address, args) = prepare(folder, scrapes, rules)?;
         let mut command = bound();
-        command.arg(PROGRAM).args(&args);
+        command.arg(PROMETHEUS).args(&args);
         let child = Background::start(&mut command, &log)?;
         let process = ProcessId::of(child.id())
             .ok_or_else(|| Error::refused("prometheus ended at once", format!("look at {}", log.display())))?;
@@ -118,6 +128,7 @@ impl Prometheus {
             address,
             process,
             log,
+            data: folder.join(DATA),
             _child: Some(child),
             _watch: None,
         }
@@ -178,6 +189,16 @@ impl Prometheus {
         Ok(data["result"].take())
     }
 
+    /// Ends Prometheus, and copies its database to a new folder.
+    ///
+    /// # Errors
+    /// The files cannot be copied.
+    pub fn keep(self, into: &Path) -> Result<()> {
+        let data = self.data.clone();
+        drop(self);
+        run(Command::new("cp").arg("--recursive").arg(data).arg(into)).map(drop)
+    }
+
     /// The names of all series that Prometheus has stored.
     ///
     /// # Errors
@@ -218,6 +239,7 @@ impl Prometheus {
                 name: alert["labels"]["alertname"].as_str().unwrap_or_default().to_owned(),
                 firing: alert["state"] == "firing",
                 labels: labels(&alert["labels"]),
+                annotations: labels(&alert["annotations"]),
             })
             .collect())
     }
@@ -259,7 +281,7 @@ impl Drop for Prometheus {
 /// Writes the configuration into `folder`, replaces the data of an earlier run, and returns the address and the
 /// arguments.
 fn prepare(folder: &Path, scrapes: &[Value], rules: &Value) -> Result<(SocketAddr, Vec<String>)> {
-    let data = folder.join("data");
+    let data = folder.join(DATA);
     if data.exists() {
         fs::remove_dir_all(&data).map_err(Error::io("remove", &data))?;
     }

@@ -32,6 +32,9 @@ pub fn selectors(query: &str) -> Vec<String> {
             {
                 found.push(word.to_owned());
             }
+        } else if first == '$' {
+            // A variable of a dashboard.
+            rest = rest[1..].trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
         } else if first.is_ascii_digit() {
             // A number with a unit, such as 5m.
             rest = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '.');
@@ -69,6 +72,11 @@ mod tests {
     fn an_aggregation_with_its_grouping_first_is_no_series() {
         assert_eq!(selectors("count by (namespace) (z == 1)"), ["z"]);
         assert_eq!(selectors("sum without(pod)(z)"), ["z"]);
+    }
+
+    #[test]
+    fn a_variable_is_no_series() {
+        assert_eq!(selectors("z offset $__interval > y"), ["z", "y"]);
     }
 
     #[test]

@@ -114,6 +114,10 @@ impl Member {
         format!("http://{}", self.admin)
     }
 
+    pub(crate) fn admin(&self) -> SocketAddr {
+        self.admin
+    }
+
     /// A linearizable read.
     async fn read(&self) -> std::result::Result<(), String> {
         let connected = KvClient::connect(self.url()).await;
@@ -131,11 +135,17 @@ impl Member {
     /// # Errors
     /// The member refuses, or takes too long.
     pub fn split(&self, keys: &[&str]) -> Result<()> {
+        self.lay_out(keys, None)
+    }
+
+    /// As [`Self::split`], and the keyspace retains its history for this time.
+    pub(crate) fn lay_out(&self, keys: &[&str], retention: Option<Duration>) -> Result<()> {
         let wanted = KeyspaceRequest {
             shards: u32::try_from(keys.len() + 1).unwrap_or(u32::MAX),
             partitioning: Some(Partitioning::Range {
                 split_keys: keys.iter().map(|key| (*key).to_owned()).collect(),
             }),
+            retention_seconds: retention.map(|retention| retention.as_secs()),
             ..KeyspaceRequest::default()
         };
         let admin =

@@ -204,7 +204,7 @@ fn why_names_a_member_that_was_killed() {
         kinds: vec![Kind::LostMember],
         seed: 1,
         times: Times {
-            quiet: Duration::ZERO,
+            settling: Duration::ZERO,
             checked: Duration::ZERO,
             // A busy machine needs a while to find the member by its role.
             trouble: Duration::from_secs(5),
@@ -212,6 +212,7 @@ fn why_names_a_member_that_was_killed() {
         },
         abilities: Abilities::default(),
         node: build_node(OWN_PROFILE).unwrap(),
+        recordings: None,
     })
     .unwrap();
     let line = &report.runs[0];

@@ -83,8 +83,8 @@ const ARROWS: [(&str, &[&str]); 25] = [
         ],
     ),
     ("althing-start", &[]),
-    // A workspace of its own, which reads the store as any client does. The admin API knows the revisions of times.
-    ("althing-sql", &["althing-proto", "althing-admin"]),
+    // A workspace of its own, which reads the store as any client does. The admin API knows shards and the revisions of times.
+    ("althing-sql", &["althing-proto", "althing-admin", "althing-backup"]),
     // As a client, for what changed at members, and for the checker of histories; never to run members.
     (
         "althing-e2e",
@@ -293,6 +293,21 @@ fn the_workspace_of_sql_has_the_lints_and_the_version_of_ours() {
     let package = section(&sql, "package");
     for line in section(&ours, "workspace.package").lines() {
         assert!(package.contains(line), "sql/Cargo.toml does not say `{line}`");
+    }
+}
+
+/// The lock file names everything that a member, the operator or the command line is built with.
+#[test]
+fn only_the_workspace_of_sql_has_its_libraries() {
+    let has = |lock: &str, library: &str| {
+        let lock = fs::read_to_string(checkout().join(lock)).unwrap();
+        lock.contains(&format!("\nname = \"{library}"))
+    };
+    for library in ["datafusion", "arrow", "parquet", "pgwire", "sqlparser"] {
+        assert!(
+            has("sql/Cargo.lock", library) && !has("Cargo.lock", library),
+            "{library}"
+        );
     }
 }
 

@@ -8,12 +8,14 @@
 //! `reads`, [`shards`], [`idle`] and `backup` measure only Althing. [`profile`] shows where both systems spend their
 //! time. `watchers`, `leases`, `large` and `tenants` compare both systems by a load generator of our own, `load`.
 //! `apiserver` compares them below a kube-apiserver. `operator` measures the operator, and `why` whether `althing why` names
-//! the right cause. [`instructions`] counts what the processor does for fixed work. [`history`] keeps the figures of each
-//! release.
+//! the right cause. `forecast` judges when members say that they are full, and `alerts` causes the fault of each alert.
+//! [`instructions`] counts what the processor does for fixed work. [`history`] keeps the figures of each release.
 //!
 //! [`plan`], [`tool`], [`scrape`], [`report`], [`chart`], [`history`] and `picture` are pure. [`usage`], [`beside`],
 //! `disk`, `tls`, `cluster` and this module use the machine.
 
+#[cfg(all(feature = "workload", feature = "observability"))]
+pub mod alerts;
 #[cfg(feature = "workload")]
 pub mod apiserver;
 #[cfg(feature = "workload")]
@@ -22,6 +24,8 @@ pub mod beside;
 pub mod chart;
 mod cluster;
 mod disk;
+#[cfg(feature = "workload")]
+pub mod forecast;
 pub mod history;
 pub mod idle;
 pub mod instructions;
@@ -43,6 +47,8 @@ pub mod reads;
 pub mod report;
 pub mod scrape;
 pub mod shards;
+#[cfg(feature = "workload")]
+pub mod sql;
 #[cfg(feature = "workload")]
 pub mod tenants;
 mod tls;
@@ -250,6 +256,25 @@ impl Folder {
         fs::create_dir_all(&own).map_err(Error::io("create", &own))?;
         Ok(Self(own))
     }
+
+    /// Leaves the folder for a person to read, until the next run deletes it.
+    #[cfg(all(feature = "workload", feature = "observability"))]
+    fn keep(self) -> PathBuf {
+        std::mem::ManuallyDrop::new(self).0.clone()
+    }
+}
+
+/// Writes a report to `NAME.json` in the folder `out`, and says so.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn save_figures(name: &str, report: &impl serde::Serialize, out: &Path) -> Result<()> {
+    fs::create_dir_all(out).map_err(Error::io("create", out))?;
+    let json = serde_json::to_string_pretty(report).expect("invariant: a report is plain data");
+    let path = out.join(format!("{name}.json"));
+    fs::write(&path, json + "\n").map_err(Error::io("write", &path))?;
+    println!("{name}.json is in {}", out.display());
+    Ok(())
 }
 
 /// This machine as the place of a run, with the members' data on this type of filesystem.

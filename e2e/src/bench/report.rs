@@ -155,12 +155,15 @@ pub struct Report {
 impl Report {
     /// Evaluates the samples. Cases without samples of both systems are left out.
     pub fn new(setting: Setting, cases: &[Case], samples: &[Sample]) -> Self {
-        let lines = cases.iter().filter_map(|&case| line(case, samples)).collect();
+        let lines = cases
+            .iter()
+            .filter_map(|&case| line(case, setting.shards, samples))
+            .collect();
         Self { setting, lines }
     }
 }
 
-fn line(case: Case, samples: &[Sample]) -> Option<Line> {
+fn line(case: Case, shards: u32, samples: &[Sample]) -> Option<Line> {
     let of = |system| {
         figures(
             samples
@@ -173,7 +176,7 @@ fn line(case: Case, samples: &[Sample]) -> Option<Line> {
     let p50_ratio = althing.p50_ms / etcd.p50_ms;
     let cpu_ratio = althing.server_cpu_us_per_request / etcd.server_cpu_us_per_request;
     Some(Line {
-        goals: goals(case, throughput_ratio, p50_ratio, cpu_ratio),
+        goals: goals(case, shards, throughput_ratio, p50_ratio, cpu_ratio),
         case: case.kind.name(),
         clients: case.clients,
         etcd,
@@ -184,16 +187,17 @@ fn line(case: Case, samples: &[Sample]) -> Option<Line> {
     })
 }
 
-/// With one client: half the latency. With many clients: twice the throughput at half the processor time.
-fn goals(case: Case, throughput: f64, p50: f64, cpu: f64) -> Vec<Goal> {
+/// The goals of docs/performance.md. Several shards have one for the throughput of many clients only.
+fn goals(case: Case, shards: u32, throughput: f64, p50: f64, cpu: f64) -> Vec<Goal> {
     let goal = |what, reached| Goal { what, reached };
-    match (Kind::has_goals(case.kind), case.clients) {
-        (false, _) => Vec::new(),
-        (true, 1) => vec![goal("p50 at most 0.5x", p50 <= 0.5)],
-        (true, _) => vec![
-            goal("throughput at least 2x", throughput >= 2.0),
-            goal("server CPU per request at most 0.5x", cpu <= 0.5),
+    match (Kind::has_goals(case.kind), case.clients, shards) {
+        (true, 1, 1) => vec![goal("p50 at most 0.5x", p50 <= 0.5)],
+        (false, _, _) | (true, 1, _) => Vec::new(),
+        (true, _, 1) => vec![
+            goal("throughput at least 2.5x", throughput >= 2.5),
+            goal("server CPU per request at most 0.3x", cpu <= 0.3),
         ],
+        (true, _, _) => vec![goal("throughput at least 2x", throughput >= 2.0)],
     }
 }
 
@@ -339,6 +343,12 @@ pub(super) mod tests {
         assert_eq!(line.althing.rss_mib, [3.0, 2.0, 1.0]);
         let reached: Vec<bool> = line.goals.iter().map(|goal| goal.reached).collect();
         assert_eq!(reached, [true, false]);
+    }
+
+    #[test]
+    fn twice_the_throughput_is_enough_for_several_shards_only() {
+        let reached = |shards| goals(CASE, shards, 2.2, 0.4, 0.4).iter().all(|goal| goal.reached);
+        assert_eq!([1, 4].map(reached), [false, true]);
     }
 
     #[test]

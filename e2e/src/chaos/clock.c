@@ -6,9 +6,10 @@
  * the same function, so it returns the changed time as well.
  *
  * Waits must be converted too. Rust's standard library turns a timeout into a deadline of CLOCK_MONOTONIC and passes it
- * to futex(2), so the kernel needs that deadline in true time. Relative timeouts are scaled in the same way. */
+ * to futex(2), so the kernel needs that deadline in true time. Relative timeouts and sleeps are scaled in the same way. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <errno.h>
 #include <linux/futex.h>
 #include <stdarg.h>
 #include <stdint.h>
@@ -25,6 +26,7 @@ static const int64_t SECOND = 1000000000;
 
 static long (*real_syscall)(long, ...);
 static int (*real_epoll_wait)(int, struct epoll_event *, int, int);
+static int (*real_clock_nanosleep)(clockid_t, int, const struct timespec *, struct timespec *);
 static int64_t ppm, base;
 
 static int64_t nanoseconds(const struct timespec *t) { return t->tv_sec * SECOND + t->tv_nsec; }
@@ -87,6 +89,7 @@ static void replace_vdso(void) {
 __attribute__((constructor)) static void start(void) {
   real_syscall = (long (*)(long, ...))dlsym(RTLD_NEXT, "syscall");
   real_epoll_wait = (int (*)(int, struct epoll_event *, int, int))dlsym(RTLD_NEXT, "epoll_wait");
+  real_clock_nanosleep = (__typeof__(real_clock_nanosleep))dlsym(RTLD_NEXT, "clock_nanosleep");
   if (base) return;
   const char *rate = getenv("CHAOS_CLOCK_PPM");
   ppm = rate ? atoll(rate) : 0;
@@ -123,4 +126,14 @@ int epoll_wait(int epoll, struct epoll_event *events, int count, int timeout) {
   /* Rounded up, because a timeout of zero would turn a waiting loop into a busy one. */
   if (timeout > 0) timeout = (int)to_kernel(timeout) + 1;
   return real_epoll_wait(epoll, events, count, timeout);
+}
+
+int clock_nanosleep(clockid_t clock, int flags, const struct timespec *given, struct timespec *left) {
+  if (!real_clock_nanosleep) start();
+  if (!skewed(clock)) return real_clock_nanosleep(clock, flags, given, left);
+  int64_t from = flags & TIMER_ABSTIME ? base : 0;
+  struct timespec limit = timespec_of(from + to_kernel(nanoseconds(given) - from));
+  int result = real_clock_nanosleep(clock, flags, &limit, left);
+  if (result == EINTR && left && !from) *left = timespec_of(to_process(nanoseconds(left)));
+  return result;
 }

@@ -14,7 +14,7 @@ const SOURCE: &str = include_str!("clock.c");
 
 /// The compiled library.
 #[derive(Debug, Clone)]
-pub(super) struct SkewedClock {
+pub(crate) struct SkewedClock {
     library: PathBuf,
 }
 
@@ -23,14 +23,14 @@ impl SkewedClock {
     ///
     /// # Errors
     /// There is no C compiler.
-    pub(super) fn compile(folder: &Path) -> Result<Self> {
+    pub(crate) fn compile(folder: &Path) -> Result<Self> {
         Ok(Self {
             library: preload::compile(folder, "clock", SOURCE)?,
         })
     }
 
     /// Makes the program of `command` use a clock that is too fast by `ppm` parts per million.
-    pub(super) fn apply(&self, command: &mut Command, ppm: i32) {
+    pub(crate) fn apply(&self, command: &mut Command, ppm: i32) {
         preload::add(command, &self.library);
         command.env("CHAOS_CLOCK_PPM", ppm.to_string());
     }

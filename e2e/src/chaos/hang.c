@@ -5,7 +5,8 @@
  * The environment variable CHAOS_HANG names a file. While its first byte is not 0, reads, writes and syncs of the
  * volume's files wait. Sockets and the log on stderr use other calls, which do not wait. While its second byte is not
  * 0, lookups of names such as at-127-0-0-1 wait. Such a name means the address that it contains; the system resolves
- * all others. The third byte is signed: by so many times ten seconds the time of day is ahead. */
+ * all others. The third byte is signed: by so many times ten seconds the time of day is ahead. While the
+ * fourth byte is not 0, only the files of the state store wait. */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <dlfcn.h>
@@ -32,17 +33,23 @@ __attribute__((constructor)) static void begin(void) {
   if (!path) return;
   int file = open(path, O_RDONLY | O_CLOEXEC);
   if (file < 0) die("open CHAOS_HANG");
-  void *page = mmap(NULL, 3, PROT_READ, MAP_SHARED, file, 0);
+  void *page = mmap(NULL, 4, PROT_READ, MAP_SHARED, file, 0);
   if (page == MAP_FAILED) die("map CHAOS_HANG");
   hangs = page;
   close(file);
 }
 
-enum { DISK, NAMES, TIME_OF_DAY };
+enum { DISK, NAMES, TIME_OF_DAY, STORE };
 
 static void wait_for(int what) {
   const struct timespec moment = {.tv_nsec = 5000000};
   while (hangs && hangs[what]) nanosleep(&moment, NULL);
+}
+
+static int is_of_store(int file) {
+  char link[32], path[4096] = {0};
+  snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+  return readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/sled");
 }
 
 #define NEXT(name) \
@@ -51,7 +58,8 @@ static void wait_for(int what) {
 
 #define REAL(name) \
   NEXT(name); \
-  wait_for(DISK)
+  wait_for(DISK); \
+  if (hangs && hangs[STORE] && is_of_store(file)) wait_for(STORE)
 
 ssize_t pread(int file, void *bytes, size_t count, off_t at) {
   REAL(pread);

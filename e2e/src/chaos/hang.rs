@@ -14,18 +14,20 @@ const SOURCE: &str = include_str!("hang.c");
 
 /// What the library changes. The value is the byte's index in the switch file.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum What {
+pub(crate) enum What {
     /// The disk: it hangs unless the byte is 0.
     Disk = 0,
     /// The name server: the same.
     Names = 1,
     /// The time of day: the byte says by how many times ten seconds it is ahead, as an `i8`.
     TimeOfDay = 2,
+    /// The files of the state store alone, as [`What::Disk`]. The log goes on.
+    Store = 3,
 }
 
 /// The compiled library.
 #[derive(Debug, Clone)]
-pub(super) struct Hanging {
+pub(crate) struct Hanging {
     library: PathBuf,
 }
 
@@ -34,7 +36,7 @@ impl Hanging {
     ///
     /// # Errors
     /// There is no C compiler.
-    pub(super) fn compile(folder: &Path) -> Result<Self> {
+    pub(crate) fn compile(folder: &Path) -> Result<Self> {
         Ok(Self {
             library: preload::compile(folder, "hang", SOURCE)?,
         })
@@ -45,9 +47,9 @@ impl Hanging {
     ///
     /// # Errors
     /// The switch file cannot be written.
-    pub(super) fn apply(&self, command: &mut Command, switch: &Path) -> Result<()> {
+    pub(crate) fn apply(&self, command: &mut Command, switch: &Path) -> Result<()> {
         if !switch.exists() {
-            fs::write(switch, [0; 3]).map_err(Error::io("write", switch))?;
+            fs::write(switch, [0; 4]).map_err(Error::io("write", switch))?;
         }
         set(switch, What::Disk, 0)?;
         preload::add(command, &self.library);
@@ -60,7 +62,7 @@ impl Hanging {
 ///
 /// # Errors
 /// The switch file cannot be written.
-pub(super) fn set(switch: &Path, what: What, value: u8) -> Result<()> {
+pub(crate) fn set(switch: &Path, what: What, value: u8) -> Result<()> {
     // The file is never truncated, because the process has mapped it. `write` is not among the calls that hang.
     let write = || {
         let mut file = File::options().write(true).open(switch)?;

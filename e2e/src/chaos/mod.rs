@@ -5,17 +5,18 @@
 //! says whether the history is linearizable, whether an acknowledged write was lost, whether all members hold the same
 //! data in the end, whether one panicked, and what each kind of fault cost.
 
-mod clock;
+pub(crate) mod clock;
 pub(crate) mod cluster;
 pub mod fault;
-mod hang;
+pub(crate) mod hang;
+pub(crate) mod hurried;
 pub(crate) mod layouts;
 pub(crate) mod member;
 pub(crate) mod nemesis;
 pub mod plan;
 pub mod proxy;
 mod report;
-mod volume;
+pub(crate) mod volume;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -5,6 +5,7 @@ mod control_plane;
 mod differential;
 mod etcdctl;
 mod snapshot;
+mod sql;
 
 use std::process::Command;
 

@@ -35,11 +35,19 @@ fn every_panel_has_data_every_alert_is_sound_and_a_killed_member_fires_its_alert
         cluster: &cluster.name,
         rate_interval: "1m",
     };
+    // The operator's dashboard shows all clusters at first, and only the second one has certificates.
+    let all = Scope {
+        namespace: ".*",
+        cluster: ".*",
+        ..scope
+    };
     for dashboard in &monitoring.dashboards {
-        println!(
-            "{}",
-            check_panels(&prometheus, dashboard, &scope, CHANGE_LIMIT).unwrap()
-        );
+        let scope = if dashboard.file == "operator.json" {
+            &all
+        } else {
+            &scope
+        };
+        println!("{}", check_panels(&prometheus, dashboard, scope, CHANGE_LIMIT).unwrap());
     }
     check_alerts(&prometheus, &monitoring.alerts, CHANGE_LIMIT).unwrap();
     check_metrics(&prometheus, CHANGE_LIMIT).unwrap();
@@ -52,6 +60,18 @@ fn every_panel_has_data_every_alert_is_sound_and_a_killed_member_fires_its_alert
     })
     .unwrap();
     encrypted.delete();
+    wait_until(
+        "the operator has no metrics of the deleted cluster",
+        CHANGE_LIMIT,
+        || {
+            let left = prometheus.query(r#"althing_cluster_condition{name="encrypted"}"#);
+            match left.map_err(|error| error.to_string())?.as_slice() {
+                [] => Ok(()),
+                left => Err(format!("{left:?}")),
+            }
+        },
+    )
+    .unwrap();
     load.stop().unwrap().assert_sound();
 
     let pod = format!("{}-2", cluster.name);

@@ -61,7 +61,9 @@ fn an_application_gets_three_members_with_a_password_that_keep_its_keys_over_res
         .unwrap_err()
         .to_string();
     assert!(refused.contains("user name is empty"), "{refused}");
-    run(etcdctl().args([user.as_str(), "put", "greeting", "hello"])).unwrap();
+    insist("a put", || {
+        run(etcdctl().args([user.as_str(), "put", "greeting", "hello"]))
+    });
 
     let members = "--selector=app.kubernetes.io/component=etcd";
     testbed

@@ -53,7 +53,9 @@ impl Keyspace {
 fn write(cluster: &Cluster<'_>, value: &str) {
     let puts: Vec<String> = (0..KEYS).map(|key| format!("put /orders/{key:03} {value}")).collect();
     let txn = format!("\n{}\n\n\n", puts.join("\n"));
-    let answer = run_with_input(cluster.client().args(["txn", ANY_HOST]), &txn).unwrap();
+    let answer = insist("a transaction", || {
+        run_with_input(cluster.client().args(["txn", ANY_HOST]), &txn)
+    });
     assert!(answer.contains("SUCCESS"), "{answer}");
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
+use althing_e2e::bench::alerts::plan::RUNS;
 use althing_e2e::command::run;
 use althing_e2e::paths::checkout;
 use serde_json::Value;
@@ -163,6 +164,14 @@ fn every_alert_is_tested_to_stay_silent_in_an_hour_of_normal_work() {
     let monitoring = monitoring();
     let alerts: BTreeSet<&str> = monitoring.alerts.iter().map(|alert| alert.name.as_str()).collect();
     assert_eq!(silent, alerts);
+}
+
+#[test]
+fn every_alert_has_a_run_with_a_real_fault() {
+    let alerts: Vec<String> = monitoring().alerts.into_iter().map(|alert| alert.name).collect();
+    let mut tried = RUNS.map(|run| run.alert).to_vec();
+    tried.dedup();
+    assert_eq!(alerts, tried, "see docs/alerts.md");
 }
 
 #[test]

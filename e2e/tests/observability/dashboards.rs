@@ -3,12 +3,38 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_e2e::chart::Dashboard;
+use althing_e2e::dashboard_schema;
 use althing_e2e::observability::{MEMBER_METRICS, Metric, OPERATOR_METRICS, all_series, legend_labels};
 use althing_e2e::paths::checkout;
 use althing_e2e::promql::{metric, selectors};
 use serde_json::Value;
 
-use crate::{monitoring, read};
+use crate::{debian, monitoring, read};
+
+#[test]
+fn every_dashboard_fits_grafanas_schema() {
+    let Some(_) = debian("node") else { return };
+    dashboard_schema::check(&checkout().join("charts/althing/dashboards")).unwrap();
+}
+
+#[test]
+fn a_field_or_a_value_that_grafana_does_not_know_is_reported_with_its_panel() {
+    let Some(_) = debian("node") else { return };
+    let wrong = read("charts/althing/dashboards/overview.json")
+        .replace("axisSoftMax", "softMax")
+        .replace("color-text", "coloured");
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("wrong.json"), wrong).unwrap();
+    let said = dashboard_schema::check(folder.path()).unwrap_err().to_string();
+    for part in [
+        "wrong.json, Saturation",
+        "softMax",
+        "wrong.json, All clusters",
+        "coloured",
+    ] {
+        assert!(said.contains(part), "{part} is missing in {said}");
+    }
+}
 
 /// Without these, Grafana refuses a dashboard, or shows another one under its address.
 #[test]
@@ -60,12 +86,11 @@ fn every_dashboard_has_what_grafana_requires() {
 fn every_dashboard_begins_with_the_four_golden_signals() {
     for Dashboard { file, json } in monitoring().dashboards {
         let first = json["panels"].as_array().unwrap().iter().take(5);
-        let titles: Vec<&str> = first.map(|panel| panel["title"].as_str().unwrap()).collect();
-        assert_eq!(
-            titles,
-            ["Golden signals", "Latency", "Traffic", "Errors", "Saturation"],
-            "{file}"
-        );
+        let signals = ["Golden signals", "Latency", "Traffic", "Errors", "Saturation"];
+        for (panel, signal) in first.zip(signals) {
+            let title = panel["title"].as_str().unwrap();
+            assert!(title.starts_with(signal), "{file} has {title} in place of {signal}");
+        }
     }
 }
 
@@ -206,10 +231,10 @@ fn every_metric_of_a_dashboard_or_an_alert_is_exported() {
         let targets = panels.iter().flat_map(|panel| &panel.targets);
         queries.extend(targets.map(|target| target.expr.to_owned()));
         queries.extend(dashboard.marks().into_iter().map(str::to_owned));
-        let variables = dashboard.json["templating"]["list"].as_array().unwrap().iter();
-        let asked = variables.filter_map(|variable| variable["query"]["query"].as_str());
-        // The series in `label_values(series, label)`.
-        queries.extend(asked.map(|query| query.rsplit_once(',').unwrap().0.to_owned()));
+        let choices = dashboard.choices();
+        // All variables but the data source.
+        assert_eq!(choices.len() + 1, dashboard.variables().len(), "{}", dashboard.file);
+        queries.extend(choices.into_iter().map(|(series, _)| series.to_owned()));
     }
     let mut seen = 0;
     for query in queries {

@@ -76,7 +76,7 @@ fn answer(mut stream: TcpStream, page: &str) -> std::io::Result<()> {
 /// The metrics of a program without problems. Each metric has all labels that any metric has.
 fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
     let plain = format!(
-        r#"shard="1",peer="1",member_id="{id}",version="1",method="etcdserverpb.KV/Put",code="Ok",outcome="applied",kind="K",keyspace="default",part="other""#
+        r#"shard="1",peer="1",member_id="{id}",version="1",method="etcdserverpb.KV/Put",code="Ok",outcome="applied",kind="split",keyspace="default",part="other""#
     );
     let lines = |&(name, kind): &Metric| -> String {
         let labels = match name {
@@ -86,7 +86,7 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
             | "althing_cluster_paused"
             | "althing_operator_steps"
             | "althing_operator_steps_refused" => {
-                vec![(format!("{CLUSTER},step=\"S\""), None)]
+                vec![(format!("{CLUSTER},step=\"StartMember\""), None)]
             }
             "althing_backup_failing" => backups(0),
             "althing_backup_newest_timestamp_seconds" => backups(1_700_000_000),
@@ -100,6 +100,7 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
                 | "althing_groups_leaderless"
                 | "althing_writes_refused"
                 | "althing_keyspace_refused"
+                | "althing_keyspace_quota_used_ratio"
                 | "althing_cluster_paused"
                 | "althing_operator_steps_refused",
             ) => 0,

@@ -25,6 +25,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::client_program;
+use crate::tool::target_folder;
 
 /// Folder of the figures that the README shows.
 const FOLDER: &str = "docs/bench";
@@ -66,8 +67,12 @@ pub(crate) enum Task {
     Operator(streams::Operator),
     /// Back up a keyspace while clients write to it, restore it into a new cluster, and compare all keys.
     Backup(streams::Backup),
+    /// Scan millions of keys with `althing-sql` while clients write, and count what a filter reads.
+    Sql(streams::Sql),
     /// Get members into trouble of eleven kinds, and count how often `althing why` names the right cause.
     Why(streams::Why),
+    /// Fill quotas and volumes under compactions, and compare the forecasts of members with the truth.
+    Forecast(streams::Forecast),
 }
 
 impl Task {
@@ -87,7 +92,9 @@ impl Task {
             | Self::Apiserver(_)
             | Self::Operator(_)
             | Self::Backup(_)
-            | Self::Why(_) => false,
+            | Self::Sql(_)
+            | Self::Why(_)
+            | Self::Forecast(_) => false,
         }
     }
 }
@@ -168,7 +175,9 @@ pub(crate) fn run(task: Task) -> Result<()> {
         Task::Apiserver(args) => streams::apiserver(args),
         Task::Operator(args) => streams::operator(args),
         Task::Backup(args) => streams::backup(args),
+        Task::Sql(args) => streams::sql(args),
         Task::Why(args) => streams::why(args),
+        Task::Forecast(args) => streams::forecast(args),
     }
 }
 
@@ -185,7 +194,7 @@ fn reads(args: Reads) -> Result<()> {
 }
 
 /// Runs a program that measures, with these arguments and the folder for its figures.
-fn measure(program: &str, arguments: &[String], out: Option<PathBuf>) -> Result<()> {
+pub(crate) fn measure(program: &str, arguments: &[String], out: Option<PathBuf>) -> Result<()> {
     let out = out_folder(out)?;
     let mut command = client_program(program, "release");
     command
@@ -326,7 +335,7 @@ fn write(path: &Path, text: &str) -> Result<()> {
 }
 
 /// Builds the program with the release profile.
-fn build_node() -> Result<PathBuf> {
+pub(crate) fn build_node() -> Result<PathBuf> {
     build_node_in(&target_folder(), &[])
 }
 
@@ -336,12 +345,12 @@ fn build_node_in(target: &Path, variables: &[(&str, &str)]) -> Result<PathBuf> {
 }
 
 /// Builds the operator with the release profile.
-fn build_operator() -> Result<PathBuf> {
+pub(crate) fn build_operator() -> Result<PathBuf> {
     build("althing-operator", "althing-operator", &target_folder(), &[])
 }
 
 /// Builds the command line with the release profile.
-fn build_cli() -> Result<PathBuf> {
+pub(crate) fn build_cli() -> Result<PathBuf> {
     build("althing", "althing", &target_folder(), &[])
 }
 
@@ -365,13 +374,6 @@ fn build(package: &str, program: &str, target: &Path, variables: &[(&str, &str)]
             .current_dir(paths::checkout()),
     )?;
     Ok(target.join("release").join(program))
-}
-
-/// Cargo's target folder.
-fn target_folder() -> PathBuf {
-    let checkout = paths::checkout();
-    let given = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    checkout.join(given)
 }
 
 fn table(report: &Report) -> Table {

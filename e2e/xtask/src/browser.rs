@@ -1,5 +1,7 @@
 //! `cargo xtask browser`: uses the admin page and the playground in headless Chromium.
 
+use std::path::Path;
+
 use althing_e2e::binaries::{OWN_PROFILE, build_node};
 use althing_e2e::{Result, browser, host, paths};
 use clap::{Args, ValueEnum};
@@ -14,12 +16,24 @@ pub(crate) struct Options {
     /// Only this page
     #[arg(value_enum)]
     page: Option<Page>,
+    /// Minutes of load before the pictures of the admin page, for its heat map; 0 only checks the page, and saves nothing
+    #[arg(long, default_value_t = 9)]
+    minutes: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Page {
     Admin,
     Playground,
+}
+
+/// Uses the admin page of members of this program, and saves nothing.
+///
+/// # Errors
+/// The browser cannot be had, or the page does not do what it should.
+pub(crate) fn check(node: &Path) -> Result<()> {
+    host::install_browser()?;
+    browser::use_admin_page(node, &paths::cache()?, 0)
 }
 
 /// Uses the pages, and saves pictures of them for the docs.
@@ -30,14 +44,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let is_asked = |page| options.page.is_none_or(|only| only == page);
     host::install_browser()?;
     let pictures = paths::checkout().join(FOLDER);
-    if is_asked(Page::Admin) {
-        browser::use_admin_page(&build_node(OWN_PROFILE)?, &pictures)?;
+    if is_asked(Page::Admin) && options.minutes == 0 {
+        check(&build_node(OWN_PROFILE)?)?;
+    } else if is_asked(Page::Admin) {
+        host::install_pngquant()?;
+        browser::use_admin_page(&build_node(OWN_PROFILE)?, &pictures, options.minutes)?;
     }
     if is_asked(Page::Playground) {
-        let page = paths::cache()?.join("playground.html");
-        playground::write(&page)?;
-        browser::use_playground(&page, &pictures)?;
+        playground::draw(&pictures)?;
     }
-    println!("The pictures are in {FOLDER}.");
+    if options.minutes > 0 || is_asked(Page::Playground) {
+        println!("The pictures are in {FOLDER}.");
+    }
     Ok(())
 }

@@ -28,9 +28,9 @@ const TARGETS: [&str; 2] = ["bed", "kubernetes"];
 /// The module of the tests that need a bed with its state in Althing.
 const NEEDS_ALTHING: &str = "j_storage::";
 
-/// The modules that share that bed, unless `--store` says otherwise. These need little processor time. A busy bed takes a
-/// core, so more modules here would not shorten a run on two, and would lengthen the write gaps that tests measure.
-const BESIDE: [&str; 2] = ["e_bad_input::", "i_surroundings::"];
+/// The modules that share that bed, unless `--store` says otherwise. These need little processor time, and measure no write
+/// gaps. A busy bed takes a core, so the other modules would lengthen the gaps that the first bed's tests measure.
+const BESIDE: [&str; 4] = ["e_bad_input::", "i_surroundings::", "m_charts::", "m_lost_data::"];
 
 #[derive(Args, Default)]
 pub(crate) struct Options {

@@ -2,10 +2,12 @@
 //! this crate.
 #![allow(clippy::disallowed_methods, reason = "measures how long tasks take")]
 
+mod alerts;
 mod apiserver;
 mod applications;
 mod bench;
 mod browser;
+mod changes;
 mod chaos;
 mod cluster;
 mod codegen;
@@ -14,6 +16,7 @@ mod differential;
 mod dist;
 mod durability;
 mod e2e;
+mod edge;
 mod images;
 mod manifests;
 mod pictures;
@@ -54,6 +57,8 @@ enum Task {
     E2e(e2e::Options),
     /// Run real processes on loopback under faults, and check what their clients saw.
     Chaos(chaos::Options),
+    /// Cause the fault of each alert, or work for an hour without one, while a real Prometheus evaluates the rules.
+    Alerts(alerts::Options),
     /// Run random programs against etcd and Althing, and compare the answers.
     Differential(differential::Options),
     /// Run kube-apiserver's own tests of its storage with Althing in place of etcd.
@@ -66,7 +71,9 @@ enum Task {
     Sim(sim::Arguments),
     /// Build the page that runs the simulator in a browser, and serve it on this machine.
     Playground(playground::Options),
-    /// Build and test `althing-sql`, which no other task does.
+    /// Build the cache for the edge as a WASI component; try the cache in Node.js, wasmtime and the admin page, and measure it.
+    Edge(edge::Options),
+    /// Build and test `althing-sql`, and ask it with psql and other clients.
     Sql(sql::Options),
     /// Cut the power of a recorded node at many points, start a node on each disk image, and look for lost data.
     PowerCut {
@@ -137,12 +144,14 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         }),
         Task::E2e(options) => end_to_end(&options).map_err(Into::into),
         Task::Chaos(options) => done(chaos::run(&options)),
+        Task::Alerts(options) => done(alerts::run(options)),
         Task::Differential(options) => done(differential::run(&options)),
         Task::ApiserverTests(options) => done(apiserver::run(&options)),
         Task::Applications(options) => done(applications::run(&options)),
         Task::Clients => done(use_clients()),
         Task::Sim(arguments) => sim::run(&arguments).map_err(Into::into),
         Task::Playground(options) => done(playground::run(&options)),
+        Task::Edge(options) => done(edge::run(&options)),
         Task::Sql(options) => done(sql::run(&options)),
         Task::PowerCut { images } => done(durability::power_cut(images)),
         Task::Recovery { args } => done(durability::recovery(&args)),

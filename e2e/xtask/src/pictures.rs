@@ -1,10 +1,11 @@
 //! `cargo xtask pictures`: draws the dashboards for the docs, with the data of a real cluster.
 
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
 use althing_e2e::command::run_inherited;
-use althing_e2e::{Result, host, paths, pictures};
+use althing_e2e::{Error, Result, host, paths, pictures};
 use clap::Args;
 
 /// The end-to-end test that records a cluster.
@@ -15,8 +16,8 @@ const FOLDER: &str = "docs/dashboards";
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Draw this recording again, instead of recording another cluster for a quarter of an hour
-    #[arg(long, value_name = "FILE")]
+    /// Draw this recording again, instead of recording another cluster for ten minutes
+    #[arg(long, value_name = "FOLDER")]
     recording: Option<PathBuf>,
 }
 
@@ -26,8 +27,9 @@ pub(crate) struct Options {
 /// There is no real Kubernetes here, or the panel library cannot be fetched.
 pub(crate) fn run(options: &Options) -> Result<()> {
     host::install_browser()?;
+    host::install_pngquant()?;
     let recording = match &options.recording {
-        Some(file) => file.clone(),
+        Some(folder) => folder.clone(),
         None => record()?,
     };
     pictures::draw(&recording, &paths::checkout().join(FOLDER))?;
@@ -39,9 +41,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 fn record() -> Result<PathBuf> {
-    let file = paths::cache()?.join("dashboards.json");
+    let folder = paths::cache()?.join("dashboards");
+    if folder.exists() {
+        fs::remove_dir_all(&folder).map_err(Error::io("remove", &folder))?;
+    }
+    fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
     // Not the program's path, because building the tests may replace the file.
     let mut again = Command::new("/proc/self/exe");
-    run_inherited(again.args(["e2e", TEST]).env(pictures::RECORDING, &file))?;
-    Ok(file)
+    run_inherited(again.args(["e2e", TEST]).env(pictures::RECORDING, &folder))?;
+    Ok(folder)
 }

@@ -2,6 +2,7 @@
 //!
 //! The page is one file that has everything in it, so it also works from a disk or any static server.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -9,18 +10,22 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use althing_e2e::command::{self, run as run_program};
-use althing_e2e::{Error, Result, image, paths};
+use althing_e2e::browser::run_script;
+use althing_e2e::command::{self, run as run_program, run_inherited};
+use althing_e2e::{Error, Result, host, image, paths};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use serde_json::{Map, json};
 
-use crate::tool;
+use crate::test_programs;
 
 /// Where the page is served. `Run::link` in node/sim/src/run.rs prints links to it.
 const PORT: u16 = 8380;
 /// The target of the module.
 const TARGET: &str = "wasm32-unknown-unknown";
+/// The module as wasm-bindgen writes it.
+const MODULE: &str = "althing_playground_bg.wasm";
 /// A stack of 4 MiB instead of one: the simulator holds a whole turn of a cluster on it.
 const FLAGS: &str = "-Clink-arg=-zstack-size=4194304";
 /// Most bytes of the compressed page: a phone loads as many within seconds.
@@ -29,107 +34,164 @@ const PAGE_BYTES_MAX: usize = 1_500_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_LINES_MAX: usize = 200;
 
-/// Runs that must go the same way in WebAssembly and on this machine: profile, seed and seconds of faults.
-const RUNS: [&str; 4] = ["calm:0x1:5", "swarm:0x2:5", "lease-heavy:0x3:5", "shards:0x4:3"];
-
 /// What `cargo xtask playground` takes.
 #[derive(Args)]
 pub(crate) struct Options {
     /// Write the page to this file, and do not serve it
-    #[arg(long)]
+    #[arg(long, group = "instead")]
     out: Option<PathBuf>,
-    /// Instead play all scenes without a browser, and compare runs with those of the simulator; needs Node.js
-    #[arg(long)]
+    /// Only build the page
+    #[arg(long, group = "instead")]
+    build: bool,
+    /// Instead use the page in headless Chromium, and compare its runs with those of the native simulator
+    #[arg(long, group = "instead")]
     check: bool,
+    /// The program `althing-sim` for --check. Without it, the workspace's tests are built, which include it
+    #[arg(long, requires = "check")]
+    simulator: Option<PathBuf>,
+    /// Instead play for so many minutes in headless Chromium, and print frames a second, processor time and memory
+    #[arg(long, value_name = "MINUTES", group = "instead")]
+    measure: Option<u32>,
 }
 
-/// Builds the page, and serves, writes or checks it.
+/// Builds the page, and serves, writes, checks or measures it.
 ///
 /// # Errors
 /// The module does not build, the page is too large, its port is in use, or a check fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
     if options.check {
-        return check();
+        return options.simulator.as_deref().map_or_else(check, check_against);
+    }
+    if let Some(minutes) = options.measure {
+        return in_browser("playground-measure.mjs", &folder()?, &[minutes.to_string().as_ref()]);
+    }
+    let page = page()?;
+    if options.build {
+        return Ok(());
     }
     match &options.out {
-        Some(file) => write(file),
-        None => serve(&page(&build()?)?),
+        Some(file) => fs::copy(page, file).map(drop).map_err(Error::io("write", file)),
+        None => serve(&read(&page)?),
     }
 }
 
-/// Builds the page, and writes it to a file.
+/// Uses the page in headless Chromium: its scenes, keys and links. Compares its runs with those of the simulator that is built with
+/// the workspace's tests.
 ///
 /// # Errors
-/// The module does not build, the page is too large, or the file cannot be written.
-pub(crate) fn write(file: &Path) -> Result<()> {
-    fs::write(file, page(&build()?)?).map_err(Error::io("write", file))
+/// A build fails, the page is too large, it does not do what it should, or a run goes another way than natively.
+pub(crate) fn check() -> Result<()> {
+    check_against(&test_programs::build()?.folder.join("althing-sim"))
 }
 
-/// Builds the module and the JavaScript around it, and returns the folder that has both.
-fn build() -> Result<PathBuf> {
+fn check_against(simulator: &Path) -> Result<()> {
+    in_browser("playground.mjs", &folder()?, &[simulator.as_os_str()])
+}
+
+/// Saves a picture of each scene into a folder.
+///
+/// # Errors
+/// The page does not build, or a scene does not get to the moment of its picture.
+pub(crate) fn draw(pictures: &Path) -> Result<()> {
+    in_browser("playground-pictures.mjs", pictures, &[])
+}
+
+/// Builds the page, and runs a script of `e2e/browser` with it.
+fn in_browser(script: &str, pictures: &Path, more: &[&OsStr]) -> Result<()> {
+    host::install_browser()?;
+    let page = page()?;
+    run_script(
+        &format!("browser/{script}"),
+        pictures,
+        &[&[page.as_os_str()], more].concat(),
+    )
+}
+
+/// Where the page and its parts are built.
+fn folder() -> Result<PathBuf> {
+    Ok(paths::cache()?.join("playground"))
+}
+
+fn read(file: &Path) -> Result<String> {
+    fs::read_to_string(file).map_err(Error::io("read", file))
+}
+
+/// Builds the module and the JavaScript around it into a folder.
+fn build_module(into: &Path) -> Result<()> {
     let built = image::compile(&["althing-playground"], TARGET, "playground", |cargo| {
         cargo.env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_RUSTFLAGS", FLAGS);
     })?;
-    let out = paths::cache()?.join("playground");
-    let program = tool::installed("wasm-bindgen-cli", "wasm-bindgen", &wasm_bindgen_version()?)?;
-    let mut bindgen = Command::new(program);
+    let module = built.join("althing_playground.wasm");
+    let written = |file: &Path| fs::metadata(file).and_then(|about| about.modified()).ok();
+    if written(&into.join(MODULE)) > written(&module) {
+        return Ok(());
+    }
+    // Unoptimised: it runs for seconds, and takes minutes more to build optimised.
+    let mut bindgen = command::cargo();
     bindgen
-        .args(["--target=no-modules", "--omit-default-module-path", "--no-typescript"])
-        .args(["--remove-name-section", "--remove-producers-section", "--out-dir"])
-        .arg(&out)
-        .arg(built.join("althing_playground.wasm"));
-    run_program(&mut bindgen)?;
-    Ok(out)
+        .args(["run", "--quiet", "--locked", "--profile=quick"])
+        .args(["--package=althing-playground", "--features=bindgen", "--"])
+        .args([module.as_path(), into])
+        .env("CARGO_TARGET_DIR", image::target_folder()?)
+        .current_dir(paths::checkout());
+    run_inherited(&mut bindgen)
 }
 
-/// The version of the library, which its program must have too.
-fn wasm_bindgen_version() -> Result<String> {
-    let lock = paths::checkout().join("Cargo.lock");
-    let text = fs::read_to_string(&lock).map_err(Error::io("read", &lock))?;
-    let package = text.split("[[package]]\nname = \"wasm-bindgen\"\nversion = \"").nth(1);
-    let version = package.and_then(|rest| rest.split('"').next());
-    version.map(str::to_owned).ok_or_else(|| {
-        Error::refused(
-            "Cargo.lock has no version of wasm-bindgen",
-            "run `cargo update --workspace`",
-        )
-    })
-}
-
-/// The page with styles, scripts and module in it.
-fn page(module: &Path) -> Result<String> {
-    let text = |path: PathBuf| fs::read_to_string(&path).map_err(Error::io("read", &path));
-    let source = paths::checkout().join("playground/page");
-    let glue = text(module.join("althing_playground.js"))?;
-    let wasm = module.join("althing_playground_bg.wasm");
+fn compressed(file: &Path) -> Result<Vec<u8>> {
     run_program(
         Command::new("gzip")
             .args(["--best", "--force", "--keep", "--no-name"])
-            .arg(&wasm),
+            .arg(file),
     )?;
-    let packed = wasm.with_extension("wasm.gz");
-    let packed = fs::read(&packed).map_err(Error::io("read", &packed))?;
-    let mut scripts = String::new();
-    for script in ["scenes.js", "draw.js", "play.js"] {
-        scripts += &text(source.join(script))?;
+    let packed = file.with_added_extension("gz");
+    fs::read(&packed).map_err(Error::io("read", &packed))
+}
+
+/// An import map that has all scripts of a folder in it, each as `page/NAME`. So they are modules without a bundler or a server.
+fn import_map(source: &Path) -> Result<String> {
+    let mut imports = Map::new();
+    for entry in fs::read_dir(source).map_err(Error::io("list", source))? {
+        let file = entry.map_err(Error::io("list", source))?.path();
+        if file.extension() == Some(OsStr::new("js")) {
+            let name = format!("page/{}", file.file_name().unwrap_or_default().display());
+            // The comment gives it its name in stack traces.
+            let script = STANDARD.encode(format!("{}//# sourceURL={name}", read(&file)?));
+            imports.insert(
+                name,
+                format!("data:text/javascript;charset=utf-8;base64,{script}").into(),
+            );
+        }
     }
-    let style = format!("<style>\n{}</style>", text(source.join("page.css"))?);
-    let page = text(source.join("index.html"))?.replace("<!-- style -->", &style);
-    let bytes = page.len() + glue.len() + scripts.len() + packed.len();
-    println!("The page has {bytes} bytes, with its module compressed.");
+    Ok(json!({ "imports": imports }).to_string())
+}
+
+/// Builds the page with styles, scripts and module in it, and returns its file.
+fn page() -> Result<PathBuf> {
+    let (source, folder) = (paths::checkout().join("playground/page"), folder()?);
+    build_module(&folder)?;
+    let style = format!("<style>\n{}</style>", read(&source.join("page.css"))?);
+    let scripts = format!(
+        "<script type=\"text/plain\" id=\"glue\">{}</script>\n\
+         <script type=\"text/plain\" id=\"module\">{}</script>\n\
+         <script type=\"importmap\">{}</script>\n\
+         <script type=\"module\">import 'page/main.js';</script>",
+        read(&folder.join("althing_playground.js"))?,
+        STANDARD.encode(compressed(&folder.join(MODULE))?),
+        import_map(&source)?
+    );
+    let page = read(&source.join("index.html"))?.replace("<!-- style -->", &style);
+    let page = page.replace("<!-- scripts -->", &scripts);
+    let file = folder.join("playground.html");
+    fs::write(&file, &page).map_err(Error::io("write", &file))?;
+    let bytes = compressed(&file)?.len();
+    println!("The page has {} bytes, and {bytes} compressed by gzip.", page.len());
     if bytes > PAGE_BYTES_MAX {
         return Err(Error::refused(
-            format!("the page has {bytes} bytes, and may have {PAGE_BYTES_MAX}"),
+            format!("the compressed page has {bytes} bytes, and may have {PAGE_BYTES_MAX}"),
             "look for what makes the module large: `twiggy top` lists its functions",
         ));
     }
-    let scripts = format!(
-        "<script type=\"text/plain\" id=\"glue\">{glue}</script>\n\
-         <script type=\"text/plain\" id=\"module\">{}</script>\n\
-         <script>(() => {{\n{scripts}}})();</script>",
-        STANDARD.encode(packed)
-    );
-    Ok(page.replace("<!-- scripts -->", &scripts))
+    Ok(file)
 }
 
 /// Serves the page on loopback until this process is ended.
@@ -163,69 +225,4 @@ fn answer(mut stream: &TcpStream, page: &str) -> io::Result<()> {
          Cache-Control: no-store\r\nConnection: close\r\n\r\n{page}",
         page.len()
     )
-}
-
-/// Plays all scenes without a browser, and compares some runs with those of the simulator.
-///
-/// # Errors
-/// The module does not build, a scene does not end, or a run goes another way than here.
-fn check() -> Result<()> {
-    let module = build()?;
-    // The page must not be too large either.
-    page(&module)?;
-    let checkout = paths::checkout();
-    let mut node = Command::new("node");
-    node.arg(checkout.join("playground/check.js")).arg(module).args(RUNS);
-    let printed = run_program(&mut node)?;
-    print!("{printed}");
-    for run in RUNS {
-        let mut simulator = command::cargo();
-        simulator
-            .args(["run", "--quiet", "--locked", "--package", "althing-sim", "--"])
-            .args(
-                ["--profile", "--seed", "--seconds"]
-                    .into_iter()
-                    .zip(run.split(':'))
-                    .flat_map(<[&str; 2]>::from),
-            )
-            .current_dir(checkout);
-        let told = run_program(&mut simulator)?;
-        let hash = told.split(", trace ").nth(1).and_then(|rest| rest.lines().next());
-        let expected = format!("{run} {}", hash.unwrap_or("without a trace hash"));
-        if !printed.lines().any(|line| line == expected) {
-            return Err(Error::refused(
-                format!("the simulator says {expected}, and the module says something else"),
-                "look for what depends on the size of a pointer, or on time",
-            ));
-        }
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// What the scripts are given beside the elements of index.html.
-    const ADDED: [&str; 2] = ["glue", "module"];
-
-    #[test]
-    fn the_scripts_find_only_elements_that_the_page_has() {
-        let source = paths::checkout().join("playground/page");
-        let read = |name: &str| fs::read_to_string(source.join(name)).unwrap();
-        let page = read("index.html");
-        let scripts = read("draw.js") + &read("play.js");
-        let ids = ["find('", " on('"].map(|before| scripts.split(before).skip(1));
-        let ids = ids.into_iter().flatten().filter_map(|rest| rest.split('\'').next());
-        let missing: Vec<&str> = ids
-            .filter(|id| !ADDED.contains(id) && !page.contains(&format!(" id=\"{id}\"")))
-            .collect();
-        assert!(missing.is_empty(), "index.html has no {missing:?}");
-    }
-
-    #[test]
-    fn the_lock_file_names_a_version_of_wasm_bindgen() {
-        let version = wasm_bindgen_version().unwrap();
-        assert!(version.starts_with("0.2."), "{version}");
-    }
 }

@@ -4,6 +4,7 @@ use std::panic::resume_unwind;
 use std::path::Path;
 use std::process::Command;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -14,14 +15,14 @@ use clap::Args;
 use comfy_table::{Cell, Table, presets::UTF8_NO_BORDERS};
 
 use crate::bench::instructions;
-use crate::test_programs::{self, Report};
-use crate::{codegen, e2e, manifests, tool};
-
-/// The version of cargo-deny that `deny.toml` is written for.
-const CARGO_DENY: &str = "0.20.2";
+use crate::changes::{self, Scope};
+use crate::test_programs::{self, Build, Lane, Report};
+use crate::{browser, codegen, e2e, manifests, playground, sql, tool};
 
 /// Every run takes the same random cases, so that a change fails by what it changed. `--seed new` looks further.
 const USUAL_SEED: u64 = 1;
+/// The error of a check whose programs are built with the tests.
+const NOT_BUILT: &str = "the tests did not build";
 
 /// What `cargo xtask test` takes.
 #[derive(Args)]
@@ -87,6 +88,40 @@ struct Run {
     summaries: Vec<String>,
     /// Fetches and builds third-party programs while the first checks compile ours, because both often leave a core idle.
     third_party: Option<JoinHandle<Result<Outcome, Error>>>,
+    /// Builds SQL and the playground, if they have changed. This and the next two run [`in_spare_time`].
+    ahead: Option<JoinHandle<()>>,
+    /// Runs the simulator's tests.
+    simulated: Option<JoinHandle<Printed>>,
+    /// Counts the instructions of fixed work.
+    counted: Option<JoinHandle<Result<Option<String>, Error>>>,
+}
+
+/// The results of test programs, and the lines that they have printed.
+type Printed = (Result<Report, Error>, Vec<String>);
+
+/// Runs a lane and keeps what it prints, so that the lines of two programs do not mix.
+fn run_quietly(built: &Build, lane: Lane, variables: &[(&str, String)]) -> Printed {
+    let mut lines = Vec::new();
+    let report = built.run(lane, variables, |line| lines.push(line));
+    (report, lines)
+}
+
+fn show((report, lines): Printed) -> Result<Report, Error> {
+    lines.iter().for_each(|line| println!("{line}"));
+    report
+}
+
+/// Does work with the processor time that tests leave while they wait.
+fn in_spare_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    thread::spawn(|| {
+        host::take_lowest_priority();
+        work()
+    })
+}
+
+/// Waits for work that an earlier check has begun; `None` if it did not get so far.
+fn finished<T>(work: &mut Option<JoinHandle<T>>) -> Option<T> {
+    Some(work.take()?.join().unwrap_or_else(|panic| resume_unwind(panic)))
 }
 
 impl Run {
@@ -100,7 +135,7 @@ impl Run {
     }
 }
 
-const CHECKS: [Check; 12] = [
+const CHECKS: [Check; 16] = [
     Check {
         name: "set-up",
         run: set_up,
@@ -166,12 +201,35 @@ const CHECKS: [Check; 12] = [
         run: workspace_tests,
     },
     Check {
-        name: "instructions of fixed work",
-        run: |_| Ok(instructions::check()?.map_or(Outcome::Passed, Outcome::Skipped)),
-    },
-    Check {
         name: "end-to-end tests",
         run: end_to_end,
+    },
+    Check {
+        name: "simulated tests, begun before",
+        run: simulated_tests,
+    },
+    Check {
+        name: "instructions of fixed work, begun before",
+        run: |run| {
+            let why_not = finished(&mut run.counted).ok_or(NOT_BUILT)??;
+            Ok(why_not.map_or(Outcome::Passed, Outcome::Skipped))
+        },
+    },
+    Check {
+        name: "SQL",
+        run: |run| if_changed(run, &changes::SQL, sql::check),
+    },
+    Check {
+        name: "playground in a browser",
+        run: |run| if_changed(run, &changes::PLAYGROUND, playground::check),
+    },
+    Check {
+        name: "admin page in a browser",
+        run: |run| {
+            if_changed(run, &changes::ADMIN_PAGE, || {
+                browser::check(&test_programs::build()?.folder.join("althing-node"))
+            })
+        },
     },
 ];
 
@@ -185,6 +243,9 @@ pub(crate) fn run(options: &Options) -> bool {
         seed: options.seed(),
         summaries: Vec::new(),
         third_party: None,
+        ahead: None,
+        simulated: None,
+        counted: None,
     };
     let mut passed = true;
     let begun = Instant::now();
@@ -246,8 +307,8 @@ fn set_up(run: &mut Run) -> CheckResult {
 
 /// Waits for what [`set_up`] has begun.
 fn third_party_programs(run: &mut Run) -> CheckResult {
-    match run.third_party.take() {
-        Some(building) => Ok(building.join().unwrap_or_else(|panic| resume_unwind(panic))?),
+    match finished(&mut run.third_party) {
+        Some(outcome) => Ok(outcome?),
         None => Ok(Outcome::Skipped("the set-up did not get to them".to_owned())),
     }
 }
@@ -259,17 +320,8 @@ fn cargo(args: &[&str]) -> CheckResult {
 
 /// Licences, sources and banned crates always; advisories where their database can be had.
 fn dependencies() -> CheckResult {
-    let program = tool::installed("cargo-deny", "cargo-deny", CARGO_DENY)?;
-    let deny = |checks: &[&str]| {
-        let mut command = Command::new(&program);
-        command
-            .args(["--locked", "check", "--hide-inclusion-graph"])
-            .args(checks)
-            .current_dir(paths::checkout());
-        command
-    };
-    run_inherited(&mut deny(&["bans", "licenses", "sources"]))?;
-    match run_program(&mut deny(&["advisories"])) {
+    run_inherited(&mut tool::deny(paths::checkout(), &tool::OFFLINE_CHECKS)?)?;
+    match run_program(&mut tool::deny(paths::checkout(), &["advisories"])?) {
         Ok(_) => Ok(Outcome::Passed),
         Err(Error::Command { output, .. }) if output.contains("failed to fetch advisory database") => Ok(
             Outcome::Skipped("advisories only: their database could not be fetched; the rest passed".to_owned()),
@@ -300,7 +352,9 @@ fn alert_rules() -> CheckResult {
 }
 
 fn workspace_tests(run: &mut Run) -> CheckResult {
-    let built = test_programs::build()?;
+    let built = Arc::new(test_programs::build()?);
+    run.ahead = host::is_root().then(|| in_spare_time(build_ahead));
+    run.counted = Some(in_spare_time(instructions::check));
     println!(
         "random tests start from seed {0}; `cargo xtask test --seed {0}` repeats them",
         run.seed
@@ -312,7 +366,47 @@ fn workspace_tests(run: &mut Run) -> CheckResult {
         ("PROPTEST_RNG_SEED", run.seed.to_string()),
         ("ALTHING_SIM_BASE", run.seed.to_string()),
     ];
-    run.take(built.run(&variables)?)
+    run.simulated = Some(in_spare_time({
+        let (built, variables) = (Arc::clone(&built), variables.clone());
+        move || run_quietly(&built, Lane::Simulated, &variables)
+    }));
+    run.take(built.run(Lane::Others, &variables, |line| println!("{line}"))?)
+}
+
+fn simulated_tests(run: &mut Run) -> CheckResult {
+    let report = show(finished(&mut run.simulated).ok_or(NOT_BUILT)?)?;
+    run.take(report)
+}
+
+fn build_ahead() {
+    // Not the program's path, because building the tests may have replaced the file.
+    let this = format!("/proc/{}/exe", std::process::id());
+    for (scope, task) in [(&changes::SQL, "sql"), (&changes::PLAYGROUND, "playground")] {
+        if !scope.inputs().is_ok_and(|inputs| inputs.have_passed()) {
+            // The check builds again, and shows what fails.
+            let _ = run_program(Command::new(&this).args([task, "--build"]));
+        }
+    }
+}
+
+/// Runs a check, unless it has passed on this machine with the same files.
+fn if_changed(run: &mut Run, scope: &Scope, check: impl FnOnce() -> Result<(), Error>) -> CheckResult {
+    if !host::is_root() {
+        return Ok(Outcome::Skipped(
+            "needs root, to install clients and Chromium".to_owned(),
+        ));
+    }
+    finished(&mut run.ahead);
+    // Without git, nothing is known of changes.
+    let inputs = scope.inputs().ok();
+    if inputs.as_ref().is_some_and(|inputs| inputs.have_passed()) {
+        let why = "neither it nor what it uses has changed since it passed here";
+        println!("not built and not run: {why}");
+        return Ok(Outcome::Skipped(why.to_owned()));
+    }
+    check()?;
+    inputs.map(|inputs| inputs.note_passed()).transpose()?;
+    Ok(Outcome::Passed)
 }
 
 fn end_to_end(run: &mut Run) -> CheckResult {

@@ -1,9 +1,29 @@
-//! Programs from crates.io that tasks use, in the cache.
+//! Where Cargo builds, and programs from crates.io that tasks use, in the cache.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use althing_e2e::command::{self, run_inherited};
 use althing_e2e::{Result, paths};
+
+/// Cargo's target folder.
+pub(crate) fn target_folder() -> PathBuf {
+    let given = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    paths::checkout().join(given)
+}
+
+/// The checks of cargo-deny that need no database.
+pub(crate) const OFFLINE_CHECKS: [&str; 3] = ["bans", "licenses", "sources"];
+
+/// A command that checks the dependencies of a workspace, with the cargo-deny that `deny.toml` is written for.
+pub(crate) fn deny(workspace: &Path, checks: &[&str]) -> Result<Command> {
+    let mut command = Command::new(installed("cargo-deny", "cargo-deny", "0.20.2")?);
+    command
+        .args(["--locked", "check", "--hide-inclusion-graph"])
+        .args(checks)
+        .current_dir(workspace);
+    Ok(command)
+}
 
 /// A program of a package, in this version. The first call installs it.
 pub(crate) fn installed(package: &str, program: &str, version: &str) -> Result<PathBuf> {

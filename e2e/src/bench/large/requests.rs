@@ -135,18 +135,24 @@ pub(super) async fn compact(
         physical: false,
     };
     client.compact(request).await?;
-    let mut smaller = clock.now();
+    // A member looks through its keys first, which may take longer than `settled`.
+    let mut smaller = None;
     loop {
         sleep(LOOK).await;
         for (client, least) in &mut members {
             let size = size(client).await?;
             if size < *least {
-                (*least, smaller) = (size, clock.now());
+                (*least, smaller) = (size, Some(clock.now()));
             }
         }
         let now = clock.now();
-        if now - smaller >= settled || now - begun >= COMPACTION_LIMIT {
+        if let Some(smaller) = smaller.filter(|smaller| now - *smaller >= settled) {
             return Ok(smaller - begun);
+        }
+        if now - begun >= COMPACTION_LIMIT {
+            return Err(Status::deadline_exceeded(format!(
+                "it has not ended within {COMPACTION_LIMIT:?}"
+            )));
         }
     }
 }

@@ -4,18 +4,17 @@
 //!
 //! [`report`] is pure.
 
+pub(super) mod install;
 mod members;
 mod nodes;
 pub mod report;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use hyper::Method;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -29,18 +28,13 @@ use super::apiserver::client::{Answer, Client};
 use super::apiserver::server::{Files, Server};
 use super::load::Clock;
 use super::report::System;
-use super::scrape::Scrape;
 use super::{ETCD, Folder, usage};
-use crate::background::{Background, bound};
 use crate::binaries::Binaries;
 use crate::certificates;
-use crate::command::wait_until;
 use crate::error::{Error, Result};
-use crate::http::call;
-use crate::paths;
-use crate::ports::free_addresses;
 use crate::progress::Step;
 use crate::single::Member;
+use install::{Operator, RESOURCES, USER};
 use members::cluster_name;
 use nodes::Nodes;
 use report::{Figures, Report, Sample, Setting};
@@ -58,22 +52,11 @@ pub struct Options {
     pub program: PathBuf,
 }
 
-/// The operator's user: the service account that it has in a real installation.
-const USER: &str = "system:serviceaccount:althing-system:althing-operator";
-/// The token by which the apiserver knows that user.
-const TOKEN: &str = "althing-operator";
-
-/// The folder of the definitions in the checkout. Their files have the names of the resources.
-const DEFINITIONS: &str = "charts/althing/definitions";
-/// The path of all resources of ours.
-const RESOURCES: &str = "/apis/althing.dev/v1alpha1";
 /// Clusters in each namespace: a few, as where each team has its own.
 const PER_NAMESPACE: u32 = 10;
 /// Clusters that are declared at the same time.
 const CLIENTS: usize = 16;
 
-/// Time limit until the definitions are served, and until the operator leads. Both take seconds.
-const START_LIMIT: Duration = Duration::from_secs(60);
 /// Time limit until all clusters are Ready: a part for the first one, and one for each. The second part is several times
 /// as long as two cores need.
 const READY_LIMIT: Duration = Duration::from_secs(120);
@@ -105,35 +88,34 @@ pub fn operator(options: &Options) -> Result<Report> {
         // One file, from which the new lines can be read.
         "--audit-log-maxsize=0".to_owned(),
     ];
-    // As in a token file: the token, the user with its id, and its groups.
-    let user = format!("{TOKEN},{USER},operator,system:serviceaccounts\n");
-    let files = Files::create_with(&folder.0, kubernetes.path("kube-apiserver"), &user, flags)?;
+    let files = Files::create_with(&folder.0, kubernetes.path("kube-apiserver"), &install::user(), flags)?;
     let server = Server::start(&files, &[store.endpoint()], &runtime)?;
-    let defined = runtime.block_on(define(&server.client));
-    let resources = defined.map_err(|why| server.blame(&why))?;
-    wait_until("the definitions are served", START_LIMIT, || {
-        runtime.block_on(are_served(&server.client, &resources))
-    })?;
-    let operator = Operator::start(options, &files, &server.client, &folder.0, audit)?;
+    install::define(&server, &runtime)?;
+    let kubeconfig = install::kubeconfig(&files, &server.client)?;
+    let measured = Measured {
+        operator: Operator::start(&options.program, &kubeconfig, &folder.0)?,
+        audit,
+        clock: Clock::start(),
+    };
     step.done();
 
     let step = Step::begin(format!("{} clusters", options.clusters));
-    let begin = operator.sample()?;
+    let begin = measured.sample()?;
     let ready = runtime.block_on(async {
         tokio::select! {
             why = Nodes::new(&server.client).run() => Err(why),
             ready = declare(&server.client, options, &step) => ready,
         }
     });
-    let ready = ready.map_err(|why| operator.blame(&why))?;
-    let end = operator.sample()?;
+    let ready = ready.map_err(|why| measured.operator.blame(&why))?;
+    let end = measured.sample()?;
     step.done();
 
     let step = Step::begin(format!("{} s without changes", options.idle.as_secs()));
     std::thread::sleep(CALM);
-    let calm = operator.sample()?;
+    let calm = measured.sample()?;
     std::thread::sleep(options.idle);
-    let idle = operator.sample()?;
+    let idle = measured.sample()?;
     step.done();
     Ok(Report {
         setting: Setting {
@@ -163,7 +145,7 @@ fn audit_policy() -> String {
 }
 
 /// The members answer on a thread of their own, also while this one reads files.
-fn runtime() -> Result<Runtime> {
+pub(super) fn runtime() -> Result<Runtime> {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     runtime.map_err(Error::io("start", "a runtime"))
 }
@@ -176,35 +158,6 @@ fn raise_descriptor_limit() {
         maximum,
     };
     let _ = setrlimit(Resource::Nofile, raised);
-}
-
-/// Creates the definitions, and returns the names of their resources.
-async fn define(client: &Client) -> Answer<Vec<String>> {
-    let folder = paths::checkout().join(DEFINITIONS);
-    let unread = |error: std::io::Error| format!("{}: {error}", folder.display());
-    let mut resources = Vec::new();
-    for entry in fs::read_dir(&folder).map_err(unread)? {
-        let path = entry.map_err(unread)?.path();
-        let definition = fs::read(&path).map_err(unread)?;
-        client
-            .call_with(
-                Method::POST,
-                "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-                "application/yaml",
-                definition.into(),
-            )
-            .await?;
-        resources.extend(path.file_stem().map(|name| name.to_string_lossy().into_owned()));
-    }
-    Ok(resources)
-}
-
-async fn are_served(client: &Client, resources: &[String]) -> Answer<()> {
-    for resource in resources {
-        let path = format!("{RESOURCES}/{resource}?limit=1");
-        client.call(Method::GET, &path, Bytes::new()).await?;
-    }
-    Ok(())
 }
 
 /// Declares all clusters, and waits until they are Ready. Returns how long that took.
@@ -297,63 +250,20 @@ impl Cluster {
     }
 }
 
-/// The operator's process. It is killed on drop, and when this process's main thread ends.
-struct Operator {
-    process: Background,
-    /// Where it serves its metrics.
-    address: SocketAddr,
+/// The operator, and what counts its work.
+struct Measured {
+    operator: Operator,
     /// The apiserver's log of its requests.
     audit: PathBuf,
     clock: Clock,
 }
 
-impl Operator {
-    /// Starts it, and waits until it leads.
-    fn start(options: &Options, files: &Files, client: &Client, folder: &Path, audit: PathBuf) -> Result<Self> {
-        let kubeconfig = folder.join("kubeconfig");
-        // JSON is valid YAML, so this is a valid kubeconfig.
-        let text = json!({
-            "apiVersion": "v1",
-            "kind": "Config",
-            "clusters": [{"name": "bench", "cluster": {
-                "server": client.url(), "certificate-authority": files.path("ca.crt"),
-            }}],
-            "users": [{"name": "operator", "user": {"token": TOKEN}}],
-            "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "operator"}}],
-            "current-context": "bench",
-        });
-        certificates::write(&kubeconfig, &text.to_string())?;
-        let [address, ..] = free_addresses(Ipv4Addr::LOCALHOST)?;
-        // Without the variables of this process, such as a proxy or the operator's own settings.
-        let mut command = bound();
-        command
-            .args(["env", "-i"])
-            .arg(format!("KUBECONFIG={}", kubeconfig.display()))
-            .arg(&options.program)
-            .arg(format!("--listen={address}"));
-        let operator = Self {
-            process: Background::start(&mut command, &folder.join("operator.log"))?,
-            address,
-            audit,
-            clock: Clock::start(),
-        };
-        let leads = wait_until("the operator leads", START_LIMIT, || {
-            let leads = operator.metrics()?.get("althing_operator_leader") > 0.0;
-            leads.then_some(()).ok_or_else(|| "it does not".to_owned())
-        });
-        leads.map_err(|error| operator.blame(&error.to_string()))?;
-        Ok(operator)
-    }
-
-    fn metrics(&self) -> Answer<Scrape> {
-        call("GET", self.address, "/metrics", "").map(|page| Scrape::parse(&page))
-    }
-
+impl Measured {
     /// What it has used and done so far.
     fn sample(&self) -> Result<Sample> {
-        let usage = usage::of(self.process.id()).map_err(|error| self.blame(&error.to_string()))?;
+        let usage = usage::of(self.operator.process.id()).map_err(|error| self.operator.blame(&error.to_string()))?;
         let at = self.clock.now().as_secs_f64();
-        let metrics = self.metrics().map_err(|why| self.blame(&why))?;
+        let metrics = self.operator.metrics().map_err(|why| self.operator.blame(&why))?;
         Ok(Sample {
             at,
             cpu: usage.cpu,
@@ -374,10 +284,5 @@ impl Operator {
             }
         }
         Ok(requests)
-    }
-
-    /// An error with the end of its log.
-    fn blame(&self, what: &str) -> Error {
-        self.process.blame("the operator", what)
     }
 }

@@ -1,14 +1,13 @@
 //! Asks the members what changed, as `althing why` does.
 
-use std::ops::Range;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use althing_admin::client::{AdminClient, AdminError};
-use althing_insight::{Report, Silence, Told, Windows, Witness, explain};
+use althing_insight::{Silence, Told, Windows, Witness};
 use futures::future::join_all;
 
 use super::super::load;
-use super::plan::{Request, windows};
+use super::plan::Request;
 use super::requests;
 use crate::chaos::cluster::Cluster;
 use crate::error::Result;
@@ -19,12 +18,10 @@ pub(super) struct Members {
     admins: Vec<(String, String)>,
     /// Their addresses for clients.
     clients: Vec<String>,
-    /// When the usual load began.
-    begun: Instant,
 }
 
 impl Members {
-    pub(super) fn of(cluster: &Cluster, begun: Instant) -> Self {
+    pub(super) fn of(cluster: &Cluster) -> Self {
         let members = cluster.members.iter();
         Self {
             admins: members
@@ -32,7 +29,6 @@ impl Members {
                 .map(|member| (member.name.clone(), member.admin_url()))
                 .collect(),
             clients: members.map(|member| member.client_addr().to_string()).collect(),
-            begun,
         }
     }
 
@@ -56,13 +52,10 @@ impl Members {
         }
     }
 
-    /// Compares the last time of this length with quiet time.
-    pub(super) fn why(&self, length: Duration, quiet: &Range<Duration>) -> Result<Report> {
-        load::runtime()?.block_on(async {
-            let windows = windows(self.begun.elapsed(), length, quiet);
-            let asked = self.admins.iter().map(|(name, url)| ask(name, url, &windows));
-            Ok(explain(&windows, &join_all(asked).await))
-        })
+    /// What the members say of these times.
+    pub(super) fn witnesses(&self, windows: &Windows) -> Result<Vec<Witness>> {
+        let asked = self.admins.iter().map(|(name, url)| ask(name, url, windows));
+        Ok(load::runtime()?.block_on(join_all(asked)))
     }
 }
 
@@ -71,13 +64,9 @@ async fn ask(name: &str, url: &str, windows: &Windows) -> Witness {
     let told = async {
         let admin = AdminClient::new(url)?;
         let before = admin.history(&before).await?;
+        let asked = wall_millis();
         let now = admin.history(&now).await?;
-        Ok::<_, AdminError>(Told {
-            // The answer has come over loopback, within milliseconds.
-            clock_ahead: Some(i64::try_from(now.wall_millis).unwrap_or(i64::MAX) - wall_millis()),
-            now,
-            before,
-        })
+        Ok::<_, AdminError>(Told::new(now, before, asked..=wall_millis()))
     };
     Witness {
         name: name.to_owned(),
@@ -88,7 +77,7 @@ async fn ask(name: &str, url: &str, windows: &Windows) -> Witness {
     }
 }
 
-fn wall_millis() -> i64 {
+fn wall_millis() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

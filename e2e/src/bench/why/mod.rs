@@ -1,9 +1,9 @@
 //! Gets real members into trouble whose cause is known, and asks `althing why` for it: how often is the right cause among
 //! the first ones, and how many findings are there without trouble?
 //!
-//! One cluster has all runs, one after another, while clients keep up the usual load. `why` looks at 18 seconds of each run.
-//! That is enough, because members take a sample every five seconds. The time right before has other trouble, and says
-//! nothing about what is usual. So each round of runs begins with quiet time, and its runs are compared with that.
+//! Each question is that of `althing why --since 1m`: the last minute against the quarter of an hour before it. A cluster has
+//! quiet time first, and then a round of runs, one after another, while clients keep up the usual load. So the time before has
+//! the trouble of earlier runs. Some clusters run side by side.
 //!
 //! Faults are those of [`crate::chaos`]. [`plan`] and [`report`] are pure; `members`, `requests` and this module use the
 //! machine.
@@ -13,11 +13,13 @@ pub mod plan;
 pub mod report;
 mod requests;
 
-use std::ops::Range;
+use std::fs;
 use std::panic::resume_unwind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
+
+use althing_insight::{Finding, Windows, explain};
 
 use super::cluster::MEMBERS;
 use super::{Folder, filesystem, place};
@@ -26,6 +28,7 @@ use crate::chaos::fault::Planned;
 use crate::chaos::layouts::Layouts;
 use crate::chaos::nemesis::Nemesis;
 use crate::chaos::plan::{Abilities, FaultPlan, Layout};
+use crate::command::wait_until;
 use crate::error::{Error, Result};
 use crate::progress::Step;
 use crate::workload::{Attach, Plan, Workload};
@@ -34,12 +37,18 @@ use plan::{Kind, Run, Trouble};
 use report::{Line, Quiet, Report, Setting};
 
 /// Size of a volume, if each member has one of its own: so large that what clients write in a round is a small part of it.
-const VOLUME_BYTES: u64 = 1 << 30;
+const VOLUME_BYTES: u64 = 512 << 20;
+/// Clusters that run side by side: those of 33 runs. With more, they would disturb each other on two cores.
+const CLUSTERS_MAX: usize = 3;
+/// Time between two requests of a client of the usual load. All together send 20 requests a second.
+const PERIOD: Duration = Duration::from_secs(1);
+/// What `why` looks at: the shortest time that the command takes.
+const WINDOW: Duration = Duration::from_secs(60);
 /// Shards of the keyspace, so that one of them can be hot.
 const SHARDS: u32 = 4;
 /// Writes of the usual load before the keyspace is cut, which is done where keys are. The limit is long because the machine
 /// may be busy with builds.
-const FIRST_WRITES: usize = 100;
+const FIRST_WRITES: usize = 40;
 const FIRST_WRITES_LIMIT: Duration = Duration::from_secs(60);
 /// Time for the question, while the fault still lasts.
 const QUESTION: Duration = Duration::from_secs(2);
@@ -59,35 +68,32 @@ pub struct Options {
     pub abilities: Abilities,
     /// Path of our members' program.
     pub node: PathBuf,
+    /// Folder that gets what the members said to each question, as the tests of `althing-insight` read it.
+    pub recordings: Option<PathBuf>,
 }
 
 /// How long everything lasts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Times {
-    /// Quiet time before each round of runs, with which they are compared.
-    pub quiet: Duration,
-    /// Quiet time after the first of these, in which findings are counted.
+    /// From the start of a cluster to the first time that `why` looks at.
+    pub settling: Duration,
+    /// Quiet time in which findings are counted, of all clusters together.
     pub checked: Duration,
+    /// Quiet time before each run.
+    pub calm: Duration,
     /// From the beginning of the trouble to the question.
     pub trouble: Duration,
-    /// From the end of the trouble to the next run.
-    pub calm: Duration,
 }
 
 impl Times {
-    /// The shortest times that say something. Changes of values need three samples, and a quiet time needs fourteen. After
-    /// ten seconds no sample has the former trouble any more.
+    /// The shortest times that say something. Changes of values need three samples, and the time before needs sixteen. The
+    /// window of a run begins ten seconds after the trouble before has ended.
     pub const SHORT: Self = Self {
-        quiet: Duration::from_secs(80),
+        settling: Duration::from_secs(100),
         checked: Duration::ZERO,
+        calm: Duration::from_secs(52),
         trouble: Duration::from_secs(16),
-        calm: Duration::from_secs(10),
     };
-
-    /// What `why` looks at.
-    fn window(&self) -> Duration {
-        self.trouble + QUESTION
-    }
 }
 
 /// Runs all of them.
@@ -95,52 +101,59 @@ impl Times {
 /// # Errors
 /// The members do not start, or the machine can do none of the faults.
 pub fn why(options: &Options) -> Result<Report> {
-    let rounds = plan::draw(options.seed, options.runs, &options.kinds, options.abilities);
+    let mut rounds = plan::draw(options.seed, options.runs, &options.kinds, options.abilities);
     if rounds.is_empty() && options.runs > 0 {
         return Err(Error::refused(
             "this machine can do none of these faults",
             "run it as root and with a C compiler, or choose others",
         ));
     }
+    rounds.resize(rounds.len().max(1), Vec::new());
     let folder = Folder::create()?;
     let filesystem = if options.abilities.volumes {
         "tmpfs".to_owned()
     } else {
         filesystem(&folder.0)?
     };
-    let step = Step::begin(format!("starting {MEMBERS} members on {filesystem}"));
-    let mut cluster = Cluster::start_on(VOLUME_BYTES, &options.node, &[], MEMBERS, &folder.0, options.abilities)?;
-    let urls: Vec<String> = cluster.members.iter().map(|member| member.client_url()).collect();
-    let workload = Workload::start(Plan {
-        attach: Attach::Stay,
-        ..Plan::spread(urls)
-    })?;
-    let members = Members::of(&cluster, workload.begun());
-    if options.kinds.contains(&Kind::HotKey) {
-        step.note("cutting the keyspace");
-        cut(&cluster, &workload)?;
-    }
-    if options.kinds.contains(&Kind::ListStorm) {
-        step.note("writing keys");
-        members.fill()?;
+    let quiet_questions = options.times.checked.as_secs() / WINDOW.as_secs();
+    let rounds: Vec<Round<'_>> = (1..)
+        .zip(&rounds)
+        .map(|(number, runs)| Round {
+            number,
+            runs,
+            quiet_questions: quiet_questions.div_ceil(rounds.len() as u64),
+        })
+        .collect();
+    let step = Step::begin(format!(
+        "{} clusters of {MEMBERS} members on {filesystem}",
+        rounds.len()
+    ));
+    let (mut runs, mut quiet) = (Vec::new(), Quiet::default());
+    for beside in rounds.chunks(CLUSTERS_MAX) {
+        let outcomes: Vec<Result<Outcome>> = thread::scope(|scope| {
+            let threads: Vec<_> = beside
+                .iter()
+                .map(|round| scope.spawn(|| round.run(options, &folder.0, &step)))
+                .collect();
+            let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);
+            joined
+                .map(|outcome| outcome.unwrap_or_else(|panic| resume_unwind(panic)))
+                .collect()
+        });
+        for outcome in outcomes {
+            let outcome = outcome?;
+            runs.extend(outcome.lines);
+            for findings in outcome.quiet {
+                quiet.add(WINDOW.as_secs_f64(), &findings);
+            }
+        }
     }
     step.done();
-
-    let say_nothing = |_: &str| {};
-    let mut bench = Bench {
-        nemesis: Nemesis::new(&mut cluster, &workload, &say_nothing),
-        workload: &workload,
-        members: &members,
-        times: options.times,
-    };
-    let (runs, quiet) = bench.all(&rounds)?;
-    drop(bench);
-    workload.stop_without_last_look()?;
     let setting = Setting {
         place: place(filesystem),
         seed: options.seed,
-        window_seconds: options.times.window().as_secs_f64(),
-        quiet_seconds: options.times.quiet.as_secs_f64(),
+        window_seconds: WINDOW.as_secs_f64(),
+        trouble_seconds: options.times.trouble.as_secs_f64(),
         left_out: options
             .kinds
             .iter()
@@ -149,6 +162,86 @@ pub fn why(options: &Options) -> Result<Report> {
             .collect(),
     };
     Ok(Report::new(setting, runs, quiet))
+}
+
+/// What is done to one cluster.
+struct Round<'a> {
+    number: usize,
+    quiet_questions: u64,
+    runs: &'a [Run],
+}
+
+/// What `why` has said of one cluster.
+struct Outcome {
+    /// The findings of each question in quiet time.
+    quiet: Vec<Vec<Finding>>,
+    lines: Vec<Line>,
+}
+
+impl Round<'_> {
+    fn run(&self, options: &Options, folder: &Path, step: &Step) -> Result<Outcome> {
+        let folder = folder.join(self.number.to_string());
+        fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
+        let mut cluster = Cluster::start_on(VOLUME_BYTES, &options.node, &[], MEMBERS, &folder, options.abilities)?;
+        let urls: Vec<String> = cluster.members.iter().map(|member| member.client_url()).collect();
+        let workload = Workload::start(Plan {
+            attach: Attach::Stay,
+            period: PERIOD,
+            ..Plan::spread(urls)
+        })?;
+        let members = Members::of(&cluster);
+        if options.kinds.contains(&Kind::HotKey) {
+            cut(&cluster, &workload)?;
+        }
+        if options.kinds.contains(&Kind::ListStorm) {
+            // The scheduler still spreads the leaders of the new shards, and a put may fail meanwhile.
+            let fill = || members.fill().map_err(|error| error.to_string());
+            wait_until("the keys for lists are written", FIRST_WRITES_LIMIT, fill)?;
+        }
+        let say_nothing = |_: &str| {};
+        let mut bench = Bench {
+            nemesis: Nemesis::new(&mut cluster, &workload, &say_nothing),
+            workload: &workload,
+            members: &members,
+            options,
+        };
+        let number = self.number;
+        bench.pass(options.times.settling)?;
+        let (mut quiet, mut lines) = (Vec::new(), Vec::new());
+        for minute in 1..=self.quiet_questions {
+            step.progress(format!(
+                "cluster {number}, quiet minute {minute} of {}",
+                self.quiet_questions
+            ));
+            bench.pass(WINDOW)?;
+            quiet.push(ask(&members, options, &format!("{number}-quiet-{minute}"))?);
+        }
+        for (place, run) in (1..).zip(self.runs) {
+            step.progress(format!(
+                "cluster {number}, run {place} of {}: {}",
+                self.runs.len(),
+                run.trouble
+            ));
+            bench.pass(options.times.calm)?;
+            lines.push(bench.run(run, &format!("{number}-{}", run.kind.name()))?);
+        }
+        drop(bench);
+        workload.stop_without_last_look()?;
+        Ok(Outcome { quiet, lines })
+    }
+}
+
+/// What `althing why --since 1m` finds now. Its recording gets this name.
+fn ask(members: &Members, options: &Options, name: &str) -> Result<Vec<Finding>> {
+    let windows = Windows::new(WINDOW, Duration::ZERO, None).expect("invariant: the command takes a minute");
+    let witnesses = members.witnesses(&windows)?;
+    if let Some(folder) = &options.recordings {
+        fs::create_dir_all(folder).map_err(Error::io("create", folder))?;
+        let json = serde_json::to_vec(&(windows, &witnesses)).expect("invariant: a history is plain data");
+        let path = folder.join(format!("{name}.json"));
+        fs::write(&path, json).map_err(Error::io("write", &path))?;
+    }
+    Ok(explain(&windows, &witnesses).findings)
 }
 
 /// Cuts the keyspace into shards, and waits until it has them.
@@ -178,64 +271,20 @@ struct Bench<'a> {
     nemesis: Nemesis<'a>,
     workload: &'a Workload,
     members: &'a Members,
-    times: Times,
+    options: &'a Options,
 }
 
 impl Bench<'_> {
-    fn all(&mut self, rounds: &[Vec<Run>]) -> Result<(Vec<Line>, Quiet)> {
-        let runs: usize = rounds.iter().map(Vec::len).sum();
-        let step = Step::begin("quiet time");
-        // What the start has left in the members' samples is not quiet.
-        self.pass(self.times.calm)?;
-        let mut quiet = self.quiet_time()?;
-        let found = self.false_alarms(&mut quiet)?;
-        step.done();
-        let mut lines = Vec::new();
-        for (number, round) in rounds.iter().enumerate() {
-            if number > 0 {
-                let step = Step::begin("quiet time");
-                quiet = self.quiet_time()?;
-                step.done();
-            }
-            for run in round {
-                let step = Step::begin(format!("run {} of {runs}: {}", lines.len() + 1, run.trouble));
-                lines.push(self.run(run, &quiet)?);
-                step.done();
-            }
-        }
-        Ok((lines, found))
-    }
-
     /// Leaves the members alone with the usual load.
     fn pass(&mut self, length: Duration) -> Result<()> {
         let end = self.workload.elapsed() + length;
         self.nemesis.run(&plan_of(Vec::new(), end)).map(drop)
     }
 
-    fn quiet_time(&mut self) -> Result<Range<Duration>> {
-        let begin = self.workload.elapsed();
-        self.pass(self.times.quiet)?;
-        Ok(begin..self.workload.elapsed())
-    }
-
-    /// Asks `why` again and again while nothing is wrong, each time for a window as long as those of the runs. The quiet
-    /// time grows by these.
-    fn false_alarms(&mut self, quiet: &mut Range<Duration>) -> Result<Quiet> {
-        let (window, end) = (self.times.window(), quiet.end + self.times.checked);
-        let mut found = Quiet::default();
-        while quiet.end + window <= end {
-            self.pass(window)?;
-            let report = self.members.why(window, quiet)?;
-            found.add(window.as_secs_f64(), &report.findings);
-            quiet.end = self.workload.elapsed();
-        }
-        Ok(found)
-    }
-
-    fn run(&mut self, run: &Run, quiet: &Range<Duration>) -> Result<Line> {
-        let (members, times) = (self.members, self.times);
+    fn run(&mut self, run: &Run, name: &str) -> Result<Line> {
+        let (members, options) = (self.members, self.options);
         let at = self.workload.elapsed();
-        let answered = at + times.window();
+        let answered = at + options.times.trouble + QUESTION;
         let (faults, requests) = match &run.trouble {
             Trouble::Fault { fault, lasts } => {
                 let until = lasts.map_or(answered, |lasts| at + lasts);
@@ -244,13 +293,13 @@ impl Bench<'_> {
             }
             Trouble::Requests { request, per_second } => (Vec::new(), Some((*request, *per_second))),
         };
-        let plan = plan_of(faults, answered + times.calm);
+        let plan = plan_of(faults, answered);
         let nemesis = &mut self.nemesis;
         // Members are started by this thread, because they end with the thread that has started them.
-        let (struck, report) = thread::scope(|scope| {
+        let (struck, findings) = thread::scope(|scope| {
             let asked = scope.spawn(|| {
-                members.burden(requests, times.trouble)?;
-                members.why(times.window(), quiet)
+                members.burden(requests, options.times.trouble)?;
+                ask(members, options, name)
             });
             let struck = nemesis.run(&plan);
             (struck, asked.join().unwrap_or_else(|panic| resume_unwind(panic)))
@@ -258,7 +307,7 @@ impl Bench<'_> {
         let struck = struck?;
         let hit = struck.iter().flat_map(|struck| &struck.members);
         let hit = hit.map(|member| members.name(member.0).to_owned()).collect();
-        Ok(Line::new(run, hit, &report?.findings))
+        Ok(Line::new(run, hit, &findings?))
     }
 }
 

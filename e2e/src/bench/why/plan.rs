@@ -1,19 +1,15 @@
-//! Which trouble each run has, and which times `why` compares. Pure: the same seed gives the same runs.
+//! Which trouble each run has. Pure: the same seed gives the same runs.
 
 use std::fmt;
-use std::ops::Range;
 use std::str::FromStr;
 use std::time::Duration;
 
-use althing_insight::{Cause, SAMPLE_SECONDS, Span, Windows};
+use althing_insight::Cause;
 use althing_sim::rng::Rng;
 
 use super::super::named;
 use crate::chaos::fault::{Fault, Fill, Target, Victims};
 use crate::chaos::plan::{Abilities, shuffled};
-
-/// The most that `why` looks back before a window of some minutes. So the time before is no longer here either.
-const BEFORE_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// A kind of trouble with a known cause.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -97,7 +93,7 @@ impl Kind {
         matches!(self, Self::Upkeep)
     }
 
-    /// Whether a process ends. When it starts again, it remembers nothing of the quiet time.
+    /// Whether a process ends. When it starts again, it remembers nothing of the time before.
     const fn ends_a_process(self) -> bool {
         matches!(self, Self::LostMember | Self::LostLeader)
     }
@@ -209,7 +205,7 @@ pub fn draw(seed: u64, runs: usize, kinds: &[Kind], abilities: Abilities) -> Vec
         let mut round = shuffled(possible.clone(), &mut rng);
         round.truncate(left);
         left -= round.len();
-        // The others need the members' memory of the quiet time before the round.
+        // The others need the members' memory of the time before.
         round.sort_by_key(|kind| kind.ends_a_process());
         let run = |kind| Run {
             kind,
@@ -256,38 +252,17 @@ fn trouble(kind: Kind, rng: &mut Rng) -> Trouble {
             let tens = if rng.chance(500) { tens } else { -tens };
             fault(Fault::ClockStep { target, tens })
         }
-        // Some times the usual load, and a part of what two cores can do.
-        Kind::HotKey => requests(Request::PutOneKey, rng.between(500, 1_500)),
-        Kind::ListStorm => requests(Request::List, rng.between(60, 120)),
+        // Many times the usual load, and a small part of what two cores can do: other clusters run beside this one.
+        Kind::HotKey => requests(Request::PutOneKey, rng.between(150, 450)),
+        Kind::ListStorm => requests(Request::List, rng.between(10, 30)),
         Kind::Overload => {
             let request = rng.pick(&[Request::Put, Request::Get, Request::Leases]);
             let request = *request.expect("invariant: three of them");
-            requests(request, rng.between(800, 2_000))
+            requests(request, rng.between(250, 600))
         }
-        Kind::Upkeep => requests(Request::Upkeep, 3),
+        Kind::Upkeep => requests(Request::Upkeep, 2),
         Kind::LostMember => fault(Fault::Kill(Victims::One(target))),
         Kind::LostLeader => short(Fault::Kill(Victims::One(Target::Leader)), rng.between(500, 4_000)),
-    }
-}
-
-/// Which times `why` compares at the time `now`: the last of this length with quiet time.
-///
-/// People let it compare with the time right before, or with an earlier one by `--before`. Here the time right before has
-/// other faults.
-pub(super) fn windows(now: Duration, length: Duration, quiet: &Range<Duration>) -> Windows {
-    let ago = |time: Duration| now.saturating_sub(time).as_secs();
-    let begin = quiet.start.max(quiet.end.saturating_sub(BEFORE_MAX));
-    let until_seconds = ago(quiet.end).max(length.as_secs());
-    Windows {
-        now: Span {
-            since_seconds: length.as_secs(),
-            until_seconds: 0,
-        },
-        before: Span {
-            since_seconds: ago(begin).max(until_seconds),
-            until_seconds,
-        },
-        step_seconds: SAMPLE_SECONDS,
     }
 }
 
@@ -331,25 +306,5 @@ mod tests {
         assert!(!rounds.iter().flatten().any(needs_more), "{rounds:?}");
         assert_eq!(rounds.iter().flatten().count(), 20);
         assert!(draw(1, 20, &[Kind::FullVolume], Abilities::default()).is_empty());
-    }
-
-    #[test]
-    fn a_fault_is_compared_with_the_quiet_time_before_its_round() {
-        let seconds = Duration::from_secs;
-        let spans = |now, quiet: Range<u64>| {
-            let windows = windows(seconds(now), seconds(18), &(seconds(quiet.start)..seconds(quiet.end)));
-            let Span {
-                since_seconds,
-                until_seconds,
-            } = windows.before;
-            assert_eq!(windows.now.length(), 18);
-            (since_seconds, until_seconds)
-        };
-        assert_eq!(spans(300, 20..100), (280, 200));
-        // Right after the quiet time, and after a very long one.
-        assert_eq!(spans(117, 20..100), (97, 18));
-        assert_eq!(spans(7_018, 0..7_000), (918, 18));
-        // Too short to say anything, but no error.
-        assert_eq!(spans(5, 1..2), (18, 18));
     }
 }

@@ -23,8 +23,8 @@ pub struct Setting {
     pub seed: u64,
     /// Length of the time that `why` looked at, in seconds.
     pub window_seconds: f64,
-    /// Length of the quiet time before each round of runs, in seconds.
-    pub quiet_seconds: f64,
+    /// For how many seconds of this time a run had its trouble.
+    pub trouble_seconds: f64,
     /// Kinds of trouble that this machine cannot have.
     pub left_out: Vec<&'static str>,
 }
@@ -65,7 +65,7 @@ pub struct Line {
     pub cause: Cause,
     /// The answer, the most likely cause first.
     pub findings: Vec<Found>,
-    /// The place of the right answer, from 1; none: it is missing.
+    /// The place of the right answer, from 1; none: it is missing. It must name the members that a fault hit.
     pub rank: Option<usize>,
     /// Whether the run says something. Compactions that slow nothing down need no explanation.
     pub counts: bool,
@@ -74,7 +74,9 @@ pub struct Line {
 impl Line {
     pub(super) fn new(run: &Run, members: Vec<String>, findings: &[Finding]) -> Self {
         let cause = run.kind.cause();
-        let right = findings.iter().position(|finding| finding.cause == cause);
+        let names_them = |finding: &Finding| members.iter().all(|member| finding.title.contains(member));
+        let is_right = |finding: &Finding| finding.cause == cause && names_them(finding);
+        let right = findings.iter().position(is_right);
         Self {
             kind: run.kind.name(),
             trouble: run.trouble.to_string(),
@@ -210,7 +212,7 @@ mod tests {
     fn findings(causes: &[Cause]) -> Vec<Finding> {
         let finding = |cause: &Cause| Finding {
             cause: *cause,
-            title: format!("{cause:?}"),
+            title: format!("{cause:?} at chaos-1"),
             score: 80,
             evidence: Vec::new(),
             events: Vec::new(),
@@ -219,23 +221,26 @@ mod tests {
         causes.iter().map(finding).collect()
     }
 
-    fn line(kind: Kind, causes: &[Cause]) -> Line {
-        let run = Run {
+    fn run(kind: Kind) -> Run {
+        Run {
             kind,
             trouble: Trouble::Requests {
                 request: Request::List,
                 per_second: 60,
             },
-        };
-        Line::new(&run, vec!["chaos-1".to_owned()], &findings(causes))
+        }
+    }
+
+    fn line(kind: Kind, causes: &[Cause]) -> Line {
+        Line::new(&run(kind), vec!["chaos-1".to_owned()], &findings(causes))
     }
 
     fn report(runs: Vec<Line>, quiet: Quiet) -> Report {
         let setting = Setting {
             place: place(),
             seed: 1,
-            window_seconds: 18.0,
-            quiet_seconds: 80.0,
+            window_seconds: 60.0,
+            trouble_seconds: 16.0,
             left_out: Vec::new(),
         };
         Report::new(setting, runs, quiet)
@@ -277,6 +282,13 @@ mod tests {
     }
 
     #[test]
+    fn the_right_cause_at_the_wrong_member_is_no_right_answer() {
+        let found = findings(&[Cause::SlowDisk]);
+        let line = Line::new(&run(Kind::SlowDisk), vec!["chaos-2".to_owned()], &found);
+        assert_eq!(line.rank, None);
+    }
+
+    #[test]
     fn upkeep_that_slows_nothing_down_does_not_count() {
         let report = report(
             vec![line(Kind::Upkeep, &[]), line(Kind::Upkeep, &[Cause::SlowDisk])],
@@ -297,8 +309,8 @@ mod tests {
             report.summary(),
             [
                 "False alarms: 1 in 1.0 quiet minutes, or 60.0 an hour.",
-                "False alarm: Memory",
-                "False alarm: Load",
+                "False alarm: Memory at chaos-1",
+                "False alarm: Load at chaos-1",
             ]
         );
     }

@@ -1,9 +1,10 @@
-//! `cargo xtask bench watchers`, `leases`, `large`, `tenants`, `apiserver`, `operator`, `backup` and `why`: write the figures
-//! for docs/bench and print tables. xtask builds and starts this program.
+//! `cargo xtask bench watchers`, `leases`, `large`, `tenants`, `apiserver`, `operator`, `backup`, `why` and `forecast`: write
+//! the figures for docs/bench and print tables. xtask builds and starts this program.
 
 mod clients;
+mod insight;
+mod sql;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -20,8 +21,6 @@ use althing_e2e::bench::plan::VALUE_BYTES_MAX;
 use althing_e2e::bench::report::{Goal, System, list, table};
 use althing_e2e::bench::tenants;
 use althing_e2e::bench::watchers::{self, plan::Shape, report::Figures};
-use althing_e2e::bench::why::{self, Times, plan::Kind};
-use althing_e2e::chaos::{self, plan::Abilities};
 use althing_e2e::{Error, Result};
 use clap::{Args, Parser};
 use serde::Serialize;
@@ -47,8 +46,12 @@ enum Cli {
     Operator(Operator),
     /// Measure a backup under writes, and a restore from it.
     Backup(Backup),
+    /// Measure what a scan by `althing-sql` costs puts.
+    Sql(sql::Sql),
     /// Count how often `althing why` names the right cause.
-    Why(Why),
+    Why(insight::Why),
+    /// Measure how far forecasts of a full volume or quota are from the truth.
+    Forecast(insight::Forecast),
     /// Keep watches and leases until this process is killed; started by `cargo xtask bench etcd --beside`.
     #[command(hide = true)]
     Beside(clients::Beside),
@@ -224,28 +227,6 @@ struct Backup {
     out: PathBuf,
 }
 
-#[derive(Args)]
-struct Why {
-    /// Number of runs.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=200))]
-    runs: u64,
-    /// Seed of the runs.
-    #[arg(long)]
-    seed: u64,
-    /// Kinds of trouble [default: all].
-    #[arg(long, value_delimiter = ',')]
-    faults: Vec<Kind>,
-    /// Minutes without trouble in which findings are counted.
-    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=60))]
-    quiet_minutes: u64,
-    /// Program of our members.
-    #[arg(long)]
-    node: PathBuf,
-    /// Folder for the figures.
-    #[arg(long)]
-    out: PathBuf,
-}
-
 fn parse_seconds(text: &str) -> std::result::Result<f64, String> {
     let seconds = text
         .parse::<f64>()
@@ -263,7 +244,9 @@ fn main() -> ExitCode {
         Cli::Apiserver(args) => apiserver(args),
         Cli::Operator(args) => operator(args),
         Cli::Backup(args) => backup(args),
-        Cli::Why(args) => why(args),
+        Cli::Why(args) => insight::why(args),
+        Cli::Forecast(args) => insight::forecast(args),
+        Cli::Sql(args) => sql::sql(args),
         Cli::Beside(args) => clients::beside(args),
         Cli::Kubernetes(args) => clients::kubernetes(args),
     };
@@ -523,42 +506,10 @@ fn backup(args: Backup) -> Result<()> {
     finish("backup", &report, &[], &args.out)
 }
 
-fn why(args: Why) -> Result<()> {
-    let report = why::why(&why::Options {
-        runs: count(args.runs),
-        kinds: if args.faults.is_empty() {
-            Kind::ALL.to_vec()
-        } else {
-            args.faults
-        },
-        seed: args.seed,
-        times: Times {
-            checked: Duration::from_secs(60 * args.quiet_minutes),
-            ..Times::SHORT
-        },
-        abilities: Abilities {
-            // The load needs many connections.
-            few_files: false,
-            ..chaos::abilities()
-        },
-        node: args.node,
-    })?;
-    println!("\n{}\n", report.table());
-    for line in report.summary() {
-        println!("{line}");
-    }
-    finish("why", &report, &report.goals, &args.out)
-}
-
 /// Prints the goals, and writes the report.
 fn finish(name: &str, report: &impl Serialize, goals: &[Goal], out: &Path) -> Result<()> {
     for goal in goals {
         println!("{goal}");
     }
-    fs::create_dir_all(out).map_err(Error::io("create", out))?;
-    let json = serde_json::to_string_pretty(report).expect("invariant: a report is plain data");
-    let path = out.join(format!("{name}.json"));
-    fs::write(&path, json + "\n").map_err(Error::io("write", &path))?;
-    println!("{name}.json is in {}", out.display());
-    Ok(())
+    althing_e2e::bench::save_figures(name, report, out)
 }

@@ -1,5 +1,5 @@
-//! `cargo xtask bench watchers`, `leases`, `large`, `tenants`, `apiserver`, `operator`, `backup` and `why`. The program
-//! `bench-streams` runs them. It also checks the options.
+//! `cargo xtask bench watchers`, `leases`, `large`, `tenants`, `apiserver`, `operator`, `backup`, `why` and `forecast`. The
+//! program `bench-streams` runs them. It also checks the options.
 
 use std::path::PathBuf;
 
@@ -163,8 +163,8 @@ pub(crate) struct Backup {
 
 #[derive(Args)]
 pub(crate) struct Why {
-    /// Number of runs. Each takes half a minute.
-    #[arg(long, default_value_t = 30)]
+    /// Number of runs. Each takes 70 seconds; three clusters have them side by side.
+    #[arg(long, default_value_t = 33)]
     runs: u64,
     /// Seed of their order and details.
     #[arg(long, default_value_t = 1)]
@@ -172,9 +172,25 @@ pub(crate) struct Why {
     /// Kinds of trouble, such as slow-disk,hot-key [default: all that this machine can do; a wrong name lists them].
     #[arg(long, value_delimiter = ',')]
     faults: Vec<String>,
-    /// Minutes without trouble in which findings are counted.
-    #[arg(long, default_value_t = 2)]
+    /// Minutes without trouble in which findings are counted, of all clusters together.
+    #[arg(long, default_value_t = 60)]
     quiet_minutes: u64,
+    /// Folder for what the members said to each question, to be kept in node/insight/tests/recordings.
+    #[arg(long)]
+    recordings: Option<PathBuf>,
+    /// Path of a built althing-node, instead of building one.
+    #[arg(long)]
+    node: Option<PathBuf>,
+    /// Folder for the figures [default: docs/bench of the checkout].
+    #[arg(long)]
+    out: Option<PathBuf>,
+}
+
+#[derive(Args)]
+pub(crate) struct Forecast {
+    /// Seed of what clients write.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// Path of a built althing-node, instead of building one.
     #[arg(long)]
     node: Option<PathBuf>,
@@ -277,6 +293,38 @@ pub(super) fn backup(args: Backup) -> Result<()> {
     start("backup", &options, args.out)
 }
 
+/// What `cargo xtask bench sql` takes.
+#[derive(Args)]
+pub(crate) struct Sql {
+    /// Number of keys. With ten million, each of three members takes some GiB of memory and of the disk.
+    #[arg(long, default_value_t = 10_000_000)]
+    keys: u64,
+    /// Number of shards.
+    #[arg(long, default_value_t = 1)]
+    shards: u64,
+    /// Path of a built althing-node, instead of building one.
+    #[arg(long)]
+    node: Option<PathBuf>,
+    /// Path of a built althing-sql, instead of building one.
+    #[arg(long)]
+    sql: Option<PathBuf>,
+    /// Folder for the figures [default: docs/bench of the checkout].
+    #[arg(long)]
+    out: Option<PathBuf>,
+}
+
+pub(super) fn sql(args: Sql) -> Result<()> {
+    let node = args.node.map_or_else(build_node, Ok)?;
+    let sql = args.sql.map_or_else(crate::sql::build_optimised, Ok)?;
+    let options = [
+        format!("--keys={}", args.keys),
+        format!("--shards={}", args.shards),
+        format!("--node={}", node.display()),
+        format!("--sql={}", sql.display()),
+    ];
+    start("sql", &options, args.out)
+}
+
 pub(super) fn why(args: Why) -> Result<()> {
     let node = args.node.map_or_else(build_node, Ok)?;
     let mut options = vec![
@@ -286,7 +334,17 @@ pub(super) fn why(args: Why) -> Result<()> {
         format!("--node={}", node.display()),
     ];
     options.extend(args.faults.iter().map(|fault| format!("--faults={fault}")));
+    options.extend(
+        args.recordings
+            .map(|folder| format!("--recordings={}", folder.display())),
+    );
     start("why", &options, args.out)
+}
+
+pub(super) fn forecast(args: Forecast) -> Result<()> {
+    let node = args.node.map_or_else(build_node, Ok)?;
+    let options = [format!("--seed={}", args.seed), format!("--node={}", node.display())];
+    start("forecast", &options, args.out)
 }
 
 fn run(name: &str, options: &[String], common: Common) -> Result<()> {

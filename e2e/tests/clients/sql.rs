@@ -1,0 +1,20 @@
+//! Clients of Postgres ask `althing-sql` about the keyspace of a kube-apiserver.
+
+use althing_e2e::binaries::{Binaries, OWN_PROFILE, build_cli, build_node};
+use althing_e2e::sql::{Programs, check};
+
+#[test]
+#[ignore = "`cargo xtask sql` builds althing-sql, and runs this"]
+fn clients_of_postgres_find_out_what_happened_in_an_incident() {
+    let programs = Programs {
+        sql: std::env::var_os("ALTHING_SQL_BINARY").unwrap().into(),
+        node: build_node(OWN_PROFILE).unwrap(),
+        cli: build_cli().unwrap(),
+        apiserver: Binaries::build_family("kubernetes").unwrap().path("kube-apiserver"),
+        etcdctl: Binaries::build_family("etcd").unwrap().path("etcdctl"),
+    };
+    let folder = tempfile::tempdir().unwrap();
+    if let Err(error) = check(&programs, folder.path()) {
+        panic!("{error}");
+    }
+}

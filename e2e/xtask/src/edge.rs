@@ -1,0 +1,29 @@
+//! `cargo xtask edge`: builds the cache for the edge as a WASI component, and tries the cache wherever it runs.
+
+use std::fs;
+use std::path::PathBuf;
+
+use althing_e2e::binaries::{OWN_PROFILE, build_node};
+use althing_e2e::{Error, Result, edge, host};
+use clap::Args;
+
+/// What `cargo xtask edge` takes.
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Write the component to this file, and do not try it
+    #[arg(long)]
+    out: Option<PathBuf>,
+}
+
+/// Builds the component, and writes or tries it.
+///
+/// # Errors
+/// A build fails, the file cannot be written, or the cache says something that was not true.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let component = edge::component()?;
+    if let Some(file) = &options.out {
+        return fs::copy(component, file).map(drop).map_err(Error::io("write", file));
+    }
+    host::install_browser()?;
+    edge::try_out(&build_node(OWN_PROFILE)?, &component)
+}
