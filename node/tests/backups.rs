@@ -44,6 +44,17 @@ async fn start(name: &str) -> Node {
     node
 }
 
+/// Waits until the member has heard that the load has ended. It is ready during the load too.
+async fn serves(node: &Node) {
+    node.ready().await;
+    eventually("the member hears that the keyspace serves", || async {
+        let all = node.admin().keyspaces().await.map_err(|error| error.to_string())?;
+        let is_open = all.keyspaces.iter().all(|keyspace| !keyspace.loading);
+        is_open.then_some(()).ok_or_else(|| format!("{:?}", all.keyspaces))
+    })
+    .await;
+}
+
 /// A member with a key that has a lease, one that was changed, and one that was deleted.
 async fn written() -> Node {
     let node = start("old-0").await;
@@ -95,7 +106,7 @@ async fn an_import_brings_revisions_versions_and_leases_and_revisions_go_on() {
     let revision = import.finish().await.unwrap().revision;
     assert_eq!(revision.0, late);
 
-    new.ready().await;
+    serves(&new).await;
     let found = compare(&source, &self::source(&new), revision, &quietly).await.unwrap();
     assert_eq!((found.same, found.different), (3, 0), "{:?}", found.examples);
     assert_eq!(new.put("next", "1").await.unwrap(), late + 1);
@@ -133,7 +144,7 @@ async fn a_restored_keyspace_has_its_keys_and_later_revisions_than_ever_before()
         note: &|_| {},
     };
     let restored = restore.run(Point::Latest, None, &target(&new)).await.unwrap();
-    new.ready().await;
+    serves(&new).await;
     assert_eq!(restored.revision.0, last + REVISION_JUMP);
     assert_eq!(new.get("changed").await.unwrap().as_deref(), Some("4"));
     assert_eq!(new.get("deleted").await.unwrap(), None);
@@ -169,7 +180,7 @@ async fn a_restored_keyspace_lets_no_client_in_without_the_password_that_it_had(
     let restored = restore.run(Point::Latest, None, &target(&new)).await.unwrap();
     assert_eq!(restored.clients, Clients::Users);
 
-    new.ready().await;
+    serves(&new).await;
     let refused = new.put("changed", "4").await.unwrap_err();
     assert_eq!(refused.message(), "etcdserver: user name is empty");
     assert!(source_as_root(&new, "another").await.is_err());

@@ -271,9 +271,18 @@ async fn members_that_are_started_with_the_same_list_form_one_cluster_and_go_on_
     members[0].put("k", "v").await;
     for member in &members {
         assert_eq!(member.get("k").await, "v", "{}", member.name);
-        assert!(member.log().contains(r#""msg":"ready to serve client requests""#));
+        member.says(r#""msg":"ready to serve client requests""#).await;
     }
-    let formed = members[1].members().await;
+    // The first log has no URLs for clients. The leader writes them down one by one, while the members serve already.
+    let formed = eventually("all members are listed with URLs for clients", || async {
+        let formed = members[1].members().await;
+        if formed.members.iter().any(|member| member.client_ur_ls.is_empty()) {
+            Err(format!("{formed:?}"))
+        } else {
+            Ok(formed)
+        }
+    })
+    .await;
     let mut listed: Vec<_> = formed
         .members
         .iter()

@@ -1,14 +1,28 @@
 //! The identity of a volume: drawn once, kept, locked, and restored without a guess.
 
-use althing_admin::volume::{IDENTITY_COPY, IDENTITY_FILE};
+use althing_admin::volume::{IDENTITY_COPY, IDENTITY_FILE, LOCK_FILE};
 use althing_node::storage::identity::{Claim, Given, Identity, IdentityError, restore};
 use althing_raft::ids::MemberId;
 use expect_test::expect;
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 fn open(dir: &Path, name: &str) -> Result<Identity, IdentityError> {
     Claim::take(dir, name)?.identity()
+}
+
+/// Waits until a lock that was dropped has ended: a process that another test starts has a copy of every open file until it runs its program.
+fn unlocked(dir: &Path) -> &Path {
+    let lock = fs::File::open(dir.join(LOCK_FILE)).unwrap();
+    let end = Instant::now() + Duration::from_secs(60);
+    while lock.try_lock().is_err() {
+        assert!(Instant::now() < end, "the volume stays locked");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    // Unlike closing the file, this holds for its copies too.
+    lock.unlock().unwrap();
+    dir
 }
 
 #[test]
@@ -18,10 +32,10 @@ fn a_volume_keeps_its_member_and_cluster_and_refuses_another_name() {
     let member = first.member();
     first.join(7).unwrap();
     drop(first);
-    let again = open(dir.path(), "a-0").unwrap();
+    let again = open(unlocked(dir.path()), "a-0").unwrap();
     assert_eq!((again.member(), again.cluster()), (member, Some(7)));
     drop(again);
-    let error = open(dir.path(), "a-1").unwrap_err();
+    let error = open(unlocked(dir.path()), "a-1").unwrap_err();
     assert!(matches!(error, IdentityError::OtherName { .. }), "{error}");
 }
 
@@ -45,7 +59,7 @@ fn a_damaged_or_newer_identity_is_never_replaced_by_a_start() {
     // Its fields may be others.
     fs::write(&path, r#"{"formatVersion":2,"owner":{"name":"a-0"}}"#).unwrap();
     assert!(matches!(
-        open(dir.path(), "a-0").unwrap_err(),
+        open(unlocked(dir.path()), "a-0").unwrap_err(),
         IdentityError::Version { found: 2, .. }
     ));
 }
@@ -69,14 +83,14 @@ fn a_lost_identity_is_restored_from_the_copy_that_lies_with_the_log() {
     let locked = restore(dir.path(), &Given::default(), &[]).unwrap_err();
     assert!(matches!(locked, IdentityError::Locked(_)), "{locked}");
     drop(identity);
-    let present = restore(dir.path(), &Given::default(), &[]).unwrap_err();
+    let present = restore(unlocked(dir.path()), &Given::default(), &[]).unwrap_err();
     assert!(matches!(present, IdentityError::Present { .. }), "{present}");
     for damage in [None, Some("")] {
         fs::remove_file(dir.path().join(IDENTITY_FILE)).unwrap();
         if let Some(text) = damage {
             fs::write(dir.path().join(IDENTITY_FILE), text).unwrap();
         }
-        restore(dir.path(), &Given::default(), &[]).unwrap();
+        restore(unlocked(dir.path()), &Given::default(), &[]).unwrap();
         assert_eq!(fs::read(dir.path().join(IDENTITY_FILE)).unwrap(), before);
     }
 }

@@ -68,6 +68,21 @@ async fn keys(channel: &Channel) -> Result<Vec<String>, Status> {
     Ok(shown.collect())
 }
 
+/// Closes the default keyspace for a load. The member's shard map follows a moment later.
+async fn close(node: &Node, loading: &KeyspaceRequest) {
+    eventually("the keyspace is closed", || async {
+        let closed = node.admin().put_keyspace("default", loading).await;
+        closed.map_err(|error| error.to_string())
+    })
+    .await;
+    eventually("the member hears that the keyspace is closed", || async {
+        let all = node.admin().keyspaces().await.map_err(|error| error.to_string())?;
+        let is_closed = all.keyspaces.iter().any(|keyspace| keyspace.loading);
+        is_closed.then_some(()).ok_or_else(|| format!("{:?}", all.keyspaces))
+    })
+    .await;
+}
+
 /// Watches all keys from a revision on.
 async fn watch(node: &Node, start_revision: i64) -> Streaming<WatchResponse> {
     let all = changes_of("\0", "\0", start_revision);
@@ -205,11 +220,7 @@ async fn the_default_keyspace_is_loaded_only_while_it_has_no_keys() {
         loading: true,
         ..KeyspaceRequest::default()
     };
-    eventually("the keyspace is closed", || async {
-        let closed = node.admin().put_keyspace("default", &loading).await;
-        closed.map_err(|error| error.to_string())
-    })
-    .await;
+    close(&node, &loading).await;
     let refused = node.put("k", "1").await.unwrap_err();
     assert!(refused.message().contains("being loaded"), "{refused}");
     // The member serves other keyspaces, and a restart would not help.
@@ -254,11 +265,7 @@ async fn a_keyspace_can_be_loaded_after_clients_have_asked_for_their_leases() {
         loading: true,
         ..KeyspaceRequest::default()
     };
-    eventually("the keyspace is closed", || async {
-        let closed = node.admin().put_keyspace("default", &loading).await;
-        closed.map_err(|error| error.to_string())
-    })
-    .await;
+    close(&node, &loading).await;
     let batch = LoadBatch {
         leases: vec![LeaseRow {
             lease: LeaseId(LEASE),
