@@ -1,6 +1,6 @@
 //! Snapshots between real processes.
 
-use crate::support::{Node, eventually, leader, loopback, proxy, shard, three};
+use crate::support::{Node, eventually, leader, logs, loopback, proxy, shard, three};
 use althing_api::pb::etcdserverpb::PutRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use std::future::ready;
@@ -46,14 +46,8 @@ async fn write_past_the_log(members: &[&Node]) {
     for writer in writers.collect::<Vec<_>>() {
         writer.await.unwrap();
     }
-    // A checkpoint runs beside the writes, and may end long after them.
     for member in members {
-        eventually(&format!("{} compacts its log", member.name), || async {
-            let first = shard(&member.status().await, 1).first_index;
-            let is_compacted = first > Some(begun + 1);
-            is_compacted.then_some(()).ok_or(format!("it begins at {first:?}"))
-        })
-        .await;
+        member.compacts_past(begun + 1).await;
     }
     // The write-ahead log makes a compaction durable with its next write.
     put(kv, "after".to_owned(), value).await;
@@ -100,8 +94,7 @@ async fn a_member_that_missed_what_the_log_no_longer_holds_gets_a_snapshot() {
 
     nodes[behind].run();
     nodes[behind].ready().await;
-    let log = std::fs::read_to_string(nodes[behind].log_path()).unwrap();
-    assert!(log.contains("installed a snapshot"), "{log}");
+    logs::has(&nodes[behind].log_path(), "installed a snapshot").await;
     has_all(&nodes[behind]).await;
     nodes[behind].put("k", "v").await.unwrap();
 
@@ -159,13 +152,13 @@ async fn a_snapshot_whose_connection_breaks_is_carried_on_and_not_begun_anew() {
         cutter.cut.load(Ordering::Relaxed),
         "the snapshot went through the cutter"
     );
+    logs::has(&behind.log_path(), "installed a snapshot").await;
     let log = std::fs::read_to_string(behind.log_path()).unwrap();
     // Bytes in sockets are lost, but not those that the disk had taken.
     assert!(
         log.contains("going on with a snapshot that broke off"),
         "it began anew:\n{log}"
     );
-    assert!(log.contains("installed a snapshot"), "{log}");
     has_all(&behind).await;
 }
 

@@ -12,7 +12,7 @@
 mod trace;
 
 use crate::support::random::Random;
-use crate::support::{CLUSTER, Node, shard};
+use crate::support::{CLUSTER, Node, logs, shard};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest, RangeRequest};
@@ -579,9 +579,11 @@ async fn follower_cuts(images: usize, seed: u64) {
     let mut leader = Node::prepare("a-0", scratch(), &FLAGS);
     leader.run();
     leader.bootstrap().await;
+    let begun = shard(&leader.status().await, 1).last_index;
     let unused = dir.path().join("no trace");
     std::fs::write(&unused, b"").unwrap();
     load(&leader, &unused, 0..400, &Arc::default()).await;
+    leader.compacts_past(begun + 1).await;
 
     let trace_path = dir.path().join("trace");
     let mut follower = Node::prepare("a-1", scratch(), &FLAGS);
@@ -597,11 +599,8 @@ async fn follower_cuts(images: usize, seed: u64) {
         let at = std::fs::metadata(&trace_path).unwrap().len() as usize;
         promises.push(Promise { at, index });
     }
-    let log = std::fs::read_to_string(follower.log_path()).unwrap();
-    assert!(
-        log.contains("installed a snapshot"),
-        "the scenario needs a snapshot:\n{log}"
-    );
+    // The scenario needs one.
+    logs::has(&follower.log_path(), "installed a snapshot").await;
     follower.kill();
     leader.kill();
 

@@ -300,6 +300,16 @@ impl Node {
         self.ready().await;
     }
 
+    /// Waits until the log of the first shard no longer has this entry. A checkpoint runs beside writes, and may end long after them.
+    pub(crate) async fn compacts_past(&self, index: u64) {
+        eventually(&format!("{} compacts its log", self.name), || async {
+            let first = shard(&self.status().await, 1).first_index;
+            let is_compacted = first > Some(index);
+            is_compacted.then_some(()).ok_or(format!("it begins at {first:?}"))
+        })
+        .await;
+    }
+
     /// One put, tried once: a retry could hide a double apply.
     pub(crate) async fn put(&self, key: &str, value: &str) -> Result<i64, tonic::Status> {
         let request = PutRequest {
