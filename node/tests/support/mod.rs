@@ -342,27 +342,44 @@ impl Node {
             .map(|kv| String::from_utf8(kv.value.to_vec()).unwrap()))
     }
 
-    /// Removes a member through this node, which leads group 0. Waits until the member holds no replicas and has left.
+    /// The admin API of the member that leads group 0, as far as this one knows: a busy machine may elect another one at any time.
+    async fn admin_of_leader(&self) -> Result<AdminClient, String> {
+        let status = self.status().await;
+        let meta = status.shards.iter().find(|shard| shard.id == 0);
+        let leader = meta.and_then(|meta| meta.leader.as_deref());
+        let Some(leader) = leader.filter(|leader| *leader != status.member_id) else {
+            return Ok(self.admin());
+        };
+        let listed = self.admin().members().await.map_err(|error| error.to_string())?;
+        let member = listed.members.iter().find(|member| member.id == leader);
+        let url = member.and_then(|member| member.client_urls.first());
+        let url = url.ok_or("the leader's address is not known")?;
+        Ok(AdminClient::new(&url.replace(":2379", ":2381")).unwrap())
+    }
+
+    /// Removes a member from this node's cluster. Waits until the member holds no replicas and has left.
     pub(crate) async fn remove(&self, member: &str) -> althing_admin::MemberList {
         let guard = ConfigGuard {
             expected_config_index: None,
         };
         eventually("the member goes", || async {
-            let listed = self.admin().members().await.map_err(|error| error.to_string())?;
+            let admin = self.admin_of_leader().await?;
+            let listed = admin.members().await.map_err(|error| error.to_string())?;
             if listed.members.iter().all(|other| other.id != member) {
                 // An earlier try took effect after its answer.
                 return Ok(listed);
             }
-            later(self.admin().remove(member, &guard).await)
+            later(admin.remove(member, &guard).await)
         })
         .await
     }
 
-    /// Adds another node as a member through this one, which leads, and waits until it serves.
+    /// Adds another node to this one's cluster, and waits until it serves.
     pub(crate) async fn add(&self, other: &Node) {
         let status = other.status().await;
         eventually("the learner is added", || async {
-            let listed = self.admin().members().await.map_err(|error| error.to_string())?;
+            let admin = self.admin_of_leader().await?;
+            let listed = admin.members().await.map_err(|error| error.to_string())?;
             let request = AddLearnerRequest {
                 id: status.member_id.clone(),
                 name: other.name.clone(),
@@ -370,32 +387,34 @@ impl Node {
                 client_urls: status.client_urls.clone(),
                 expected_config_index: Some(listed.config_index),
             };
-            later(self.admin().add_learner(&request).await)
+            later(admin.add_learner(&request).await)
         })
         .await;
         let guard = ConfigGuard {
             expected_config_index: None,
         };
         eventually("the learner catches up", || async {
-            let listed = self.admin().members().await.map_err(|error| error.to_string())?;
+            let admin = self.admin_of_leader().await?;
+            let listed = admin.members().await.map_err(|error| error.to_string())?;
             let votes = |member: &Member| member.id == status.member_id && !member.learner;
             if listed.members.iter().any(votes) {
                 // An earlier try took effect after its answer.
                 return Ok(());
             }
-            later(self.admin().promote(&status.member_id, &guard).await).map(drop)
+            later(admin.promote(&status.member_id, &guard).await).map(drop)
         })
         .await;
         other.ready().await;
     }
 }
 
-/// The outcome of a change of the members that may have to wait: for another change, for a learner, or for the first entry of a new leader.
+/// The outcome of a change of the members that may have to wait: for another change, for a learner, or for a new leader and its first entry.
 /// Any other refusal ends the test.
 fn later<T>(changed: Result<T, AdminError>) -> Result<T, String> {
-    const WAITS: [ProblemReason; 3] = [
+    const WAITS: [ProblemReason; 4] = [
         ProblemReason::Conflict,
         ProblemReason::LearnerBehind,
+        ProblemReason::NotLeader,
         ProblemReason::Unavailable,
     ];
     match changed {
