@@ -1,7 +1,7 @@
 //! Real processes with a keyspace of several shards, which are split and merged while it serves.
 
 use crate::support::requests::put;
-use crate::support::{Node, cut, eventually, lay_out, leader_of, three};
+use crate::support::{Node, balanced, cut, eventually, lay_out, leader_of, three};
 use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning, TransferLeaderRequest};
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{
@@ -76,7 +76,7 @@ fn compact(revision: i64) -> CompactionRequest {
 async fn a_keyspace_is_cut_and_put_together_while_it_serves_and_nothing_is_lost() {
     let nodes = Arc::new(three().await);
     for number in 0..400 {
-        nodes[0].put(&key(number), "0").await.unwrap();
+        nodes[0].fill(&key(number), "0").await;
     }
     // Each writer writes its own keys through its own member until it is told to stop. The outcome of a failed write
     // stays unknown, so its key is not written again.
@@ -150,11 +150,12 @@ async fn a_keyspace_is_cut_and_put_together_while_it_serves_and_nothing_is_lost(
 async fn transactions_ranges_and_compactions_go_over_shards_as_over_one() {
     let nodes = three().await;
     for number in 0..300 {
-        nodes[0].put(&key(number), "a").await.unwrap();
+        nodes[0].fill(&key(number), "a").await;
     }
     let hashed = hash(&nodes[0], 0).await;
     let status = scale(&nodes, 4).await;
     assert_eq!(status.shards.len(), 4);
+    balanced(&nodes.iter().collect::<Vec<_>>()).await;
     let (before, revision) = all(&nodes[1], 0).await;
     assert_eq!(before.len(), 300);
     for node in &nodes {
@@ -353,10 +354,7 @@ async fn clients_that_want_the_same_keys_of_two_shards_all_get_their_turn_and_li
     let nodes = three().await;
     cut(&nodes.iter().collect::<Vec<_>>(), &["c"]).await;
     for number in 0..100 {
-        nodes[0]
-            .put(&format!("{}{number}", ["b", "d"][number % 2]), "0")
-            .await
-            .unwrap();
+        nodes[0].fill(&format!("{}{number}", ["b", "d"][number % 2]), "0").await;
     }
     let hot = Writers::start(&nodes, 32, |_, _| ["a0", "d0"].map(str::to_owned)).await;
     let (mut lists, mut kv) = (Tally::default(), nodes[1].kv().await);
@@ -503,8 +501,9 @@ async fn a_frozen_member_delays_requests_over_several_shards_for_no_longer_than_
     let nodes = Arc::new(three().await);
     let all: Vec<_> = nodes.iter().collect();
     cut(&all, &KEYS[1..]).await;
+    balanced(&all).await;
     for key in KEYS {
-        nodes[0].put(key, "0").await.unwrap();
+        nodes[0].fill(key, "0").await;
     }
     let frozen = leader_of(&all, 1).await;
     frozen.signal(Signal::STOP);

@@ -1,6 +1,6 @@
 //! Three real processes: growth by learners and promotion, failures, leadership transfer, removal.
 
-use crate::support::{cut, eventually, leader, leader_of, reason, refusal, shard, three};
+use crate::support::{balanced, cut, eventually, leader, leader_of, reason, refusal, shard, three};
 use althing_admin::{ConfigGuard, ProblemReason, TransferLeaderRequest};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -15,7 +15,9 @@ async fn with_four_shards_three_members_serve_everywhere_and_lose_nothing_when_t
 
 async fn serve_everywhere_without_a_leader(split_keys: &[&str]) {
     let mut nodes = three().await;
-    cut(&nodes.iter().collect::<Vec<_>>(), split_keys).await;
+    let all: Vec<_> = nodes.iter().collect();
+    cut(&all, split_keys).await;
+    balanced(&all).await;
     for (number, node) in nodes.iter().enumerate() {
         node.put(&format!("k{number}"), "v").await.unwrap();
         for reader in &nodes {
@@ -28,7 +30,6 @@ async fn serve_everywhere_without_a_leader(split_keys: &[&str]) {
         }
     }
 
-    let all: Vec<_> = nodes.iter().collect();
     let killed = leader(&all).await.name.clone();
     let at = nodes.iter().position(|node| node.name == killed).unwrap();
     nodes[at].kill();

@@ -2,7 +2,7 @@
 //! are split and merged.
 
 use crate::support::requests::{changes_of, next, open, put};
-use crate::support::{Node, cut, eventually, leader, three};
+use crate::support::{Node, balanced, cut, eventually, leader, three};
 use althing_admin::TransferLeaderRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
@@ -505,7 +505,9 @@ async fn a_lease_that_no_client_could_renew_because_the_only_member_was_paused_c
 async fn a_lease_with_keys_in_several_shards_takes_all_of_them_with_it() {
     const KEYS: [&str; 3] = ["a", "k", "z"];
     let nodes = three().await;
-    cut(&nodes.iter().collect::<Vec<_>>(), &["h", "p"]).await;
+    let all: Vec<&Node> = nodes.iter().collect();
+    cut(&all, &["h", "p"]).await;
+    balanced(&all).await;
     let attach = async |ttl| {
         let lease = grant(&nodes[0], ttl).await;
         for (node, key) in nodes.iter().zip(KEYS) {

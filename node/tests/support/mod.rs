@@ -321,6 +321,18 @@ impl Node {
         Ok(answer.header.unwrap().revision)
     }
 
+    /// A put that only prepares a test. It is repeated if the leader changes, as it may on a busy machine.
+    pub(crate) async fn fill(&self, key: &str, value: &str) {
+        eventually("a put is taken", || async {
+            match self.put(key, value).await {
+                Ok(_) => Ok(()),
+                Err(status) if status.message().contains("leader changed") => Err(status.to_string()),
+                Err(status) => panic!("{status}"),
+            }
+        })
+        .await;
+    }
+
     pub(crate) async fn delete(&self, key: &str) -> Result<i64, tonic::Status> {
         let request = DeleteRangeRequest {
             key: key.to_owned().into(),
@@ -500,6 +512,27 @@ pub(crate) async fn lay_out(nodes: &[&Node], wish: KeyspaceRequest) -> KeyspaceS
         }
     })
     .await
+}
+
+/// Waits until no leadership is due to be moved. After a split the scheduler spreads them, and a write that meets such a move may fail
+/// with "leader changed". For members that each hold all shards.
+pub(crate) async fn balanced(nodes: &[&Node]) {
+    eventually("the leaders are spread", || async {
+        let (mut led, mut groups) = (Vec::new(), 0_usize);
+        for node in nodes {
+            let status = node.status().await;
+            let shards: Vec<_> = status.shards.iter().filter(|shard| shard.id != 0).collect();
+            groups = groups.max(shards.len());
+            led.push(shards.iter().filter(|shard| shard.role == "Leader").count());
+        }
+        led.sort_unstable();
+        if led.iter().sum::<usize>() == groups && led[led.len() - 1] - led[0] < 2 {
+            Ok(())
+        } else {
+            Err(format!("{led:?} of {groups}"))
+        }
+    })
+    .await;
 }
 
 /// Splits the default keyspace at these keys. Without keys it stays one shard, whose revisions have no gaps.
