@@ -157,19 +157,13 @@ async fn without_a_quorum_nothing_is_promised_and_the_member_says_why() {
     let mut nodes = three().await;
     let survivor = nodes.pop().unwrap();
     drop(nodes);
-    let status = eventually("it notices", || async {
+    // Its first reason may be another one, such as a shard without a leader.
+    eventually("it notices", || async {
         let status = survivor.status().await;
-        if status.ready {
-            Err("still ready".to_owned())
-        } else {
-            Ok(status)
-        }
+        let knows = !status.ready && status.not_ready_reason.contains("linearizable read is not answered");
+        if knows { Ok(()) } else { Err(format!("{status:?}")) }
     })
     .await;
-    assert!(
-        status.not_ready_reason.contains("linearizable read is not answered"),
-        "{status:?}"
-    );
     let error = survivor.put("k", "v").await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::Unavailable, "{error}");
 }

@@ -203,6 +203,13 @@ mod tests {
         let moment = Duration::from_millis(10);
         let unknown = names.addresses("a-1.a:2380", moment).await.unwrap_err();
         assert!(unknown.to_string().contains("does not answer"), "{unknown}");
+        // On a busy machine the thread that asks may not have run yet.
+        let asked = tokio::time::timeout(SOON, async {
+            while ASKED.load(Ordering::Relaxed) == 0 {
+                tokio::task::yield_now().await;
+            }
+        });
+        asked.await.unwrap();
         names.called("a-1.a:2380", addr("10.0.0.2:41234"));
         for _ in 0..20 {
             let found = names.addresses("a-1.a:2380", moment).await.unwrap();
