@@ -10,7 +10,7 @@ use althing_store::{KeyspaceError, Mvcc, StateStore};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// One version of the map, ready for use.
 #[derive(Debug, Default)]
@@ -91,9 +91,15 @@ impl<P: Platform> ShardMapCache<P> {
         Arc::clone(&self.shard_map.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The map as of this member's replica of the meta group. No message, and no waiting.
+    /// The map as of this member's replica of the meta group. No message, and no waiting: while another thread reads
+    /// a new map, this is still the one before.
     #[must_use]
     pub fn current(&self) -> Arc<ShardMap> {
+        self.refresh(|| self.reading.try_lock().ok())
+    }
+
+    /// Reads the map if it has changed, and if `turn` gives the lock for that.
+    fn refresh<'a>(&self, turn: impl FnOnce() -> Option<MutexGuard<'a, ()>>) -> Arc<ShardMap> {
         let present = self.last_found();
         let Some(meta) = self.platform.store(GroupId::META) else {
             return present;
@@ -102,9 +108,11 @@ impl<P: Platform> ShardMapCache<P> {
         if revision == present.revision.load(Ordering::Relaxed) {
             return present;
         }
-        let Ok(_reading) = self.reading.try_lock() else {
+        let Some(_reading) = turn() else {
             return present;
         };
+        // Another thread may have read it meanwhile.
+        let present = self.last_found();
         // Before the rows: if they change meanwhile, the next look reads them again.
         let written_at = written_at(&meta);
         if written_at == Some(present.written_at) {
@@ -135,7 +143,7 @@ impl<P: Platform> ShardMapCache<P> {
     pub async fn fresh(&self) -> Arc<ShardMap> {
         // A failure shows where the map is used: the request goes to the same wrong place again.
         let _ = self.platform.catch_up(GroupId::META, Footprint::All).await;
-        self.current()
+        self.refresh(|| Some(self.reading.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 
