@@ -89,9 +89,11 @@ async fn changes_go_to_the_leader_with_the_right_guard_and_a_removed_member_says
     let stale = ConfigGuard {
         expected_config_index: Some(1),
     };
-    assert_eq!(
-        reason(first.admin().remove(&victim_id, &stale).await),
-        ProblemReason::Conflict
+    let problem = refusal(first.admin().remove(&victim_id, &stale).await);
+    assert_eq!(problem.reason, ProblemReason::Conflict);
+    assert!(
+        format!("{problem:?}").contains("expectedConfigIndex"),
+        "the guard is checked before replicas are moved away: {problem:?}"
     );
     assert_eq!(
         reason(first.admin().remove(&leader_id, &guard).await),

@@ -232,12 +232,16 @@ pub(super) async fn promote(
 }
 
 /// A member goes when it holds nothing any more: until then its replicas are moved elsewhere, which this begins.
-async fn leave(context: &Context, member: MemberId) -> Result<(), ApiError> {
+async fn leave(context: &Context, member: MemberId, expected: Option<u64>) -> Result<(), ApiError> {
     let soft = context.member.status.soft(GROUP);
-    if soft.as_ref().is_none_or(|soft| soft.role != Role::Leader) {
+    let Some(soft) = soft.filter(|soft| soft.role == Role::Leader) else {
         return Err(not_leader(context, None));
+    };
+    let current = soft.config.index;
+    if expected.is_some_and(|expected| Index(expected) != current) {
+        return Err(failed(context, ReplicaError::Refused(Refusal::Conflict { current })));
     }
-    if soft.is_some_and(|soft| soft.leader == Some(member)) {
+    if soft.leader == Some(member) {
         return Err(failed(context, ReplicaError::Refused(Refusal::ChangeInvalid)));
     }
     let state = context.scheduler.state().await.map_err(|error| conducted(&error))?;
@@ -284,7 +288,7 @@ pub(super) async fn remove(
     Query(query): Query<RemoveQuery>,
 ) -> Result<Json<MemberList>, ApiError> {
     let member = parse_member(&id)?;
-    leave(&context, member).await?;
+    leave(&context, member, query.expected_config_index).await?;
     configure(
         &context,
         ConfigStep::Remove(member),
