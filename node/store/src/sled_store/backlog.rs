@@ -6,6 +6,8 @@
 //!
 //! So a batch waits until earlier batches are on disk. `flush` would also wait for the latest one, and sled has no other
 //! documented call for this. These calls are public, hidden from its documentation, and safe under the pinned version.
+//!
+//! The bound is an estimate. A batch for which sled writes several MiB queues seven writes by itself.
 
 use super::BATCH_BYTES;
 use std::collections::VecDeque;
@@ -40,6 +42,7 @@ impl Backlog {
         }
         db.apply_batch(batch)?;
         // Only a reservation tells where the log ends. sled cancels some itself, and skips them when it reads the log.
+        // It must be cancelled: completed, it would free page 0.
         let (end, _) = log.reserve(sled::LogKind::Free, 0, &(), &sled::pin())?.abort()?;
         self.0.push_back(Queued { end, writes });
         Ok(())
