@@ -20,6 +20,7 @@ pub mod alerts;
 pub mod apiserver;
 #[cfg(feature = "workload")]
 pub mod backup;
+mod bars;
 pub mod beside;
 pub mod chart;
 mod cluster;

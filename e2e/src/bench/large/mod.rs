@@ -1,8 +1,9 @@
 //! Measures members with much data: writing and listing it, deleting the old half of its history while clients put, and the
 //! restart of a member. And what it takes of memory and disk.
 //!
-//! [`plan`] and [`report`] are pure; `requests` and this module use the machine.
+//! [`plan`], [`report`] and [`chart`] are pure; `requests` and this module use the machine.
 
+pub mod chart;
 pub mod plan;
 pub mod report;
 mod requests;

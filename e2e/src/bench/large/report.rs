@@ -162,11 +162,11 @@ impl Report {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::super::super::report::tests::{place, rows};
     use super::*;
 
-    fn line(system: System, memory: f64, p99_ms: f64, restart_seconds: f64) -> Line {
+    pub(in super::super) fn line(system: System, memory: f64, p99_ms: f64, restart_seconds: f64) -> Line {
         let latency = |p99_ms| Latency {
             p99_ms,
             ..Latency::default()
@@ -190,7 +190,7 @@ mod tests {
         }
     }
 
-    fn report(lines: Vec<Line>) -> Report {
+    pub(in super::super) fn report(lines: Vec<Line>) -> Report {
         let setting = Setting {
             place: place(),
             keys: 1_000_000,

@@ -401,7 +401,9 @@ fn large(args: Large) -> Result<()> {
         setting.rate,
         report.table()
     );
-    finish("large", &report, &report.goals, &args.common.out)
+    finish("large", &report, &report.goals, &args.common.out)?;
+    let picture = args.common.out.join("large.svg");
+    std::fs::write(&picture, large::chart::svg(&report)).map_err(Error::io("write", &picture))
 }
 
 fn tenants(args: Tenants) -> Result<()> {
