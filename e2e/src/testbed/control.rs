@@ -31,21 +31,11 @@ pub(super) fn start(machine: &mut Machine, site: &Site<'_>, store: Store) -> Res
         path,
         ..
     } = site;
-    let mut start = |name: &str, args: Vec<String>| -> Result<_> {
-        Ok((
-            machine.start(name, &folder.log(name), path, &binaries.path(name), &args)?,
-            folder.log(name),
-        ))
+    let start = |machine: &mut Machine, name: &str, args: &[String]| {
+        machine.start(name, &folder.log(name), path, &binaries.path(name), args)
     };
-    let (api, api_log) = start("kube-apiserver", apiserver(pki, store_flags))?;
-    start("kube-controller-manager", controller_manager(pki))?;
-    start(
-        "kube-scheduler",
-        vec![
-            flag("kubeconfig", &pki.path("scheduler.conf")),
-            "--leader-elect=false".to_owned(),
-        ],
-    )?;
+    let api = start(machine, "kube-apiserver", &apiserver(pki, store_flags))?;
+    let api_log = folder.log("kube-apiserver");
     wait_until("the apiserver is ready", API_LIMIT, || {
         if let Err(error) = check_alive("kube-apiserver", api, &api_log) {
             return Ok(Err(error));
@@ -53,7 +43,14 @@ pub(super) fn start(machine: &mut Machine, site: &Site<'_>, store: Store) -> Res
         let mut kubectl = machine.enter_network(binaries.path("kubectl"));
         kubectl.args(["--kubeconfig", &pki.path("admin.conf"), "get", "--raw", "/readyz"]);
         run(&mut kubectl).map(|_| Ok(())).map_err(|error| error.to_string())
-    })?
+    })??;
+    // Only now: the controller manager ends if the apiserver is not healthy within 10 s, and no kubelet would start it again.
+    start(machine, "kube-controller-manager", &controller_manager(pki))?;
+    let scheduler = [
+        flag("kubeconfig", &pki.path("scheduler.conf")),
+        "--leader-elect=false".to_owned(),
+    ];
+    start(machine, "kube-scheduler", &scheduler).map(drop)
 }
 
 /// The flags of a kube-apiserver. `store_flags` say where its state is.
