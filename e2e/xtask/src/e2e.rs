@@ -1,6 +1,6 @@
 //! `cargo xtask e2e`: runs the tests that need a real Kubernetes, on new test beds.
 //!
-//! Two beds run side by side, because their tests mostly wait: one keeps its state in etcd, and one in Althing.
+//! There are two beds: one keeps its state in etcd, and one in Althing. They run side by side if the machine has cores for both.
 
 use std::cmp::Reverse;
 use std::io::{BufRead, BufReader};
@@ -27,6 +27,9 @@ const TARGETS: [&str; 2] = ["bed", "kubernetes"];
 
 /// The module of the tests that need a bed with its state in Althing.
 const NEEDS_ALTHING: &str = "j_storage::";
+
+/// Cores that a bed needs, so that the write gaps which its tests measure are the members' and not the machine's.
+const BED_CORES: usize = 2;
 
 /// The modules that share that bed, unless `--store` says otherwise. These need little processor time, and measure no write
 /// gaps. A busy bed takes a core, so the other modules would lengthen the gaps that the first bed's tests measure.
@@ -81,11 +84,14 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
             &choose(&programs, store, asked),
         )
     };
+    let cores = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
-        let beds: Vec<_> = beds.iter().map(|store| scope.spawn(|| run_bed(*store))).collect();
         let mut all = Report::default();
-        for bed in beds {
-            all.add(bed.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+        for together in beds.chunks((cores / BED_CORES).max(1)) {
+            let running: Vec<_> = together.iter().map(|store| scope.spawn(|| run_bed(*store))).collect();
+            for bed in running {
+                all.add(bed.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+            }
         }
         Ok(all)
     })
