@@ -70,7 +70,7 @@ async fn a_leader_whose_disk_does_not_answer_costs_seconds() {
     }
     nodes[0].bootstrap().await;
     nodes[0].add(&nodes[1]).await;
-    leader_of(&[&nodes[0], &nodes[1]], 0).await.add(&nodes[2]).await;
+    nodes[0].add(&nodes[2]).await;
     let all: Vec<_> = nodes.iter().collect();
     let old = leader(&all).await;
     let others: Vec<_> = all.iter().copied().filter(|node| node.name != old.name).collect();
@@ -129,12 +129,7 @@ async fn a_volume_that_was_set_back_is_found_out_and_its_member_replaced() {
     nodes[at].run();
     nodes[at].ready().await;
     for number in 0..50 {
-        // A busy machine may elect another leader.
-        eventually("a put is taken", || async {
-            let put = nodes[at].put(&format!("k{number}"), "v").await;
-            put.map_err(|status| status.to_string())
-        })
-        .await;
+        nodes[at].fill(&format!("k{number}"), "v").await;
     }
     nodes[at].kill();
     nodes[at].wipe();

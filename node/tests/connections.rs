@@ -1,6 +1,6 @@
 //! More clients than a process has file descriptors.
 
-use crate::support::{Node, eventually, http1, leader, leader_of};
+use crate::support::{Node, eventually, http1, leader};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::{PutRequest, RangeRequest};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -70,7 +70,7 @@ async fn clients_that_leak_connections_take_no_file_descriptor_from_log_store_pe
         .collect();
     nodes[0].bootstrap().await;
     nodes[0].add(&nodes[1]).await;
-    leader_of(&[&nodes[0], &nodes[1]], 0).await.add(&nodes[2]).await;
+    nodes[0].add(&nodes[2]).await;
     let busy = leader(&nodes.iter().collect::<Vec<_>>()).await;
     let mut first = client(busy).await;
     // 128 are accepted, as many wait in the kernel's queue, and the others try again and again to get into the queue.

@@ -1,6 +1,6 @@
 //! A volume that fills up: a real file system of some megabytes, and a real process on it.
 
-use crate::support::{Node, cut, eventually, http1, leader, leader_of};
+use crate::support::{Node, cut, eventually, http1, leader};
 use althing_admin::TransferLeaderRequest;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{
@@ -292,8 +292,9 @@ async fn three_on(volume: &Small) -> (Node, [Node; 2]) {
     small.run();
     small.bootstrap().await;
     let others = [Node::start("a-1"), Node::start("a-2")];
-    small.add(&others[0]).await;
-    leader_of(&[&small, &others[0]], 0).await.add(&others[1]).await;
+    for other in &others {
+        small.add(other).await;
+    }
     (small, others)
 }
 
@@ -457,7 +458,7 @@ async fn a_follower_whose_log_has_no_room_writes_nothing_until_there_is_some() {
     let mut small = Node::prepare("a-2", tempfile::tempdir().unwrap(), &flags);
     small.with_data_dir(volume.0.path().join("data"));
     small.run();
-    leader_of(&[&first, &second], 0).await.add(&small).await;
+    first.add(&small).await;
 
     // Less than the next segment of its log takes. The other members commit without it.
     volume.leave(12 * MIB);

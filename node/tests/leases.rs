@@ -71,12 +71,7 @@ async fn every_responder_answers_from_its_own_state_without_a_message_and_other_
     // A write at one member is visible at all others at once.
     for number in 0..20 {
         let value = number.to_string();
-        // A busy machine may elect another leader.
-        eventually("a put is taken", || async {
-            let put = nodes[number % 3].put("k", &value).await;
-            put.map_err(|status| status.to_string())
-        })
-        .await;
+        nodes[number % 3].fill("k", &value).await;
         for node in &nodes {
             assert_eq!(node.get("k").await.unwrap(), Some(value.clone()), "{}", node.name);
         }
