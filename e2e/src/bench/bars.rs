@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::picture::{WIDTH, escape};
+use super::picture::{WIDTH, escape, label};
 use super::report::System;
 
 /// Top of the first row.
@@ -49,14 +49,7 @@ pub(super) struct Bar {
 
 /// A row with a scale of its own. With two bars, the second one's value divided by the first one's is at its end.
 pub(super) fn row(out: &mut String, top: f64, [name, remark]: [&str; 2], bars: &[Bar]) {
-    let _ = writeln!(
-        out,
-        r#"<text x="16" y="{y}" font-weight="600">{name}</text><text x="16" y="{below}" font-size="11" opacity="0.75">{remark}</text>"#,
-        y = top + 15.0,
-        below = top + 31.0,
-        name = escape(name),
-        remark = escape(remark),
-    );
+    label(out, top, name, remark);
     let longest = bars.iter().map(|bar| bar.value).fold(f64::MIN_POSITIVE, f64::max);
     for (number, bar) in bars.iter().enumerate() {
         let (at, length) = (top + (BAR + 2.0) * number as f64, BAR_MAX * bar.value / longest);

@@ -20,6 +20,18 @@ pub(super) fn begin(height: f64, title: &str, heading: &str) -> String {
     )
 }
 
+/// The name of the row that begins at `top`, with a remark in small letters below it.
+pub(super) fn label(out: &mut String, top: f64, name: &str, remark: &str) {
+    let _ = writeln!(
+        out,
+        r#"<text x="16" y="{y}" font-weight="600">{name}</text><text x="16" y="{below}" font-size="11" opacity="0.75">{remark}</text>"#,
+        y = top + 15.0,
+        below = top + 31.0,
+        name = escape(name),
+        remark = escape(remark),
+    );
+}
+
 /// The end of a picture: notes on how the figures were measured. The first line is at `top`.
 pub(super) fn end(out: &mut String, top: f64, notes: &[String]) {
     for (at, note) in notes.iter().enumerate() {

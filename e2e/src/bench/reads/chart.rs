@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::super::picture::{begin, end, escape, short};
+use super::super::picture::{begin, end, escape, label, short};
 use super::report::{ModeLine, Report};
 
 /// Start and maximum length of the bars.
@@ -70,14 +70,7 @@ pub fn svg(report: &Report) -> String {
 }
 
 fn row(out: &mut String, name: &str, note: &str, means: &[f64], longest: f64, top: f64) {
-    let _ = writeln!(
-        out,
-        r#"<text x="16" y="{y}" font-weight="600">{name}</text><text x="16" y="{below}" font-size="11" opacity="0.75">{note}</text>"#,
-        y = top + 15.0,
-        below = top + 31.0,
-        name = escape(name),
-        note = escape(note),
-    );
+    label(out, top, name, note);
     for (at, (mean, colour)) in means.iter().zip(COLOURS).enumerate() {
         let y = top + at as f64 * (BAR + 2.0);
         let length = (BAR_MAX * mean / longest).max(SLIVER);
