@@ -37,7 +37,7 @@ impl Budgets {
         };
         Self {
             total,
-            // Only data fills it. Rows lie in the order of their revisions, so a list of keys reads pages from everywhere. With 32 MiB, each of
+            // Only small batches and the pointers into the value log fill it. With 32 MiB, each of
             // sled's 256 parts keeps two pages. With one, the page that is written would go whenever another is read, and sled syncs what is
             // not durable before it reads it again.
             store_cache: part(16, 32..=512),

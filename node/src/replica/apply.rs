@@ -6,7 +6,7 @@
 
 use crate::clock::Clock;
 use crate::mailbox::Mailbox;
-use crate::replica::message::{ApplyJob, Job, WRITE_OUT_BYTES};
+use crate::replica::message::{ApplyJob, Job};
 use crate::replica::pending::PendingRequests;
 use crate::replica::shared::Shared;
 use crate::runtime::die;
@@ -143,12 +143,12 @@ impl Applier {
 
     fn apply_here(&self, group: GroupId, items: &[Item], committed: Instant) -> bool {
         let store = self.store(group);
-        let Some((applied, pending)) = store.try_applied() else {
+        let Some((applied, has_full_batch)) = store.try_applied() else {
             return false;
         };
         let next = items.first().map(|item| item.position.index);
         // A snapshot that is being installed lies between.
-        if next != Some(applied.position.index.next()) || pending >= WRITE_OUT_BYTES {
+        if next != Some(applied.position.index.next()) || has_full_batch {
             return false;
         }
         let batch = decode(applied, items.to_vec());

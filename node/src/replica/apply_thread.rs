@@ -3,7 +3,7 @@
 
 use crate::replica::apply::Applier;
 use crate::replica::backlog::{Backlog, Ready};
-use crate::replica::message::{ApplyJob, Job, SnapshotJob, WRITE_OUT_BYTES};
+use crate::replica::message::{ApplyJob, Job, SnapshotJob};
 use crate::replica::sweep_pace::{self, History};
 use crate::runtime::die;
 use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL};
@@ -17,8 +17,7 @@ use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
 /// How long applied rows may wait for more before the engine gets them. A batch's cost is then spread over all that was applied meanwhile;
-/// what a crash loses is in the log. Each batch wakes all threads of sled's pool, seven at least. In this time a client that puts one small value
-/// after another fills two thirds of [`WRITE_OUT_BYTES`]; beyond these the event loop applies nothing itself.
+/// what a crash loses is in the log. Each batch wakes all threads of sled's pool, seven at least.
 const WRITE_OUT_DELAY: Duration = Duration::from_millis(50);
 /// With several keyspaces, time after which the thread looks for new entries, although some still wait. Those of a keyspace that writes
 /// little then wait for so long at most, and for one batch.
@@ -141,7 +140,7 @@ impl ApplyThread {
             }
             let began = self.applier.clock.instant();
             self.applier.apply(group, &store, items, committed);
-            if store.pending_bytes() >= WRITE_OUT_BYTES {
+            if store.has_full_batch() {
                 self.give(&store);
             }
             let ended = self.applier.clock.instant();
@@ -215,7 +214,8 @@ impl ApplyThread {
         let late = due.is_some_and(|due| due <= now);
         let stores = self.applier.groups.all();
         let pending: usize = stores.iter().map(|(_, store)| store.pending_bytes()).sum();
-        if (late || pending >= WRITE_OUT_BYTES) && !self.disk_space.takes(pending as u64) {
+        let full = stores.iter().any(|(_, store)| store.has_full_batch());
+        if (late || full) && !self.disk_space.takes(pending as u64) {
             // The log has it all; `apply` waits for room before it applies more.
             return Some(now + RETRY_INTERVAL);
         }
@@ -224,7 +224,7 @@ impl ApplyThread {
             self.applier.listen_again();
         }
         for (_, store) in stores {
-            if late || store.pending_bytes() >= WRITE_OUT_BYTES {
+            if late || store.has_full_batch() {
                 self.give(&store);
             }
         }

@@ -9,9 +9,6 @@ use althing_wal::GroupWrite;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
-/// Bytes of applied rows that the engine gets in one batch, about: what came last is on top.
-pub(crate) const WRITE_OUT_BYTES: usize = althing_store::BATCH_BYTES / 2;
-
 /// A message to the event loop.
 pub(crate) enum Job {
     /// Something happened.

@@ -69,7 +69,7 @@ impl LocalMember {
             Arc::clone(&health),
             Arc::clone(&client_slots),
         ));
-        let memory = Arc::new(MemoryParts::new(setup, replicas, Arc::clone(&client_slots)));
+        let memory = Arc::new(MemoryParts::new(replicas, Arc::clone(&client_slots)));
         let scraper = Scraper::new(
             setup,
             replicas,

@@ -2,7 +2,6 @@
 
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
-use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::telemetry::process::ProcessUsage;
 use althing_admin::memory::Memory;
@@ -20,8 +19,6 @@ const CONNECTION_BYTES: u64 = 32 << 10;
 
 /// Where the parts are counted.
 pub(crate) struct MemoryParts {
-    /// Bytes of the state store's page cache.
-    store_cache: u64,
     stores: Arc<Groups>,
     feeds: Arc<Feeds>,
     tenants: Arc<Tenants>,
@@ -31,9 +28,8 @@ pub(crate) struct MemoryParts {
 impl MemoryParts {
     /// Of the member that has these replicas.
     #[must_use]
-    pub(crate) fn new(setup: &Setup, replicas: &Replicas, client_slots: Arc<ConnectionSlots>) -> Self {
+    pub(crate) fn new(replicas: &Replicas, client_slots: Arc<ConnectionSlots>) -> Self {
         Self {
-            store_cache: setup.budgets.store_cache,
             stores: Arc::clone(&replicas.stores),
             feeds: Arc::clone(&replicas.feeds),
             tenants: Arc::clone(&replicas.tenants),
@@ -44,11 +40,12 @@ impl MemoryParts {
     /// The memory now. `views`: how the Raft groups are.
     #[must_use]
     pub(crate) fn look(&self, shard_map: &ShardMap, views: &[(GroupId, GroupView)]) -> Memory {
-        let (mut index, mut rows, mut pending) = (0, 0, 0);
-        for (_, store) in self.stores.all() {
-            let size = store.rows_size();
-            index += size.index;
-            rows += size.in_use;
+        let stores = self.stores.all();
+        // All groups share one engine.
+        let cache = stores.first().map_or(0, |(_, store)| store.engine().cache_bytes());
+        let (mut index, mut pending) = (0, 0);
+        for (_, store) in stores {
+            index += store.rows_size().index;
             pending += store.pending_bytes() as u64;
         }
         let (mut log, mut requests) = (0, 0);
@@ -63,8 +60,7 @@ impl MemoryParts {
         let bytes = |bytes: Option<i64>| bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
         let known = [
             ("key_index", index),
-            // It does not say how full it is.
-            ("store_cache", rows.min(self.store_cache)),
+            ("store_cache", cache),
             ("pending_rows", pending),
             ("raft_log", log),
             ("requests", requests),

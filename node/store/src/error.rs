@@ -32,6 +32,14 @@ pub enum StoreError {
         /// The cause.
         source: sled::Error,
     },
+    /// Stored bytes are not those that were written.
+    #[error("{path} is damaged: {what}; restart the process, it will rebuild the state from a snapshot and the log")]
+    Damaged {
+        /// The file or directory.
+        path: PathBuf,
+        /// What was found.
+        what: String,
+    },
     /// sled panicked. Its state is unknown afterwards, so every later call fails too.
     #[error(
         "the store at {path} panicked while it tried to {action}: {message}; restart the process, it will rebuild from the log"
@@ -146,7 +154,11 @@ impl StoreError {
                 !self.is_still_closing()
                     && (source.raw_os_error().is_none() || source.kind() == io::ErrorKind::NotFound)
             }
-            Self::Engine { .. } | Self::Panicked { .. } | Self::Corrupt { .. } | Self::Unreadable { .. } => true,
+            Self::Engine { .. }
+            | Self::Damaged { .. }
+            | Self::Panicked { .. }
+            | Self::Corrupt { .. }
+            | Self::Unreadable { .. } => true,
             Self::Io { .. }
             | Self::Locked { .. }
             | Self::Version { .. }
@@ -168,6 +180,7 @@ impl StoreError {
                 ..
             } => source.kind() == io::ErrorKind::StorageFull,
             Self::Engine { .. }
+            | Self::Damaged { .. }
             | Self::Panicked { .. }
             | Self::Locked { .. }
             | Self::Version { .. }

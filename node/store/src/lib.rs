@@ -42,5 +42,7 @@ pub use mvcc::{
     HistoryHold, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StoreSize, Sweep, Weighed, Weighing,
     compare_holds, finish_range, groups, tidy,
 };
-pub use sled_store::{BATCH_BYTES, CHUNK_BYTES, Defragmented, Opened, QUARANTINES_MAX, SledOptions, SledStore, Work};
+pub use sled_store::{
+    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, SledOptions, SledStore, Work,
+};
 pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore};

@@ -15,7 +15,7 @@
 //! 3. One tree, and one batch per apply, which includes the applied record. Nothing spans trees.
 //! 4. If `open` fails or panics, the directory moves into quarantine and the store starts empty: the WAL and snapshots
 //!    rebuild it. Panics of all other calls are caught too; after one, every call fails.
-//! 5. No value ever becomes a blob file: larger values are divided into rows of [`CHUNK_BYTES`].
+//! 5. No value ever becomes a blob file: one above [`INLINE_BYTES_MAX`] lies in a file of our own, see `value_log.rs`.
 //! 6. One thread writes at a time; others only read. No sled transactions, merge operators or subscriptions.
 //! 7. The cache is sized by the caller. sled exceeds that size by far if pages are read only once or twice; `cache.rs`
 //!    prevents it.
@@ -29,40 +29,35 @@
 mod backlog;
 mod broken;
 mod cache;
+mod database;
 mod defrag;
+mod pages;
+mod read;
 mod removal;
 mod rows;
+mod value_log;
 mod write;
 
 pub use defrag::Defragmented;
-pub use write::Work;
 
 use crate::error::StoreError;
-use crate::mem::fill_page;
-use crate::pack;
 use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore};
 use broken::Broken;
-use bytes::{Buf, Bytes};
-use cache::{Cache, READ, SCANNED};
+use bytes::Bytes;
+use database::Database;
 use removal::Removal;
-use rows::{CHUNKED, DATA, INLINE, chunk_count, chunk_key, data_key, put, put_run};
+use rows::Changes;
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
-use std::time::Duration;
-use write::Writing;
+use write::Role;
 
-/// Bytes of a value that stay in one row. sled keeps a leaf of up to 20 rows (16, plus what a merge of leaves may add)
-/// as one log record, and records above 128 KiB become blob files: 20 rows of 6 KiB with their keys stay below.
-pub const CHUNK_BYTES: usize = 6 << 10;
-
-/// Inline values of at least this size are not copied when they are read: they share the memory of sled's row. Sharing
-/// takes an allocation, too, so below this size a copy costs no more.
-const SHARED_BYTES_MIN: usize = 1 << 10;
+/// Largest value or pack that stays in sled. In the value log, a smaller one would leave most of a page empty if it were
+/// alone in its batch. sled keeps a leaf of up to 20 rows as one record, and makes blob files of records above 128 KiB.
+pub const INLINE_BYTES_MAX: usize = 2 << 10;
 
 /// Most weight that one batch should have: readers and the next batch wait for it.
 pub const BATCH_BYTES: usize = 128 << 10;
@@ -80,10 +75,10 @@ const REMOVAL_BYTES: usize = BATCH_BYTES * 3 / 8;
 
 const MARKER: &str = "FORMAT";
 /// Content of the marker for a store in [`SLED_DIR`]; the name of a directory that a defragmentation created follows
-/// it. Version 2: rows may be packed.
-const MARKER_TEXT: &str = "althing-store 2";
-/// The version before, in which no rows are packed. This build reads it too, and replaces the marker before it writes.
-const MARKER_TEXT_BEFORE: &str = "althing-store 1";
+/// it. Version 2: rows may be packed. Version 3: there is a value log.
+const MARKER_TEXT: &str = "althing-store 3";
+/// This build reads the earlier versions too, and replaces their marker before it writes.
+const MARKER_TEXTS: [&str; 3] = [MARKER_TEXT, "althing-store 2", "althing-store 1"];
 const SLED_DIR: &str = "sled";
 const QUARANTINE: &str = "quarantine-";
 
@@ -119,7 +114,6 @@ struct Inner {
     /// The database in use. A call takes it once and keeps it to its end, so that it never sees half of two databases.
     current: RwLock<Arc<Database>>,
     broken: OnceLock<Broken>,
-    cache: Cache,
     /// Held by the writing thread. While a defragmentation copies, batches are applied to its copy too.
     writer: Mutex<Writing>,
     /// Held by the running defragmentation.
@@ -127,32 +121,33 @@ struct Inner {
     _lock: File,
 }
 
-/// One sled database.
-struct Database {
-    db: sled::Db,
-    path: PathBuf,
-    /// Blob files that are durable. Its lock also keeps two checkpoints from running at once.
-    synced_blobs: Mutex<BTreeSet<OsString>>,
-    /// Declared after `db`, because `db` writes when it is dropped.
-    leftover: defrag::Leftover,
+/// State of the writing side.
+#[derive(Default)]
+struct Writing {
+    /// The copy that a running defragmentation makes.
+    copy: Option<Arc<Database>>,
+    work: Work,
 }
 
-impl Database {
-    fn new(db: sled::Db, path: PathBuf) -> Result<Self, StoreError> {
-        // sled has renamed its snapshot, and does not sync the directory.
-        sync_dir(&path)?;
-        Ok(Self {
-            db,
-            leftover: defrag::Leftover::new(&path),
-            path,
-            synced_blobs: Mutex::new(BTreeSet::new()),
-        })
-    }
+/// What was done since the store was opened, for tests and to find out what the disk's time is spent on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Work {
+    /// Applied batches.
+    pub batches: u64,
+    /// Flushes between batches (rule 2), without checkpoints.
+    pub syncs: u64,
+    /// Packs written again because some of their rows were removed.
+    pub packs_rewritten: u64,
+    /// Packs removed as a whole.
+    pub packs_removed: u64,
 }
 
 fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
-    let path = path.to_owned();
-    move |source| StoreError::Io { action, path, source }
+    move |source| StoreError::Io {
+        action,
+        path: path.to_owned(),
+        source,
+    }
 }
 
 fn sync_dir(dir: &Path) -> Result<(), StoreError> {
@@ -206,36 +201,6 @@ fn guard<T>(action: &'static str, path: &Path, call: impl FnOnce() -> sled::Resu
     }
 }
 
-/// How often, and how long apart, to retry while a database that this process has dropped is still closing: sled does
-/// that on its own threads. A second and a half is far more than it takes.
-const CLOSING_TRIES: u32 = 75;
-const CLOSING_PAUSE: Duration = Duration::from_millis(20);
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "an engine is opened once, before anything is served"
-)]
-fn open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreError> {
-    for _ in 0..CLOSING_TRIES {
-        match try_open_sled(path, options) {
-            Err(error) if error.is_still_closing() => std::thread::sleep(CLOSING_PAUSE),
-            opened => return opened,
-        }
-    }
-    try_open_sled(path, options)
-}
-
-fn try_open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreError> {
-    guard("open", path, || {
-        sled::Config::new()
-            .path(path)
-            .flush_every_ms(None)
-            .cache_capacity(options.cache_bytes)
-            .mode(sled::Mode::HighThroughput)
-            .open()
-    })
-}
-
 impl SledStore {
     /// Opens the store in `dir`, creates it, or replaces a damaged one by an empty one.
     ///
@@ -257,8 +222,7 @@ impl SledStore {
             fs::TryLockError::Error(source) => io_error("lock", &lock_path)(source),
         })?;
 
-        let fresh = dir.join(SLED_DIR);
-        let (db, path, opened) = if let Some(path) = Self::current_dir(dir)? {
+        let (database, opened) = if let Some(path) = Self::current_dir(dir)? {
             // Deletes what a defragmentation left that was given up, or whose end was interrupted.
             defrag::remove_others(dir, Some(&path))?;
             // What a killed process wrote may still be only in the page cache, and sled takes what it reads for
@@ -266,16 +230,15 @@ impl SledStore {
             if path.is_dir() {
                 sync_tree(&path)?;
             }
-            match open_sled(&path, options) {
-                Ok(db) => {
+            match Database::open(&path, options) {
+                Ok(database) => {
                     Self::mark_version(dir, &path)?;
-                    (db, path, Opened::Existing)
+                    (database, Opened::Existing)
                 }
                 Err(error) if error.is_damage() => {
                     let moved = Self::quarantine(dir)?;
                     (
                         Self::create(dir, options)?,
-                        fresh,
                         Opened::Quarantined {
                             path: moved,
                             reason: error.to_string(),
@@ -285,20 +248,17 @@ impl SledStore {
                 Err(error) => return Err(error),
             }
         } else {
-            (Self::create(dir, options)?, fresh, Opened::Created)
+            (Self::create(dir, options)?, Opened::Created)
         };
         let inner = Inner {
             dir: dir.to_owned(),
-            current: RwLock::new(Arc::new(Database::new(db, path)?)),
+            current: RwLock::new(Arc::new(database)),
             broken: OnceLock::new(),
-            cache: Cache::new(options.cache_bytes),
             writer: Mutex::default(),
             defragmenting: Mutex::new(()),
             _lock: lock,
         };
-        let store = Self(Arc::new(inner));
-        store.measure_cache(&store.current());
-        Ok((store, opened))
+        Ok((Self(Arc::new(inner)), opened))
     }
 
     /// Moves away a store that turned out to be unusable after it was opened (in `Mvcc::open`, or by the check of rule
@@ -357,7 +317,7 @@ impl SledStore {
                 rest => rest.strip_prefix(' ').filter(|name| defrag::number(name).is_some()),
             }
         };
-        match named(MARKER_TEXT).or_else(|| named(MARKER_TEXT_BEFORE)) {
+        match MARKER_TEXTS.into_iter().find_map(named) {
             Some(name) => Ok(Some(dir.join(name))),
             None => Err(StoreError::Version {
                 file: marker,
@@ -366,14 +326,14 @@ impl SledStore {
         }
     }
 
-    fn create(dir: &Path, options: SledOptions) -> Result<sled::Db, StoreError> {
+    fn create(dir: &Path, options: SledOptions) -> Result<Database, StoreError> {
         defrag::remove_others(dir, None)?;
         let path = dir.join(SLED_DIR);
-        let db = open_sled(&path, options)?;
-        guard("flush", &path, || db.flush())?;
+        let database = Database::open(&path, options)?;
+        database.flush()?;
         sync_tree(&path)?;
         Self::mark(dir, SLED_DIR)?;
-        Ok(db)
+        Ok(database)
     }
 
     /// Makes a directory, whose content is durable, the database in use.
@@ -398,7 +358,7 @@ impl SledStore {
         let marker = dir.join(MARKER);
         let text = fs::read_to_string(&marker).map_err(io_error("read", &marker))?;
         match path.file_name().and_then(|name| name.to_str()) {
-            Some(name) if text.starts_with(MARKER_TEXT_BEFORE) => Self::mark(dir, name),
+            Some(name) if !text.starts_with(MARKER_TEXT) => Self::mark(dir, name),
             Some(_) | None => Ok(()),
         }
     }
@@ -407,16 +367,17 @@ impl SledStore {
         Arc::clone(&self.0.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Runs a call, unless the store is broken. A panic of sled breaks it.
     fn call<T>(
         &self,
         database: &Database,
         action: &'static str,
-        call: impl FnOnce(&sled::Db) -> sled::Result<T>,
+        call: impl FnOnce(&Database) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         if let Some(broken) = self.0.broken.get() {
             return Err(broken.error(action, &database.path));
         }
-        let result = guard(action, &database.path, || call(&database.db));
+        let result = call(database);
         if let Err(StoreError::Panicked { .. }) = &result {
             // The first reason stays.
             let _ = self.0.broken.set(Broken::Panicked);
@@ -429,209 +390,86 @@ impl SledStore {
     /// # Errors
     /// If the directory cannot be read.
     pub fn blob_files(&self) -> Result<usize, StoreError> {
-        Ok(list_blobs(&self.current())?.len())
+        Ok(self.current().blobs()?.len())
     }
 
-    fn damaged(database: &Database, what: &str, row: &[u8]) -> StoreError {
-        StoreError::Engine {
-            action: "read",
-            path: database.path.clone(),
-            source: sled::Error::ReportableBug(format!("{what} of a value of {} bytes", row.len())),
-        }
+    /// About how much memory sled's cache takes at most. The kernel caches the value log.
+    #[must_use]
+    pub fn cache_bytes(&self) -> u64 {
+        self.current().cache.filled_bytes()
     }
 
-    /// The pack that would hold a key which has no row of its own: that of the last row before it.
-    fn pack_before(&self, database: &Database, key: &[u8]) -> Result<Option<(sled::IVec, sled::IVec)>, StoreError> {
-        let before = self.call(database, "read", |db| db.get_lt(key))?;
-        Ok(before.filter(|(at, row)| at.first() == Some(&DATA) && row.first() == Some(&pack::PACKED)))
+    /// What was done since the store was opened.
+    #[must_use]
+    pub fn work(&self) -> Work {
+        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner).work
     }
 
-    /// All rows that are stored in this one, with the keys as callers know them.
-    fn unfold(&self, database: &Database, at: &[u8], row: &sled::IVec) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
-        if row.first() != Some(&pack::PACKED) {
-            let key = Bytes::copy_from_slice(&at[1..]);
-            let value = self.assemble(database, &key, row)?;
-            return Ok(vec![(key, value)]);
-        }
-        pack::entries(row)
-            .map(|entry| {
-                let (key, value) = entry.ok_or_else(|| Self::damaged(database, "a pack", row))?;
-                Ok((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)))
-            })
-            .collect()
+    /// Applies the batch that `fill` makes, to the copy of a defragmentation too.
+    fn write<T>(
+        &self,
+        fill: impl FnOnce(&Database, &mut Changes, &mut Removal) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        let Writing { copy, work } = &mut *self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        self.call(&self.current(), "apply a batch", |database| {
+            let (mut changes, mut removal) = (Changes::default(), Removal::default());
+            let filled = fill(database, &mut changes, &mut removal)?;
+            let thinning = removal.finish(&mut changes);
+            work.syncs += u64::from(database.write(&changes, Role::InUse)?);
+            work.batches += 1;
+            work.packs_rewritten += thinning.rewritten;
+            work.packs_removed += thinning.removed;
+            // The copy is not in use yet: if it fails, only the defragmentation fails.
+            copy.take_if(|copy| copy.write(&changes, Role::Copy).is_err());
+            Ok(filled)
+        })
     }
-
-    /// A row's value, put together from its chunks.
-    fn assemble(&self, database: &Database, key: &[u8], row: &sled::IVec) -> Result<Bytes, StoreError> {
-        let damaged = |what: &str| Self::damaged(database, what, row);
-        let Some((tag, mut rest)) = row.split_first() else {
-            return Err(damaged("no tag"));
-        };
-        if *tag == INLINE {
-            return Ok(if rest.len() < SHARED_BYTES_MIN {
-                Bytes::copy_from_slice(rest)
-            } else {
-                Bytes::from_owner(row.clone()).slice(1..)
-            });
-        }
-        if *tag != CHUNKED || rest.len() != 4 {
-            return Err(damaged("unknown tag"));
-        }
-        let len = rest.get_u32_le() as usize;
-        let mut value = Vec::new();
-        for number in 0..chunk_count(len) {
-            let chunk = self.call(database, "read", |db| db.get(chunk_key(key, number)))?;
-            value.extend_from_slice(&chunk.ok_or_else(|| damaged("a chunk is missing"))?);
-        }
-        if value.len() == len {
-            Ok(value.into())
-        } else {
-            Err(damaged("wrong chunks"))
-        }
-    }
-}
-
-fn list_blobs(database: &Database) -> Result<BTreeSet<OsString>, StoreError> {
-    let dir = database.path.join("blobs");
-    let names = fs::read_dir(&dir).map_err(io_error("list", &dir))?;
-    names
-        .map(|item| item.map(|item| item.file_name()).map_err(io_error("list", &dir)))
-        .collect()
 }
 
 impl StateStore for SledStore {
     const READS_AHEAD: bool = true;
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        let at = data_key(key);
-        let database = self.current();
-        self.access_again(&database, &at, READ)?;
-        loop {
-            let Some(row) = self.call(&database, "read", |db| db.get(&at))? else {
-                return match self.pack_before(&database, &at)? {
-                    Some((_, pack)) => pack::find(&pack, key).ok_or_else(|| Self::damaged(&database, "a pack", &pack)),
-                    None => Ok(None),
-                };
-            };
-            if row.first() == Some(&pack::PACKED) {
-                return pack::find(&row, key).ok_or_else(|| Self::damaged(&database, "a pack", &row));
-            }
-            match self.assemble(&database, key, &row) {
-                Ok(value) => return Ok(Some(value)),
-                // The row and its chunks are read one after another. If the row has changed meanwhile, they did not
-                // belong together: read again.
-                Err(error) => {
-                    if self.call(&database, "read", |db| db.get(&at))?.as_ref() == Some(&row) {
-                        return Err(error);
-                    }
-                }
-            }
-        }
+        self.call(&self.current(), "read", |database| database.get(key))
     }
 
     fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit) -> Result<Page, StoreError> {
-        if span.is_empty() {
-            return Ok(Page::new());
-        }
-        let start = data_key(&span.start);
-        let end = span.end.as_ref().map_or_else(|| vec![DATA + 1], |end| data_key(end));
-        // The first rows of the span may lie in a pack that begins before it.
-        let database = self.current();
-        let mut first = match self.call(&database, "read", |db| db.get(&start))? {
-            Some(_) => None,
-            None => self.pack_before(&database, &start)?,
-        };
-        let mut rows = self.call(&database, "scan", |db| Ok(db.range(start..end)))?;
-        let stored = std::iter::from_fn(|| {
-            let forward = order == Order::Forward;
-            if forward && let Some(first) = first.take() {
-                return Some(Ok(first));
-            }
-            let row = self.call(&database, "scan", |_| {
-                let row = if forward { rows.next() } else { rows.next_back() };
-                row.transpose()
-            });
-            row.transpose().or_else(|| first.take().map(Ok))
-        });
-        let within = |key: &[u8]| *key >= *span.start && span.end.as_ref().is_none_or(|end| *key < **end);
-        let rows = stored.flat_map(|stored| {
-            let unfolded = stored.and_then(|(at, row)| {
-                self.access_again(&database, &at, SCANNED)?;
-                self.unfold(&database, &at, &row)
-            });
-            let (rows, error) = match unfolded {
-                Ok(mut rows) => {
-                    rows.retain(|(key, _)| within(key));
-                    if order == Order::Backward {
-                        rows.reverse();
-                    }
-                    (rows, None)
-                }
-                Err(error) => (Vec::new(), Some(Err(error))),
-            };
-            rows.into_iter().map(Ok).chain(error)
-        });
-        fill_page(rows, limit)
+        self.call(&self.current(), "scan", |database| database.scan(span, order, limit))
     }
 
     fn apply(&self, batch: Batch) -> Result<(), StoreError> {
-        let mut writing = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let database = self.current();
-        let mut rows = sled::Batch::default();
-        let mut removal = Removal::default();
-        let weight = batch.put_bytes();
-        for op in batch.0 {
-            match op {
-                BatchOp::Put(key, value) => put(&key, &value, &mut rows),
-                BatchOp::Run(run) => put_run(&run, &mut rows),
-                BatchOp::Delete(key) => removal.add(self, &database, &key, &mut rows)?,
+        self.write(|database, changes, removal| {
+            for op in batch.0 {
+                match op {
+                    BatchOp::Put(key, value) => changes.put(&key, value),
+                    BatchOp::Run(run) => changes.put_run(&run),
+                    BatchOp::Delete(key) => removal.add(database, &key, changes)?,
+                }
             }
-        }
-        self.commit(&mut writing, &database, rows, removal, weight)
+            Ok(())
+        })
     }
 
     fn remove_some(&self, keys: &[Bytes]) -> Result<usize, StoreError> {
-        let mut writing = self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let database = self.current();
-        let mut rows = sled::Batch::default();
-        let mut removal = Removal::default();
-        let mut removed = 0;
-        for key in keys {
-            // Never ends between two rows of one pack, which would be written twice.
-            if removal.weight() >= REMOVAL_BYTES && !removal.is_at(key) {
-                break;
+        self.write(|database, changes, removal| {
+            let mut removed = 0;
+            for key in keys {
+                // Never ends between two rows of one pack, which would be written twice.
+                if removal.weight() >= REMOVAL_BYTES && !removal.is_at(key) {
+                    break;
+                }
+                removal.add(database, key, changes)?;
+                removed += 1;
             }
-            removal.add(self, &database, key, &mut rows)?;
-            removed += 1;
-        }
-        self.commit(&mut writing, &database, rows, removal, 0)?;
-        Ok(removed)
+            Ok(removed)
+        })
     }
 
     fn checkpoint(&self) -> Result<(), StoreError> {
-        let database = self.current();
-        let mut synced = database.synced_blobs.lock().unwrap_or_else(PoisonError::into_inner);
-        self.call(&database, "flush", |db| db.flush())?;
-        // By rule 5 there are none. If there are, they are part of the state.
-        let blobs = list_blobs(&database)?;
-        let dir = database.path.join("blobs");
-        let new: Vec<_> = blobs.difference(&synced).collect();
-        for name in &new {
-            let path = dir.join(name);
-            match File::open(&path).and_then(|file| file.sync_all()) {
-                // sled has removed it meanwhile.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                other => other.map_err(io_error("sync", &path))?,
-            }
-        }
-        if !new.is_empty() {
-            sync_dir(&dir)?;
-        }
-        *synced = blobs;
-        Ok(())
+        self.call(&self.current(), "flush", Database::checkpoint)
     }
 
     fn size_on_disk(&self) -> Result<u64, StoreError> {
-        self.call(&self.current(), "measure", sled::Db::size_on_disk)
+        self.call(&self.current(), "measure", Database::size_on_disk)
     }
 }

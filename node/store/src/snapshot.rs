@@ -43,9 +43,6 @@ pub const CHUNK_BYTES_TARGET: usize = 512 << 10;
 /// (10 MiB).
 pub const CHUNK_BYTES_MAX: usize = 14 << 20;
 
-/// Bytes of the batches in which an importer writes: well below what the engine makes durable at once.
-const IMPORT_BATCH_BYTES: usize = 64 << 10;
-
 const CHUNK_VERSION: u8 = 1;
 const CHUNK_HEADER_BYTES: usize = 10;
 const ROW_OVERHEAD_BYTES: usize = 16;
@@ -473,7 +470,7 @@ impl<S: StateStore> Import<S> {
             what: "a snapshot row",
             source,
         };
-        let mut batch = Batch::default();
+        let mut run = Vec::new();
         while reader.0.len() >= ROW_OVERHEAD_BYTES {
             let id = RowId {
                 main: reader.i64("revision").map_err(read)?,
@@ -505,13 +502,12 @@ impl<S: StateStore> Import<S> {
                 let lease = row.live.as_ref().and_then(|live| lease_id(live.lease));
                 self.state.leases.set_key(&row.key, lease);
             }
-            batch.put(self.state.slot().row_key(id), bytes);
-            // The batches may be small, because a half-finished import is not yet a group's state.
-            if batch.put_bytes() >= IMPORT_BATCH_BYTES {
-                self.store.apply(std::mem::take(&mut batch))?;
-            }
+            run.push((self.state.slot().row_key(id).into(), bytes));
         }
         reader.finish("snapshot rows").map_err(read)?;
+        // `Batch::run` needs this: the slot is new, and `fits` has checked the order.
+        let mut batch = Batch::default();
+        batch.run(run);
         self.store.apply(batch)
     }
 

@@ -2,8 +2,8 @@
 
 use crate::common::*;
 use althing_store::{
-    Batch, CHUNK_BYTES, KeySpan, MemStore, Mvcc, Opened, Order, PageLimit, QUARANTINES_MAX, SledOptions, SledStore,
-    StateStore, StoreError,
+    Batch, INLINE_BYTES_MAX, KeySpan, MemStore, Mvcc, Opened, Order, PageLimit, QUARANTINES_MAX, SledOptions,
+    SledStore, StateStore, StoreError,
 };
 use bytes::Bytes;
 use std::path::Path;
@@ -84,13 +84,13 @@ fn an_engine_keeps_its_contract<S: StateStore>(store: &S) {
         "the first row always fits"
     );
 
-    // Values of every size around that of a chunk, written over each other and deleted.
+    // Values of every size around the largest that sled keeps itself, written over each other and deleted.
     for len in [
-        CHUNK_BYTES - 1,
-        CHUNK_BYTES,
-        CHUNK_BYTES + 1,
-        3 * CHUNK_BYTES,
-        3 * CHUNK_BYTES + 7,
+        INLINE_BYTES_MAX - 1,
+        INLINE_BYTES_MAX,
+        INLINE_BYTES_MAX + 1,
+        3 * INLINE_BYTES_MAX,
+        3 * INLINE_BYTES_MAX + 7,
         10,
     ] {
         let value: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
@@ -101,14 +101,14 @@ fn an_engine_keeps_its_contract<S: StateStore>(store: &S) {
             .unwrap();
         assert_eq!(page, [(bytes("large"), Bytes::from(value))]);
     }
-    let value = vec![7; 5 * CHUNK_BYTES];
+    let value = vec![7; 5 * INLINE_BYTES_MAX];
     store.apply(batch(&[("large", &value)], &[])).unwrap();
     store.apply(batch(&[], &["large"])).unwrap();
     assert_eq!(store.get(b"large").unwrap(), None);
     assert_eq!(
         keys_of(store, &everything, Order::Forward, PageLimit::WALK),
         ["a", "ab", "c", "d"],
-        "no chunk is visible"
+        "the counts of pages are not visible"
     );
 
     store.clear(&KeySpan::prefix(b"a")).unwrap();
@@ -161,7 +161,7 @@ fn large_values_never_become_blob_files() {
     let large = "x".repeat(1 << 20);
     for at in 0..24 {
         keys.put(&format!("large{at}"), &large);
-        keys.put(&format!("middle{at}"), &large[..CHUNK_BYTES - 100]);
+        keys.put(&format!("middle{at}"), &large[..INLINE_BYTES_MAX - 100]);
         keys.put(&format!("small{at}"), &large[..20_000]);
     }
     keys.delete(between("large3", "large7"));
@@ -225,14 +225,61 @@ fn a_damaged_store_goes_into_quarantine_and_an_empty_one_takes_its_place() {
     );
 }
 
+/// A closed store with one value in its value log, and the path of that file.
+fn with_a_large_value() -> (tempfile::TempDir, std::path::PathBuf) {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = sled(dir.path());
+    store.apply(batch(&[("a", &[7; 5_000])], &[])).unwrap();
+    store.checkpoint().unwrap();
+    let values = dir.path().join("sled/values");
+    (dir, values)
+}
+
+#[test]
+fn a_store_whose_value_log_is_cut_off_or_gone_goes_into_quarantine() {
+    let cut: fn(&Path) = |values| std::fs::write(values, [7; 4_096]).unwrap();
+    for damage in [cut, |values| std::fs::remove_file(values).unwrap()] {
+        let (dir, values) = with_a_large_value();
+        damage(&values);
+        let (_store, opened) = sled(dir.path());
+        assert!(matches!(opened, Opened::Quarantined { .. }), "{opened:?}");
+    }
+}
+
+#[test]
+fn a_changed_byte_of_the_value_log_is_never_read_as_a_value() {
+    let (dir, values) = with_a_large_value();
+    let mut changed = std::fs::read(&values).unwrap();
+    changed[4_999] = 8;
+    std::fs::write(&values, changed).unwrap();
+    let (store, _) = sled(dir.path());
+    let scanned = store.scan(&KeySpan::prefix(b""), Order::Forward, PageLimit::WALK);
+    for error in [store.get(b"a").unwrap_err(), scanned.unwrap_err()] {
+        assert!(error.is_damage() && error.to_string().contains("checksum"), "{error}");
+    }
+}
+
+#[test]
+fn after_a_restart_new_values_take_the_pages_of_removed_ones_and_of_no_others() {
+    let (dir, values) = with_a_large_value();
+    for change in [batch(&[("b", &[8; 5_000])], &["a"]), batch(&[("c", &[9; 5_000])], &[])] {
+        let (store, _) = sled(dir.path());
+        store.apply(change).unwrap();
+        store.checkpoint().unwrap();
+        assert_eq!(std::fs::metadata(&values).unwrap().len(), 4 * 4_096);
+    }
+    let expected = [("b", 8), ("c", 9)].map(|(key, byte)| (bytes(key), Bytes::from(vec![byte; 5_000])));
+    assert_eq!(rows(&sled(dir.path()).0), expected);
+}
+
 #[test]
 fn a_store_of_another_version_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     drop(sled(dir.path()));
-    std::fs::write(dir.path().join("FORMAT"), "althing-store 3\n").unwrap();
+    std::fs::write(dir.path().join("FORMAT"), "althing-store 4\n").unwrap();
     let error = SledStore::open(dir.path(), OPTIONS).err().unwrap();
     assert!(
-        matches!(&error, StoreError::Version { found, .. } if found == "althing-store 3"),
+        matches!(&error, StoreError::Version { found, .. } if found == "althing-store 4"),
         "{error}"
     );
 }
@@ -302,10 +349,10 @@ fn runs_of_rows_are_read_and_removed_one_by_one_and_take_few_rows_of_the_engine(
     let (packed, _) = sled(dir.path());
     let plain = MemStore::default();
     let row = |number: u32| {
-        // Some are too large for a pack, some too large for one row, most are small.
+        // Some are too large for a pack, some take several pages, most are small.
         let bytes = match number % 50 {
             7 => 3_000,
-            8 => CHUNK_BYTES + 1,
+            8 => 4 * INLINE_BYTES_MAX,
             small => small as usize * 9,
         };
         (numbered(number), Bytes::from(vec![b'v'; bytes]))
@@ -360,7 +407,7 @@ fn a_store_of_the_version_before_is_read_and_then_marked_as_this_one() {
     let (store, opened) = sled(dir.path());
     assert_eq!(opened, Opened::Existing);
     assert_eq!(store.get(b"a").unwrap(), Some(bytes("1")));
-    assert_eq!(std::fs::read_to_string(&marker).unwrap(), "althing-store 2\n");
+    assert_eq!(std::fs::read_to_string(&marker).unwrap(), "althing-store 3\n");
 }
 
 fn rows(store: &SledStore) -> Vec<(Bytes, Bytes)> {

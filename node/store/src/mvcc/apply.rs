@@ -189,11 +189,11 @@ impl<S: StateStore> Mvcc<S> {
         Ok(results)
     }
 
-    /// The applied position, and the bytes that wait for the engine; `None` if a writer holds the state right now.
+    /// The applied position, and [`Mvcc::has_full_batch`]; `None` if a writer holds the state right now.
     #[must_use]
-    pub fn try_applied(&self) -> Option<(SnapshotMeta, usize)> {
+    pub fn try_applied(&self) -> Option<(SnapshotMeta, bool)> {
         let state = free(self.state.try_read())?;
-        Some((state.record.meta.clone(), state.pending.bytes()))
+        Some((state.record.meta.clone(), state.pending.is_full()))
     }
 
     /// As `apply_behind`, for a thread that must not wait: `None`, with nothing applied, if another thread holds the
@@ -394,7 +394,7 @@ mod tests {
         assert!(mvcc.try_range(&range).unwrap().is_none());
         drop(state);
 
-        assert_eq!(mvcc.try_applied(), Some((before, 0)));
+        assert_eq!(mvcc.try_applied(), Some((before, false)));
         assert_eq!(apply(), Some(vec![None]));
         assert_eq!(mvcc.applied(), meta);
     }

@@ -18,6 +18,12 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Bytes that count for the changed record of a lease: a little more than most have with their keys.
 const LEASE_BYTES: usize = 64;
 
+/// Bytes of revision rows that fill a batch. The engine writes them to its value log with one sync, so a disk that needs
+/// 5 ms for that takes 100 MiB a second.
+const RUN_BYTES_MAX: usize = 512 << 10;
+/// Bytes of late rows and leases that fill a batch. Each takes a row of the engine, which costs much more.
+const SINGLE_BYTES_MAX: usize = crate::BATCH_BYTES / 2;
+
 /// New rows of the group's own slot.
 #[derive(Default, Debug)]
 pub(super) struct Written {
@@ -47,7 +53,10 @@ pub(crate) struct Unflushed {
     txns: TxnChanges,
     /// Leases whose records have changed.
     leases: BTreeSet<LeaseId>,
-    bytes: usize,
+    /// Of `rows`.
+    run_bytes: usize,
+    /// Of `late` and `leases`.
+    single_bytes: usize,
     /// Whether the applied record is newer than the engine's, even if there are no rows.
     dirty: bool,
     /// Whether the engine does not know yet that the state needs its log.
@@ -89,8 +98,8 @@ impl Unflushed {
         })
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
+    pub(super) fn is_full(&self) -> bool {
+        self.run_bytes >= RUN_BYTES_MAX || self.single_bytes >= SINGLE_BYTES_MAX
     }
 
     /// Notes that only the applied record has changed.
@@ -112,8 +121,8 @@ impl Unflushed {
         leases: BTreeSet<LeaseId>,
     ) {
         let Written { rows, late } = written;
-        self.bytes += rows.values().chain(late.values()).map(Bytes::len).sum::<usize>();
-        self.bytes += leases.len() * LEASE_BYTES;
+        self.run_bytes += rows.values().map(Bytes::len).sum::<usize>();
+        self.single_bytes += late.values().map(Bytes::len).sum::<usize>() + leases.len() * LEASE_BYTES;
         if let (Some((last, _)), Some((first, _))) = (self.rows.last(), rows.first_key_value()) {
             assert!(
                 last < first,
@@ -133,7 +142,14 @@ impl<S: StateStore> Mvcc<S> {
     /// Bytes of rows that wait for [`Mvcc::write_out`]; the caller of [`Mvcc::apply_behind`] bounds them.
     #[must_use]
     pub fn pending_bytes(&self) -> usize {
-        self.read().pending.bytes
+        let pending = &self.read().pending;
+        pending.run_bytes + pending.single_bytes
+    }
+
+    /// Whether enough waits for one batch of the engine, so that [`Mvcc::write_out`] is due.
+    #[must_use]
+    pub fn has_full_batch(&self) -> bool {
+        self.read().pending.is_full()
     }
 
     /// Writes everything that is applied to the engine, in one batch.

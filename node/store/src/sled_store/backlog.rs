@@ -22,6 +22,11 @@ fn writes(weight: usize) -> usize {
     2 + weight / SEGMENT_WEIGHT
 }
 
+/// The position up to which sled's log is on disk.
+pub(super) fn durable(db: &sled::Db) -> sled::Lsn {
+    db.context.pagecache.log.stable_offset()
+}
+
 /// The batches of one database that may not be on its disk yet, oldest first.
 #[derive(Default)]
 pub(super) struct Backlog(VecDeque<Queued>);
@@ -33,8 +38,8 @@ struct Queued {
 }
 
 impl Backlog {
-    /// Applies a batch of this weight, once the disk has taken enough of the earlier ones.
-    pub(super) fn apply(&mut self, db: &sled::Db, batch: sled::Batch, weight: usize) -> sled::Result<()> {
+    /// Applies a batch of this weight, once the disk has taken enough of the earlier ones. Returns its end in the log.
+    pub(super) fn apply(&mut self, db: &sled::Db, batch: sled::Batch, weight: usize) -> sled::Result<sled::Lsn> {
         let log = &db.context.pagecache.log;
         let writes = writes(weight);
         if let Some(end) = self.make_room(writes) {
@@ -45,7 +50,7 @@ impl Backlog {
         // It must be cancelled: completed, it would free page 0.
         let (end, _) = log.reserve(sled::LogKind::Free, 0, &(), &sled::pin())?.abort()?;
         self.0.push_back(Queued { end, writes });
-        Ok(())
+        Ok(end)
     }
 
     /// Forgets the oldest batches until so many more writes fit. Returns up to where the log must be stable first.
@@ -97,10 +102,9 @@ mod tests {
         for number in 0..300_usize {
             let mut batch = sled::Batch::default();
             batch.insert(&number.to_be_bytes(), vec![7; 3_000]);
-            backlog.apply(&db, batch, 3_000).unwrap();
-            ends.push(backlog.0.back().unwrap().end);
+            ends.push(backlog.apply(&db, batch, 3_000).unwrap());
             if let Some(earlier) = number.checked_sub(3) {
-                assert!(db.context.pagecache.log.stable_offset() >= ends[earlier]);
+                assert!(durable(&db) >= ends[earlier]);
             }
         }
     }

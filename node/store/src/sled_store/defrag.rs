@@ -5,11 +5,11 @@
 //! and directories is synced, and one rename replaces the marker: a crash before it leaves the old database, one after
 //! it the new one, and the next open deletes the other. Readers keep the database that they began with.
 
-use super::backlog::Backlog;
-use super::{
-    BATCH_BYTES, Broken, Database, Inner, SCANNED, SLED_DIR, SledOptions, SledStore, guard, io_error, open_sled,
-    remove_dir, sync_tree,
-};
+use super::cache::SCANNED;
+use super::database::Database;
+use super::rows::{Changes, DATA};
+use super::write::Role;
+use super::{BATCH_BYTES, Broken, Inner, SLED_DIR, SledOptions, SledStore, io_error, remove_dir, sync_tree};
 use crate::error::StoreError;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -106,7 +106,7 @@ impl SledStore {
             }
         };
         let old = self.current();
-        let before = self.call(&old, "measure", sled::Db::size_on_disk)?;
+        let before = self.call(&old, "measure", Database::size_on_disk)?;
         let last = old.path.file_name().and_then(|name| number(name.to_str()?));
         let name = format!("{SLED_DIR}-{}", last.unwrap_or_default() + 1);
         let path = inner.dir.join(&name);
@@ -142,58 +142,42 @@ impl SledStore {
             path: inner.dir.clone(),
             what,
         };
-        let new = open_sled(path, options)?;
-        inner.writer.lock().unwrap_or_else(PoisonError::into_inner).copy = Some((new.clone(), Backlog::default()));
+        let new = Arc::new(Database::open(path, options)?);
+        inner.writer.lock().unwrap_or_else(PoisonError::into_inner).copy = Some(Arc::clone(&new));
+        let sync = || new.flush().and_then(|()| sync_tree(path));
         let (mut rows, mut unsynced) = (0, 0);
-        let mut cursor: Vec<u8> = Vec::new();
+        let mut cursor = vec![DATA];
         loop {
             if unsynced >= SYNC_BYTES {
                 unsynced = 0;
-                guard("flush", path, || new.flush())?;
-                sync_tree(path)?;
+                sync()?;
             }
             if !go_on() {
                 return Err(stopped(
                     "there is not enough room on the volume, or the node is going down",
                 ));
             }
-            let mut writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
-            let Some((_, backlog)) = &mut writer.copy else {
+            let writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
+            if writer.copy.is_none() {
                 return Err(stopped("the copy could not be written"));
-            };
-            let mut page = sled::Batch::default();
-            let (mut count, mut bytes) = (0, 0);
-            for row in self.call(old, "scan", |db| Ok(db.range(cursor.clone()..)))? {
-                let (key, value) = self.call(old, "scan", |_| row)?;
-                self.access_again(old, &key, SCANNED)?;
-                bytes += key.len() + value.len();
-                count += 1;
-                cursor.clear();
-                cursor.extend_from_slice(&key);
-                cursor.push(0);
-                page.insert(key, value);
-                if count == PAGE_ROWS || bytes >= PAGE_BYTES {
-                    break;
-                }
             }
-            if count == 0 {
+            let (page, bytes) = self.call(old, "scan", |old| old.page_from(&cursor))?;
+            let Some((last, _)) = page.0.last_key_value() else {
                 break;
-            }
-            rows += count as u64;
+            };
+            cursor = [last, &[0][..]].concat();
+            rows += page.0.len() as u64;
             unsynced += bytes;
-            guard("apply a batch", path, || backlog.apply(&new, page, bytes))?;
+            new.write(&page, Role::Copy)?;
         }
         // This flushes and syncs most of the copy while batches are still applied; little is left for the second flush.
-        guard("flush", path, || new.flush())?;
-        sync_tree(path)?;
+        sync()?;
         let mut writer = inner.writer.lock().unwrap_or_else(PoisonError::into_inner);
         if writer.copy.is_none() {
             return Err(stopped("the copy could not be written"));
         }
-        guard("flush", path, || new.flush())?;
-        sync_tree(path)?;
-        let after = guard("measure", path, || new.size_on_disk())?;
-        let database = Database::new(new, path.to_owned())?;
+        sync()?;
+        let after = new.size_on_disk()?;
         if let Err(error) = Self::mark(&inner.dir, name) {
             let unchanged = Self::current_dir(&inner.dir).is_ok_and(|present| present.as_ref() == Some(&old.path));
             if !unchanged {
@@ -203,9 +187,25 @@ impl SledStore {
             return Err(error);
         }
         writer.copy = None;
-        // Its positions were those of the old log.
-        writer.backlog = Backlog::default();
-        *inner.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(database);
+        *inner.current.write().unwrap_or_else(PoisonError::into_inner) = new;
         Ok((rows, after))
+    }
+}
+
+impl Database {
+    /// The rows from a key of sled on, as a batch that sets them, and their bytes. The caller keeps the writer out.
+    fn page_from(&self, cursor: &[u8]) -> Result<(Changes, usize), StoreError> {
+        let (mut page, mut bytes) = (Changes::default(), 0);
+        let mut rows = self.call("scan", |db| Ok(db.range(cursor..&[DATA + 1][..])))?;
+        while page.0.len() < PAGE_ROWS
+            && bytes < PAGE_BYTES
+            && let Some((at, row)) = self.call("scan", |_| rows.next().transpose())?
+        {
+            self.access_again(&at, SCANNED)?;
+            let content = self.content(&at, &row)?;
+            bytes += at.len() + content.bytes.len();
+            page.set(at.to_vec(), content.kind, content.bytes);
+        }
+        Ok((page, bytes))
     }
 }

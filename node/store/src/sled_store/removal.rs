@@ -3,26 +3,26 @@
 //! Removing a row from a pack costs as much as the pack: it is written again without the row, or removed with its last
 //! one. So a caller that removes many rows names those of one pack one after another
 //! ([`crate::StateStore::remove_some`]).
-//!
-//! sled mostly writes the leaf for it, some 16 rows of about that size, again after every ten changes.
-//! `examples/log_bytes.rs` measures that: less than half of what a put of the row costs.
 
-use super::rows::{CHUNKED, chunk_count, chunk_key, data_key};
-use super::{CHUNK_BYTES, Database, SledStore};
+use super::database::Database;
+use super::rows::{Changes, Kind, Stored, data_key};
+use super::write::CHANGE_WEIGHT;
 use crate::error::StoreError;
 use crate::pack;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Weight of any change of one of sled's rows, beside the row itself.
-const CHANGE_WEIGHT: usize = 64;
-
-/// A removed row, or a pack written again without some of its rows, weighs its bytes divided by this.
-const REMOVAL_PARTS: usize = 2;
+/// Bytes that a removal takes out of sled weigh their number divided by this: sled writes their leaves again, but not each
+/// time. `examples/log_bytes.rs` measures that.
+const SLED_PARTS: usize = 2;
+/// The same for a pack in the value log, which is read once and written once at most.
+const LOGGED_PARTS: usize = 4;
 
 /// A pack, and the rows that it loses.
 struct Thinned {
-    pack: sled::IVec,
+    pack: Bytes,
+    /// What it costs to change it.
+    weight: usize,
     gone: BTreeSet<Bytes>,
 }
 
@@ -45,8 +45,20 @@ pub(super) struct Thinning {
     pub(super) removed: u64,
 }
 
+/// What it costs to remove a row, or to write a pack again.
+fn weight((kind, stored): (Kind, Stored<'_>)) -> usize {
+    CHANGE_WEIGHT
+        + match (kind, stored) {
+            (_, Stored::Inline(bytes)) => bytes.len() / SLED_PARTS,
+            (_, Stored::Chunked(_, len)) => len / SLED_PARTS,
+            (Kind::Pack, Stored::Logged(pointer)) => pointer.extent.len as usize / LOGGED_PARTS,
+            // The counts of its pages change too.
+            (Kind::Value, Stored::Logged(_)) => CHANGE_WEIGHT,
+        }
+}
+
 impl Removal {
-    /// Approximate cost, comparable with bytes that are put.
+    /// Approximate cost, comparable with bytes that are put into sled.
     pub(super) fn weight(&self) -> usize {
         self.weight
     }
@@ -57,45 +69,33 @@ impl Removal {
         self.last.as_ref().is_some_and(within)
     }
 
-    /// Adds a row, if it exists. Rows of their own are added to the batch at once, those in packs by `finish`.
-    pub(super) fn add(
-        &mut self,
-        store: &SledStore,
-        database: &Database,
-        key: &Bytes,
-        batch: &mut sled::Batch,
-    ) -> Result<(), StoreError> {
-        let damaged = |pack: &[u8]| SledStore::damaged(database, "a pack", pack);
+    /// Adds a row, if it exists. Rows of their own are added to the changes at once, those in packs by `finish`.
+    pub(super) fn add(&mut self, database: &Database, key: &Bytes, changes: &mut Changes) -> Result<(), StoreError> {
+        let damaged = |at: &[u8]| database.damaged("a broken pack", at);
         if !self.is_at(key) {
             let at = data_key(key);
-            let row = store.call(database, "read", |db| db.get(&at))?;
-            let (first, pack): (sled::IVec, sled::IVec) = match row {
-                Some(row) if row.first() == Some(&pack::PACKED) => (at.as_slice().into(), row),
-                Some(row) => {
-                    self.weight += CHANGE_WEIGHT + row.len() / REMOVAL_PARTS;
-                    if let [CHUNKED, len @ ..] = &row[..]
-                        && let Ok(len) = <[u8; 4]>::try_from(len)
-                    {
-                        for number in 0..chunk_count(u32::from_le_bytes(len) as usize) {
-                            self.weight += CHANGE_WEIGHT + CHUNK_BYTES / REMOVAL_PARTS;
-                            batch.remove(chunk_key(key, number));
-                        }
-                    }
-                    batch.remove(at);
-                    return Ok(());
-                }
-                None => match store.pack_before(database, &at)? {
+            let (first, row) = match database.row(&at)? {
+                Some(row) => (at.as_slice().into(), row),
+                None => match database.pack_before(&at)? {
                     Some(found) => found,
                     None => return Ok(()),
                 },
             };
+            let decoded = database.decode(&first, &row)?;
+            if decoded.0 == Kind::Value {
+                self.weight += weight(decoded);
+                changes.remove(at);
+                return Ok(());
+            }
+            let pack = database.content(&first, &row)?.bytes;
             let mut last = &[][..];
             for entry in pack::entries(&pack) {
-                last = entry.ok_or_else(|| damaged(&pack))?.0;
+                last = entry.ok_or_else(|| damaged(&first))?.0;
             }
             self.last = Some((first.clone(), Bytes::copy_from_slice(last)));
             self.packs.entry(first).or_insert_with(|| Thinned {
                 pack,
+                weight: weight(decoded),
                 gone: BTreeSet::new(),
             });
         }
@@ -104,34 +104,31 @@ impl Removal {
             .packs
             .get_mut(first)
             .expect("invariant: the key's pack is in the map");
-        if pack::find(&thinned.pack, key)
-            .ok_or_else(|| damaged(&thinned.pack))?
-            .is_none()
-        {
+        if pack::find(&thinned.pack, key).ok_or_else(|| damaged(first))?.is_none() {
             return Ok(());
         }
         if thinned.gone.is_empty() {
-            self.weight += CHANGE_WEIGHT + thinned.pack.len() / REMOVAL_PARTS;
+            self.weight += thinned.weight;
         }
         thinned.gone.insert(key.clone());
         Ok(())
     }
 
-    /// Adds the changed and removed packs to the batch.
-    pub(super) fn finish(self, batch: &mut sled::Batch) -> Thinning {
+    /// Adds the changed and removed packs to the changes.
+    pub(super) fn finish(self, changes: &mut Changes) -> Thinning {
         let mut done = Thinning::default();
-        for (at, Thinned { pack, gone }) in self.packs {
+        for (at, Thinned { pack, gone, .. }) in self.packs {
             if gone.is_empty() {
                 continue;
             }
             match pack::without(&pack, |key| gone.contains(key)) {
                 Some(left) => {
                     done.rewritten += 1;
-                    batch.insert(at, left);
+                    changes.set(at.to_vec(), Kind::Pack, left.into());
                 }
                 None => {
                     done.removed += 1;
-                    batch.remove(at);
+                    changes.remove(at.to_vec());
                 }
             }
         }

@@ -1,78 +1,162 @@
-//! How rows are stored in sled's tree: large values in chunks, small rows in packs.
+//! How rows are stored in sled's tree: small rows in packs, and large values and packs in the value log.
+//!
+//! ```text
+//! 'd' key               tag 0 | value
+//!                       tag 2 | entries                              a pack, see `pack.rs`
+//!                       tag 3 | offset u64 | length u32 | CRC u32    a value in the value log
+//!                       tag 4 | the same                             a pack in the value log
+//! 'p' region u64        the counts of a region's pages, see `pages.rs`
+//! ```
+//!
+//! Versions 1 and 2 divided a large value into chunks. These rows are still read and removed:
+//!
+//! ```text
+//! 'd' key               tag 1 | length u32
+//! 'c' key | number u32  a chunk
+//! ```
 
-use super::CHUNK_BYTES;
+use super::INLINE_BYTES_MAX;
+use super::pages::Extent;
+use super::value_log::Pointer;
 use crate::pack;
-use bytes::{BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes};
+use std::collections::BTreeMap;
 
 /// Row prefixes inside sled's tree.
 pub(super) const DATA: u8 = b'd';
+pub(super) const REGION: u8 = b'p';
 const CHUNK: u8 = b'c';
 
-/// Value tags.
-pub(super) const INLINE: u8 = 0;
-pub(super) const CHUNKED: u8 = 1;
+/// Value tags, beside [`pack::PACKED`].
+const INLINE: u8 = 0;
+const CHUNKED: u8 = 1;
+const LOGGED_VALUE: u8 = 3;
+const LOGGED_PACK: u8 = 4;
 
-pub(super) fn chunk_count(len: usize) -> u32 {
-    u32::try_from(len.div_ceil(CHUNK_BYTES)).expect("invariant: values are far below 2^32 chunks")
+const CHUNK_BYTES: usize = 6 << 10;
+/// Largest pack. A read of one row reads and checks its whole pack, and a start reads one row of sled for each pack.
+const PACK_BYTES: usize = 6 << 10;
+
+/// What a row of sled holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Kind {
+    Value,
+    Pack,
+}
+
+/// What a row of sled holds, wherever its bytes are.
+pub(super) struct Content {
+    pub(super) kind: Kind,
+    pub(super) bytes: Bytes,
+}
+
+impl Content {
+    pub(super) fn is_inline(&self) -> bool {
+        self.bytes.len() <= INLINE_BYTES_MAX
+    }
+
+    pub(super) fn inline_row(&self) -> Vec<u8> {
+        match self.kind {
+            Kind::Value => [&[INLINE], &self.bytes[..]].concat(),
+            Kind::Pack => self.bytes.to_vec(),
+        }
+    }
+
+    pub(super) fn logged_row(&self, pointer: Pointer) -> Vec<u8> {
+        let mut row = vec![match self.kind {
+            Kind::Value => LOGGED_VALUE,
+            Kind::Pack => LOGGED_PACK,
+        }];
+        row.put_u64_le(pointer.extent.offset);
+        row.put_u32_le(pointer.extent.len);
+        row.put_u32_le(pointer.checksum);
+        row
+    }
+}
+
+/// Where the bytes of a row are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Stored<'a> {
+    Inline(&'a [u8]),
+    Logged(Pointer),
+    /// In so many chunks, with so many bytes in all.
+    Chunked(u32, usize),
+}
+
+/// Reads a row below [`DATA`]; `None` if it is damaged.
+pub(super) fn decode(row: &[u8]) -> Option<(Kind, Stored<'_>)> {
+    let (&tag, mut rest) = row.split_first()?;
+    Some(match (tag, rest.len()) {
+        (INLINE, _) => (Kind::Value, Stored::Inline(rest)),
+        (pack::PACKED, _) => (Kind::Pack, Stored::Inline(row)),
+        (LOGGED_VALUE | LOGGED_PACK, 16) => {
+            let (offset, len, checksum) = (rest.get_u64_le(), rest.get_u32_le(), rest.get_u32_le());
+            let (extent, kind) = (
+                Extent { offset, len },
+                if tag == LOGGED_PACK { Kind::Pack } else { Kind::Value },
+            );
+            (kind, Stored::Logged(Pointer { extent, checksum }))
+        }
+        (CHUNKED, 4) => {
+            let len = rest.get_u32_le() as usize;
+            let chunks = u32::try_from(len.div_ceil(CHUNK_BYTES)).ok()?;
+            (Kind::Value, Stored::Chunked(chunks, len))
+        }
+        _ => return None,
+    })
 }
 
 pub(super) fn data_key(key: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(1 + key.len());
-    out.push(DATA);
-    out.extend_from_slice(key);
-    out
+    [&[DATA], key].concat()
 }
 
-/// Unique: keys of equal length differ before the number, and keys of different lengths give different lengths.
-pub(super) fn chunk_key(key: &[u8], number: u32) -> Vec<u8> {
-    let mut out = Vec::with_capacity(5 + key.len());
-    out.push(CHUNK);
-    out.extend_from_slice(key);
-    out.put_u32(number);
-    out
+pub(super) fn region_key(region: u64) -> Vec<u8> {
+    [&[REGION], &region.to_be_bytes()[..]].concat()
 }
 
-pub(super) fn put(key: &[u8], value: &[u8], rows: &mut sled::Batch) {
-    if value.len() <= CHUNK_BYTES {
-        let mut row = Vec::with_capacity(1 + value.len());
-        row.push(INLINE);
-        row.extend_from_slice(value);
-        rows.insert(data_key(key), row);
-        return;
-    }
-    let mut row = vec![CHUNKED];
-    row.put_u32_le(u32::try_from(value.len()).expect("invariant: values are far below 4 GiB"));
-    rows.insert(data_key(key), row);
-    for (number, chunk) in (0..).zip(value.chunks(CHUNK_BYTES)) {
-        rows.insert(chunk_key(key, number), chunk);
-    }
+pub(super) fn parse_region_key(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(key.strip_prefix(&[REGION])?.try_into().ok()?))
 }
 
-/// Puts the rows into packs of up to [`CHUNK_BYTES`]. A row that would be alone in its pack, or is too large, gets its
-/// own row.
-pub(super) fn put_run(run: &[(Bytes, Bytes)], rows: &mut sled::Batch) {
-    let mut pack: Vec<(&[u8], &[u8])> = Vec::new();
-    let mut bytes = 0;
-    let mut close = |pack: &mut Vec<(&[u8], &[u8])>| {
-        match &pack[..] {
-            [] => {}
-            [(key, value)] => put(key, value, rows),
-            [(first, _), ..] => rows.insert(data_key(first), pack::encode(pack.iter().copied())),
-        }
-        pack.clear();
-    };
-    for (key, value) in run {
-        let fits = pack::fits(key, value);
-        if !fits || bytes + pack::entry_bytes(key, value) > CHUNK_BYTES - 1 {
-            close(&mut pack);
-            bytes = 0;
-        }
-        bytes += pack::entry_bytes(key, value);
-        pack.push((key, value));
-        if !fits {
-            close(&mut pack);
-            bytes = 0;
+/// `at` is the key of the value's row in sled.
+pub(super) fn chunk_key(at: &[u8], number: u32) -> Vec<u8> {
+    [&[CHUNK], &at[1..], &number.to_be_bytes()].concat()
+}
+
+/// The changes of a batch, by their keys in sled. `None` removes a row.
+#[derive(Default)]
+pub(super) struct Changes(pub(super) BTreeMap<Vec<u8>, Option<Content>>);
+
+impl Changes {
+    pub(super) fn set(&mut self, at: Vec<u8>, kind: Kind, bytes: Bytes) {
+        self.0.insert(at, Some(Content { kind, bytes }));
+    }
+
+    pub(super) fn remove(&mut self, at: Vec<u8>) {
+        self.0.insert(at, None);
+    }
+
+    pub(super) fn put(&mut self, key: &[u8], value: Bytes) {
+        self.set(data_key(key), Kind::Value, value);
+    }
+
+    /// Puts the rows into packs of up to [`PACK_BYTES`]. A row that would be alone in its pack, or is too large, gets its
+    /// own row.
+    pub(super) fn put_run(&mut self, mut run: &[(Bytes, Bytes)]) {
+        while let Some((first, value)) = run.first() {
+            let mut bytes = 0;
+            let fit = run.iter().take_while(|(key, value)| {
+                bytes += pack::entry_bytes(key, value);
+                pack::fits(key, value) && bytes < PACK_BYTES
+            });
+            let (rows, rest) = run.split_at(fit.count().max(1));
+            if rows.len() == 1 {
+                self.put(first, value.clone());
+            } else {
+                let pack = pack::encode(rows.iter().map(|(key, value)| (&key[..], &value[..])));
+                self.set(data_key(first), Kind::Pack, pack.into());
+            }
+            run = rest;
         }
     }
-    close(&mut pack);
 }

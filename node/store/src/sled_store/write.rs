@@ -1,75 +1,234 @@
-//! Applies batches, and flushes between them.
+//! Writes batches to one database, and flushes between them.
+//!
+//! Two orders keep a row from pointing to wrong bytes. A value is durable before sled gets its row, because sled may
+//! write that at any moment. And a page of the value log is used again only after the batch that removed its last value
+//! is durable, and all reads that began before that batch have ended.
 
-use super::backlog::Backlog;
-use super::removal::Removal;
-use super::{Database, FLUSH_BYTES, SledStore, guard};
+use super::FLUSH_BYTES;
+use super::backlog::{self, Backlog};
+use super::database::Database;
+use super::pages::{Extent, Pages};
+use super::rows::{Changes, Content, Stored, chunk_key, region_key};
+use super::value_log::Pointer;
 use crate::error::StoreError;
-use std::sync::PoisonError;
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, PoisonError};
+
+/// Weight of any change of one of sled's rows, beside the row itself. sled writes the leaf again after every ten changes.
+pub(super) const CHANGE_WEIGHT: usize = 64;
+
+/// Whether a crash can leave a database in use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Role {
+    InUse,
+    /// A defragmentation syncs all files of its copy before it uses it.
+    Copy,
+}
+
+/// Pages that a batch has left without values.
+struct Retired {
+    pages: Vec<usize>,
+    /// The end of that batch in sled's log.
+    end: sled::Lsn,
+    /// Shared with the reads that began before that batch, and after the one before it in the queue.
+    readers: Arc<()>,
+}
 
 /// State of the writing side.
-#[derive(Default)]
-pub(super) struct Writing {
-    /// Of the database in use.
-    pub(super) backlog: Backlog,
-    /// The copy that a running defragmentation makes, and its backlog.
-    pub(super) copy: Option<(sled::Db, Backlog)>,
+pub(super) struct Writer {
+    pages: Pages,
+    /// Oldest first. Short, because sled has few batches queued (rule 11), and a read ends after one page of rows.
+    retired: VecDeque<Retired>,
+    backlog: Backlog,
     /// Weight applied since the last flush.
-    pub(super) unsynced: usize,
-    pub(super) work: Work,
+    unflushed: usize,
+    /// Whether a batch has failed after it was counted in `pages`. The counts may then differ from sled's rows.
+    in_doubt: bool,
 }
 
-/// What was done since the store was opened, for tests and to find out what the disk's time is spent on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Work {
-    /// Applied batches.
-    pub batches: u64,
-    /// Flushes between batches (rule 2), without checkpoints.
-    pub syncs: u64,
-    /// Packs written again because some of their rows were removed.
-    pub packs_rewritten: u64,
-    /// Packs removed as a whole.
-    pub packs_removed: u64,
-}
-
-impl SledStore {
-    /// Applies a batch. `weight` is that of its puts.
-    pub(super) fn commit(
-        &self,
-        writing: &mut Writing,
-        database: &Database,
-        mut rows: sled::Batch,
-        removal: Removal,
-        weight: usize,
-    ) -> Result<(), StoreError> {
-        let weight = weight + removal.weight();
-        if writing.unsynced > 0 && writing.unsynced + weight > FLUSH_BYTES {
-            self.call(database, "flush", |db| db.flush())?;
-            self.measure_cache(database);
-            writing.unsynced = 0;
-            writing.work.syncs += 1;
-        }
-        writing.unsynced += weight;
-        let thinning = removal.finish(&mut rows);
-        writing.work.batches += 1;
-        writing.work.packs_rewritten += thinning.rewritten;
-        writing.work.packs_removed += thinning.removed;
-        let mut apply = |rows| self.call(database, "apply a batch", |db| writing.backlog.apply(db, rows, weight));
-        match writing.copy.as_mut() {
-            None => apply(rows),
-            Some((to, backlog)) => {
-                apply(rows.clone())?;
-                // The copy is not in use yet: if it fails, only the defragmentation fails.
-                if guard("apply a batch", &database.path, || backlog.apply(to, rows, weight)).is_err() {
-                    writing.copy = None;
-                }
-                Ok(())
-            }
+impl Writer {
+    pub(super) fn new(pages: Pages) -> Self {
+        Self {
+            pages,
+            retired: VecDeque::new(),
+            backlog: Backlog::default(),
+            unflushed: 0,
+            in_doubt: false,
         }
     }
 
-    /// What was done since the store was opened.
-    #[must_use]
-    pub fn work(&self) -> Work {
-        self.0.writer.lock().unwrap_or_else(PoisonError::into_inner).work
+    /// `durable` is the position up to which sled's log is on disk.
+    fn free_retired(&mut self, durable: sled::Lsn) {
+        while let Some(oldest) = self.retired.front_mut()
+            && oldest.end <= durable
+            && Arc::get_mut(&mut oldest.readers).is_some()
+        {
+            self.pages.free(&oldest.pages);
+            self.retired.pop_front();
+        }
+    }
+}
+
+/// A batch for sled, and about how much sled writes for it.
+#[derive(Default)]
+struct Rows {
+    batch: sled::Batch,
+    weight: usize,
+}
+
+impl Rows {
+    fn set(&mut self, at: &[u8], row: Option<Vec<u8>>) {
+        self.weight += CHANGE_WEIGHT + row.as_ref().map_or(0, Vec::len);
+        match row {
+            Some(row) => self.batch.insert(at, row),
+            None => self.batch.remove(at),
+        }
+    }
+}
+
+impl Database {
+    /// Applies a batch. Returns whether it has flushed the batches before.
+    pub(super) fn write(&self, changes: &Changes, role: Role) -> Result<bool, StoreError> {
+        let writer = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        if writer.in_doubt {
+            return Err(StoreError::Io {
+                action: "apply a batch to",
+                path: self.path.clone(),
+                source: io::Error::other("an earlier batch has failed; restart the process"),
+            });
+        }
+        writer.free_retired(backlog::durable(&self.db));
+
+        let (mut rows, mut logged, mut removed) = (Rows::default(), Vec::new(), Vec::new());
+        for (at, content) in &changes.0 {
+            removed.extend(self.replace(at, &mut rows)?);
+            match content {
+                Some(content) if !content.is_inline() => logged.push((&at[..], content)),
+                content => rows.set(at, content.as_ref().map(Content::inline_row)),
+            }
+        }
+        let added = self.log(&mut writer.pages, &logged, &mut rows)?;
+        if role == Role::InUse && !added.is_empty() {
+            self.values.sync()?;
+        }
+        let flushes = writer.unflushed > 0 && writer.unflushed + rows.weight > FLUSH_BYTES;
+        if flushes {
+            self.flush()?;
+            self.measure_cache();
+            writer.unflushed = 0;
+        }
+
+        writer.in_doubt = true;
+        let counted = writer.pages.count(&added, &removed);
+        let counted = counted.ok_or_else(|| self.values.damaged("a row points to free pages".to_owned()))?;
+        for (region, counts) in counted.regions {
+            rows.set(&region_key(region), counts);
+        }
+        writer.unflushed += rows.weight;
+        let end = self.call("apply a batch", |db| writer.backlog.apply(db, rows.batch, rows.weight))?;
+        writer.in_doubt = false;
+
+        if !counted.unused.is_empty() {
+            let readers = std::mem::take(&mut *self.readers.lock().unwrap_or_else(PoisonError::into_inner));
+            let pages = counted.unused;
+            writer.retired.push_back(Retired { pages, end, readers });
+        }
+        Ok(flushes)
+    }
+
+    /// Prepares the end of the row that is at a key now. Returns its place in the value log, if it has one.
+    fn replace(&self, at: &[u8], rows: &mut Rows) -> Result<Option<Extent>, StoreError> {
+        let Some(row) = self.row(at)? else { return Ok(None) };
+        match self.decode(at, &row)?.1 {
+            Stored::Logged(pointer) => return Ok(Some(pointer.extent)),
+            Stored::Inline(bytes) => rows.weight += bytes.len() / 2,
+            Stored::Chunked(chunks, len) => {
+                (0..chunks).for_each(|number| rows.set(&chunk_key(at, number), None));
+                rows.weight += len / 2;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Writes to the value log, and adds the rows that point there. After a failure the pages stay reserved, until the
+    /// next start.
+    fn log(&self, pages: &mut Pages, logged: &[(&[u8], &Content)], rows: &mut Rows) -> Result<Vec<Extent>, StoreError> {
+        let len = |content: &Content| u32::try_from(content.bytes.len()).expect("invariant: values are below 4 GiB");
+        let extents = pages.allocate(&logged.iter().map(|(_, content)| len(content)).collect::<Vec<_>>());
+        let mut values = Vec::with_capacity(logged.len());
+        for (&extent, (at, content)) in extents.iter().zip(logged) {
+            rows.set(at, Some(content.logged_row(Pointer::new(extent, &content.bytes))));
+            values.push((extent, &content.bytes));
+        }
+        self.values.write(&values)?;
+        Ok(extents)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SledOptions;
+    use crate::sled_store::rows::data_key;
+    use bytes::Bytes;
+
+    const VALUE_BYTES: usize = 8 << 10;
+
+    fn open() -> (tempfile::TempDir, Database) {
+        let dir = tempfile::tempdir().unwrap();
+        let database = Database::open(dir.path(), SledOptions { cache_bytes: 8 << 20 }).unwrap();
+        (dir, database)
+    }
+
+    /// Returns how many values the file has room for afterwards.
+    fn overwrite(database: &Database, byte: u8) -> u64 {
+        let mut changes = Changes::default();
+        changes.put(b"key", Bytes::from(vec![byte; VALUE_BYTES]));
+        database.write(&changes, Role::InUse).unwrap();
+        database.flush().unwrap();
+        database.values.len().unwrap() / VALUE_BYTES as u64
+    }
+
+    #[test]
+    fn a_read_in_progress_keeps_its_value_and_the_file_grows_only_meanwhile() {
+        let (_dir, database) = open();
+        assert_eq!([1, 2, 3, 4].map(|byte| overwrite(&database, byte)), [1, 2, 2, 2]);
+
+        let (pinned, at) = (database.pin(), data_key(b"key"));
+        let row = database.row(&at).unwrap().unwrap();
+        assert_eq!([5, 6, 7].map(|byte| overwrite(&database, byte)), [2, 3, 4]);
+        assert_eq!(database.content(&at, &row).unwrap().bytes, vec![4; VALUE_BYTES]);
+
+        drop(pinned);
+        assert_eq!([8, 9, 10].map(|byte| overwrite(&database, byte)), [4, 4, 4]);
+    }
+
+    #[test]
+    fn a_page_stays_reserved_until_the_removal_of_its_value_is_durable() {
+        let mut writer = Writer::new(Pages::default());
+        let value = writer.pages.allocate(&[4_096]);
+        let pages = writer.pages.count(&value, &value).unwrap().unused;
+        let (end, readers) = (100, Arc::default());
+        writer.retired.push_back(Retired { pages, end, readers });
+        writer.free_retired(end - 1);
+        assert_ne!(writer.pages.allocate(&[4_096]), value);
+        writer.free_retired(end);
+        assert_eq!(writer.pages.allocate(&[4_096]), value);
+    }
+
+    #[test]
+    fn a_value_in_the_chunks_of_version_2_is_read_and_goes_with_all_of_them() {
+        let (_dir, database) = open();
+        let (value, at) = (vec![7; 7_000], data_key(b"key"));
+        database.db.insert(&at, &[1, 0x58, 0x1b, 0, 0]).unwrap();
+        database.db.insert(b"ckey\0\0\0\0", &value[..6_144]).unwrap();
+        database.db.insert(b"ckey\0\0\0\x01", &value[6_144..]).unwrap();
+        assert_eq!(database.get(b"key").unwrap().unwrap(), value);
+
+        let mut changes = Changes::default();
+        changes.remove(at);
+        database.write(&changes, Role::InUse).unwrap();
+        assert!(database.db.is_empty());
     }
 }

@@ -1,0 +1,234 @@
+//! Decides where values lie in the value log. Pure: `value_log.rs` reads and writes the file.
+//!
+//! The values of one batch lie next to each other, and may share a page. A page is written again only after all of its
+//! values are gone. So a torn write damages no value in use, and the kernel never reads a page in order to change it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+/// The page of the kernel's cache, and the sector of most disks.
+pub(super) const PAGE_BYTES: u64 = 4 << 10;
+/// Pages whose counts are stored in one row. A batch of scattered removals writes a row for each, so a row must be small.
+const REGION_PAGES: usize = 128;
+
+/// The bytes of one value in the file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Extent {
+    pub(super) offset: u64,
+    pub(super) len: u32,
+}
+
+impl Extent {
+    pub(super) fn end(self) -> u64 {
+        self.offset + u64::from(self.len)
+    }
+
+    fn pages(self) -> Range<usize> {
+        page_count(self.offset - self.offset % PAGE_BYTES)..page_count(self.end())
+    }
+}
+
+/// Pages that so many bytes need.
+fn page_count(bytes: u64) -> usize {
+    usize::try_from(bytes.div_ceil(PAGE_BYTES)).expect("invariant: the counts of all pages fit in memory")
+}
+
+/// What a batch has changed of the counts.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Counted {
+    /// The new counts of each changed region, by its number. They are stored with the batch. `None` if all are zero.
+    pub(super) regions: Vec<(u64, Option<Vec<u8>>)>,
+    /// Pages that have lost their last value. They stay reserved until [`Pages::free`].
+    pub(super) unused: Vec<usize>,
+}
+
+/// The pages of a file.
+#[derive(Default)]
+pub(super) struct Pages {
+    /// For each page, the number of values that have bytes in it.
+    counts: Vec<u8>,
+    /// The length of each run of free pages, by its first page. No two runs touch.
+    runs: BTreeMap<usize, usize>,
+    /// The same runs, as length and first page.
+    by_length: BTreeSet<(usize, usize)>,
+}
+
+impl Pages {
+    /// From the length of the file, and the stored regions. `None` if the file lacks a page that is in use.
+    pub(super) fn load<'a>(file_bytes: u64, regions: impl IntoIterator<Item = (u64, &'a [u8])>) -> Option<Self> {
+        let mut pages = Self {
+            counts: vec![0; page_count(file_bytes - file_bytes % PAGE_BYTES)],
+            ..Self::default()
+        };
+        for (region, counts) in regions {
+            let first = usize::try_from(region).ok()?.checked_mul(REGION_PAGES)?;
+            for (at, &count) in counts.iter().enumerate().filter(|(_, count)| **count > 0) {
+                *pages.counts.get_mut(first.checked_add(at)?)? = count;
+            }
+        }
+        let unused = (0..pages.counts.len()).filter(|page| pages.counts[*page] == 0);
+        pages.free(&unused.collect::<Vec<_>>());
+        Some(pages)
+    }
+
+    /// Reserves room for values of these lengths, in few runs of pages. The file grows only if no free run takes the next value.
+    pub(super) fn allocate(&mut self, lens: &[u32]) -> Vec<Extent> {
+        let mut extents = Vec::with_capacity(lens.len());
+        let mut left: u64 = lens.iter().copied().map(u64::from).sum();
+        while let Some(&next) = lens.get(extents.len()) {
+            let run = self.take_run(page_count(next.into()), page_count(left));
+            let mut offset = run.start as u64 * PAGE_BYTES;
+            for &len in &lens[extents.len()..] {
+                let extent = Extent { offset, len };
+                if extent.pages().end > run.end {
+                    break;
+                }
+                extents.push(extent);
+                (offset, left) = (extent.end(), left - u64::from(len));
+            }
+            self.add_run(page_count(offset)..run.end);
+        }
+        extents
+    }
+
+    /// Takes the shortest free run of `wanted` pages, or else the longest one if it has `needed`, or else new pages.
+    fn take_run(&mut self, needed: usize, wanted: usize) -> Range<usize> {
+        let longest = self.by_length.last().filter(|(length, _)| *length >= needed);
+        if let Some(&(length, first)) = self.by_length.range((wanted, 0)..).next().or(longest) {
+            self.remove_run(first, length);
+            return first..first + length;
+        }
+        let end = self.counts.len();
+        self.counts.resize(end + wanted, 0);
+        end..end + wanted
+    }
+
+    fn remove_run(&mut self, first: usize, length: usize) {
+        self.runs.remove(&first);
+        self.by_length.remove(&(length, first));
+    }
+
+    fn add_run(&mut self, Range { mut start, mut end }: Range<usize>) {
+        if start == end {
+            return;
+        }
+        if let Some((&first, &length)) = self.runs.range(..end).next_back() {
+            assert!(first + length <= start, "invariant: page {start} is freed once");
+            if first + length == start {
+                self.remove_run(first, length);
+                start = first;
+            }
+        }
+        if let Some(&length) = self.runs.get(&end) {
+            self.remove_run(end, length);
+            end += length;
+        }
+        self.runs.insert(start, end - start);
+        self.by_length.insert((end - start, start));
+    }
+
+    /// Counts the values that a batch adds and removes. `None` if a removed value was never counted.
+    pub(super) fn count(&mut self, added: &[Extent], removed: &[Extent]) -> Option<Counted> {
+        let (mut changed, mut unused) = (BTreeSet::new(), Vec::new());
+        for page in added.iter().flat_map(|extent| extent.pages()) {
+            self.counts[page] += 1;
+            changed.insert(page / REGION_PAGES);
+        }
+        for page in removed.iter().flat_map(|extent| extent.pages()) {
+            let count = self.counts.get_mut(page)?;
+            *count = count.checked_sub(1)?;
+            if *count == 0 {
+                unused.push(page);
+            }
+            changed.insert(page / REGION_PAGES);
+        }
+        let stored = |region: usize| {
+            let counts = self.counts.chunks(REGION_PAGES).nth(region);
+            let in_use = counts.filter(|counts| counts.iter().any(|count| *count > 0));
+            (region as u64, in_use.map(<[u8]>::to_vec))
+        };
+        let regions = changed.into_iter().map(stored).collect();
+        Some(Counted { regions, unused })
+    }
+
+    /// Lets later batches have these pages.
+    pub(super) fn free(&mut self, unused: &[usize]) {
+        for run in unused.chunk_by(|page, next| page + 1 == *next) {
+            let run = run[0]..run[0] + run.len();
+            let in_use = self.counts[run.clone()].iter().any(|count| *count > 0);
+            assert!(!in_use, "invariant: no value lies in the freed pages {run:?}");
+            self.add_run(run);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn add(pages: &mut Pages, lens: &[u32]) -> Vec<Extent> {
+        let extents = pages.allocate(lens);
+        pages.count(&extents, &[]).unwrap();
+        extents
+    }
+
+    fn offsets(extents: &[Extent]) -> Vec<u64> {
+        extents.iter().map(|extent| extent.offset).collect()
+    }
+
+    #[test]
+    fn the_values_of_a_batch_share_pages_and_the_next_batch_begins_on_its_own() {
+        let mut pages = Pages::default();
+        assert_eq!(offsets(&add(&mut pages, &[3_000, 3_000])), [0, 3_000]);
+        assert_eq!(offsets(&add(&mut pages, &[3_000])), [8_192]);
+    }
+
+    #[test]
+    fn a_page_is_used_again_after_its_last_value_is_gone_and_it_is_freed() {
+        let mut pages = Pages::default();
+        let first = add(&mut pages, &[3_000, 3_000]);
+        assert_eq!(pages.count(&[], &first[1..]).unwrap().unused, [1]);
+        assert_eq!(offsets(&add(&mut pages, &[3_000])), [8_192]);
+        pages.free(&[1]);
+        assert_eq!(offsets(&add(&mut pages, &[3_000, 3_000])), [4_096, 12_288]);
+    }
+
+    #[test]
+    fn counts_that_contradict_the_file_or_a_removal_are_refused() {
+        assert!(Pages::load(2 * PAGE_BYTES, [(0, &[0, 1, 0][..])]).is_some());
+        assert!(Pages::load(2 * PAGE_BYTES - 1, [(0, &[0, 1, 0][..])]).is_none());
+        assert!(Pages::load(PAGE_BYTES, [(u64::MAX, &[1][..])]).is_none());
+        let unknown = [Extent { offset: 0, len: 3_000 }];
+        assert_eq!(Pages::default().count(&[], &unknown), None);
+        assert_eq!(Pages::load(PAGE_BYTES, []).unwrap().count(&[], &unknown), None);
+    }
+
+    proptest! {
+        #[test]
+        fn no_batch_gets_a_page_in_use_and_the_stored_counts_give_the_same_pages(
+            batches in proptest::collection::vec(
+                (proptest::collection::vec(2_049..90_000_u32, 0..12), any::<u64>()), 1..40),
+        ) {
+            let (mut pages, mut live, mut stored) = (Pages::default(), Vec::<Extent>::new(), BTreeMap::new());
+            for (lens, mut dice) in batches {
+                let in_use: BTreeSet<usize> = live.iter().flat_map(|extent| extent.pages()).collect();
+                let mut added = pages.allocate(&lens);
+                prop_assert_eq!(added.iter().map(|extent| extent.len).collect::<Vec<_>>(), lens);
+                prop_assert!(added.iter().flat_map(|extent| extent.pages()).all(|page| !in_use.contains(&page)));
+                added.sort_by_key(|extent| extent.offset);
+                prop_assert!(added.windows(2).all(|pair| pair[0].end() <= pair[1].offset));
+
+                let removed: Vec<Extent> = live.extract_if(.., |_| { dice = dice.rotate_left(1); dice % 2 == 0 }).collect();
+                let counted = pages.count(&added, &removed).unwrap();
+                pages.free(&counted.unused);
+                stored.extend(counted.regions);
+                live.extend(added);
+
+                let regions = stored.iter().filter_map(|(region, counts)| Some((*region, counts.as_deref()?)));
+                let loaded = Pages::load(pages.counts.len() as u64 * PAGE_BYTES, regions).unwrap();
+                prop_assert_eq!((&loaded.counts, &loaded.runs), (&pages.counts, &pages.runs));
+            }
+        }
+    }
+}

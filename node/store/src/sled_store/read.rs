@@ -1,0 +1,139 @@
+//! Reads rows, from sled and from the value log.
+
+use super::cache::{READ, SCANNED};
+use super::database::Database;
+use super::rows::{Content, DATA, Kind, Stored, chunk_key, data_key, decode};
+use crate::error::StoreError;
+use crate::mem::fill_page;
+use crate::pack;
+use crate::state::{KeySpan, Order, Page, PageLimit};
+use bytes::Bytes;
+use sled::IVec;
+use std::sync::{Arc, PoisonError};
+
+impl Database {
+    /// While the result lives, no value is written over that a row points to from now on.
+    pub(super) fn pin(&self) -> Arc<()> {
+        Arc::clone(&self.readers.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn row(&self, at: &[u8]) -> Result<Option<IVec>, StoreError> {
+        self.call("read", |db| db.get(at))
+    }
+
+    pub(super) fn decode<'a>(&self, at: &[u8], row: &'a [u8]) -> Result<(Kind, Stored<'a>), StoreError> {
+        decode(row).ok_or_else(|| self.damaged("an unknown tag", at))
+    }
+
+    /// The row of the pack that would hold a key which has no row of its own: the last row before it.
+    pub(super) fn pack_before(&self, at: &[u8]) -> Result<Option<(IVec, IVec)>, StoreError> {
+        let before = self.call("read", |db| db.get_lt(at))?;
+        Ok(before.filter(|(at, row)| at.first() == Some(&DATA) && matches!(decode(row), Some((Kind::Pack, _)))))
+    }
+
+    /// The caller is the writer, or has called [`Self::pin`] before it read the row.
+    pub(super) fn content(&self, at: &[u8], row: &[u8]) -> Result<Content, StoreError> {
+        let (kind, stored) = self.decode(at, row)?;
+        let bytes = match stored {
+            Stored::Inline(bytes) => Bytes::copy_from_slice(bytes),
+            Stored::Logged(pointer) => self.values.read(pointer)?,
+            Stored::Chunked(chunks, len) => {
+                let mut value = Vec::new();
+                for number in 0..chunks {
+                    value.extend_from_slice(&self.row(&chunk_key(at, number))?.unwrap_or_default());
+                }
+                if value.len() != len {
+                    return Err(self.damaged("wrong chunks", at));
+                }
+                value.into()
+            }
+        };
+        Ok(Content { kind, bytes })
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let _pinned = self.pin();
+        let at = data_key(key);
+        self.access_again(&at, READ)?;
+        loop {
+            let own = self.row(&at)?;
+            let content = match &own {
+                Some(row) => self.content(&at, row),
+                None => match self.pack_before(&at)? {
+                    Some((first, row)) => self.content(&first, &row),
+                    None => return Ok(None),
+                },
+            };
+            return match content {
+                Ok(Content { kind, bytes }) => match kind {
+                    Kind::Value => Ok(Some(bytes)),
+                    Kind::Pack => pack::find(&bytes, key).ok_or_else(|| self.damaged("a broken pack", &at)),
+                },
+                // A row and its chunks are read one after another. If the row has changed meanwhile, they did not belong
+                // together: read again.
+                Err(_) if self.row(&at)? != own => continue,
+                Err(error) => Err(error),
+            };
+        }
+    }
+
+    /// All rows that are stored in this one, with the keys as callers know them.
+    fn unfold(&self, at: &[u8], row: &[u8]) -> Result<Page, StoreError> {
+        let Content { kind, bytes } = self.content(at, row)?;
+        match kind {
+            Kind::Value => Ok(vec![(Bytes::copy_from_slice(&at[1..]), bytes)]),
+            // Copied, so that a row which the caller keeps does not keep its pack in memory.
+            Kind::Pack => pack::entries(&bytes)
+                .map(|entry| {
+                    let (key, value) = entry.ok_or_else(|| self.damaged("a broken pack", at))?;
+                    Ok((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)))
+                })
+                .collect(),
+        }
+    }
+
+    pub(super) fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit) -> Result<Page, StoreError> {
+        if span.is_empty() {
+            return Ok(Page::new());
+        }
+        let _pinned = self.pin();
+        let start = data_key(&span.start);
+        let end = span.end.as_ref().map_or_else(|| vec![DATA + 1], |end| data_key(end));
+        // The first rows of the span may lie in a pack that begins before it.
+        let mut first = match self.row(&start)? {
+            Some(_) => None,
+            None => self.pack_before(&start)?,
+        };
+        let mut rows = self.call("scan", |db| Ok(db.range(start..end)))?;
+        let stored = std::iter::from_fn(|| {
+            let forward = order == Order::Forward;
+            if forward && let Some(first) = first.take() {
+                return Some(Ok(first));
+            }
+            let row = self.call("scan", |_| {
+                let row = if forward { rows.next() } else { rows.next_back() };
+                row.transpose()
+            });
+            row.transpose().or_else(|| first.take().map(Ok))
+        });
+        let within = |key: &[u8]| *key >= *span.start && span.end.as_ref().is_none_or(|end| *key < **end);
+        let rows = stored.flat_map(|stored| {
+            let unfolded = stored.and_then(|(at, row)| {
+                self.access_again(&at, SCANNED)?;
+                self.unfold(&at, &row)
+            });
+            let (rows, error) = match unfolded {
+                Ok(mut rows) => {
+                    rows.retain(|(key, _)| within(key));
+                    if order == Order::Backward {
+                        rows.reverse();
+                    }
+                    (rows, None)
+                }
+                Err(error) => (Vec::new(), Some(Err(error))),
+            };
+            rows.into_iter().map(Ok).chain(error)
+        });
+        fill_page(rows, limit)
+    }
+}
