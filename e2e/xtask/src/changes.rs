@@ -1,6 +1,6 @@
 //! Says whether the files of a check have changed since it last passed on this machine.
 //!
-//! SQL and the pages for browsers take long to build, and few changes touch them.
+//! Some checks take long, and few changes touch what they check.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,56 @@ pub(crate) struct Scope {
     name: &'static str,
     /// Files and folders of the checkout, as git's pathspecs.
     paths: &'static [&'static str],
+    /// Whether the first run on a machine leaves the check to the second. The first one builds for an hour, and CI ends a run
+    /// after 90 minutes.
+    pub(crate) skips_first_run: bool,
 }
+
+/// The rules, and their tests.
+pub(crate) const ALERT_RULES: Scope = Scope {
+    name: "alert-rules",
+    paths: &["charts/althing/rules"],
+    skips_first_run: false,
+};
+
+/// The simulator and all that it runs. With the same files and the same seed, its tests do exactly the same again.
+pub(crate) const SIMULATOR: Scope = Scope {
+    name: "simulator",
+    paths: &[
+        "Cargo.toml",
+        "Cargo.lock",
+        "node/auth",
+        "node/fsync",
+        "node/raft",
+        "node/routing",
+        "node/shard",
+        "node/sim",
+        "node/slots",
+        "node/store",
+        "node/wal",
+    ],
+    skips_first_run: false,
+};
+
+/// The operator, the API by which it steers members, what installs it, and its tests on Kubernetes.
+pub(crate) const OPERATOR: Scope = Scope {
+    name: "operator",
+    paths: &[
+        "Cargo.lock",
+        "operator",
+        "crds",
+        "charts",
+        "manifests",
+        "node/admin",
+        "node/src/admin",
+        "e2e/cluster",
+        "e2e/src/image",
+        "e2e/src/testbed",
+        "e2e/tests/bed*",
+        "e2e/tests/kubernetes",
+    ],
+    skips_first_run: true,
+};
 
 /// `althing-sql`, the crates that it is built from, and its tests.
 pub(crate) const SQL: Scope = Scope {
@@ -38,6 +87,7 @@ pub(crate) const SQL: Scope = Scope {
         "node/slots",
         "node/store",
     ],
+    skips_first_run: true,
 };
 
 /// The page, the crates of the simulator, and its tests.
@@ -60,6 +110,7 @@ pub(crate) const PLAYGROUND: Scope = Scope {
         "node/store",
         "node/wal",
     ],
+    skips_first_run: true,
 };
 
 /// The page, what serves it, and its tests.
@@ -72,7 +123,20 @@ pub(crate) const ADMIN_PAGE: Scope = Scope {
         "playground/edge",
         "e2e/*browser*",
     ],
+    skips_first_run: true,
 };
+
+/// Whether no check has left a record in this cache yet.
+///
+/// # Errors
+/// The cache cannot be created.
+pub(crate) fn is_first_run() -> Result<bool> {
+    Ok(!records()?.exists())
+}
+
+fn records() -> Result<PathBuf> {
+    Ok(paths::cache()?.join("passed"))
+}
 
 impl Scope {
     /// Reads its files, except those that git ignores.
@@ -80,7 +144,7 @@ impl Scope {
     /// # Errors
     /// The checkout is not a git repository, or the cache cannot be created.
     pub(crate) fn inputs(&self) -> Result<Inputs> {
-        let record = paths::cache()?.join("passed").join(self.name);
+        let record = records()?.join(self.name);
         Inputs::within(paths::checkout(), record, &[&COMMON, self.paths].concat())
     }
 }
@@ -139,6 +203,32 @@ impl Inputs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_path_of_a_scope_names_some_file() {
+        for scope in [&ALERT_RULES, &SIMULATOR, &OPERATOR, &SQL, &PLAYGROUND, &ADMIN_PAGE] {
+            for path in scope.paths {
+                let inputs = Inputs::within(paths::checkout(), PathBuf::new(), &[path]).unwrap();
+                assert!(!inputs.listing.is_empty(), "{path} of {}", scope.name);
+            }
+        }
+    }
+
+    #[test]
+    fn the_scope_of_the_simulator_has_every_crate_that_it_is_built_from() {
+        for folder in SIMULATOR.paths.iter().filter(|path| path.starts_with("node/")) {
+            let manifest = fs::read_to_string(paths::checkout().join(folder).join("Cargo.toml")).unwrap();
+            let used = manifest
+                .lines()
+                .filter_map(|line| line.strip_prefix("althing-")?.split(' ').next());
+            for name in used {
+                assert!(
+                    SIMULATOR.paths.contains(&&*format!("node/{name}")),
+                    "{name} of {folder}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn a_check_runs_again_after_a_file_of_its_folders_has_changed_come_or_gone() {

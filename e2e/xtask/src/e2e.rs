@@ -35,12 +35,34 @@ const BED_CORES: usize = 2;
 /// gaps. A busy bed takes a core, so the other modules would lengthen the gaps that the first bed's tests measure.
 const BESIDE: [&str; 4] = ["e_bad_input::", "i_surroundings::", "m_charts::", "m_lost_data::"];
 
+/// The scenarios that a change of the members alone is most likely to break: installation, faults, metrics, shards, a full
+/// volume, and Kubernetes' own state. Each is a part of a test's name.
+const OF_MEMBERS: [&str; 7] = [
+    "a_install::",
+    "c_faults::with_four_shards_a_killed",
+    "c_faults::with_four_shards_a_leader_cut_off",
+    "f_observability::",
+    "g_shards::",
+    "h_upkeep::a_full_volume",
+    NEEDS_ALTHING,
+];
+
 #[derive(Args, Default)]
 pub(crate) struct Options {
-    /// Run only tests whose name contains this.
-    filter: Option<String>,
+    /// Run only tests whose name contains one of these.
+    filters: Vec<String>,
     #[command(flatten)]
     storage: Storage,
+}
+
+impl Options {
+    /// Only the scenarios of [`OF_MEMBERS`].
+    pub(crate) fn of_members() -> Self {
+        Self {
+            filters: OF_MEMBERS.map(str::to_owned).into(),
+            ..Self::default()
+        }
+    }
 }
 
 /// A test program, and the tests in it that are to run.
@@ -50,7 +72,7 @@ struct Program {
     tests: Vec<String>,
 }
 
-/// Builds everything, boots a bed for each kind of store, runs the tests that match the filter, and removes the beds. The
+/// Builds everything, boots a bed for each kind of store, runs the tests that match a filter, and removes the beds. The
 /// report has the time of each test, the longest first.
 ///
 /// # Errors
@@ -62,7 +84,7 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
     let binaries = Binaries::build()?;
     let built = test_programs::build()?;
     let images = image::of_tests(&built.folder)?;
-    let programs = programs(&built, options.filter.as_deref())?;
+    let programs = programs(&built, &options.filters)?;
     let mut beds = vec![Store::Etcd, Store::Althing];
     beds.retain(|store| !choose(&programs, *store, asked).is_empty());
     if beds.is_empty() {
@@ -229,13 +251,13 @@ impl Stopwatch {
     }
 }
 
-/// The programs of [`TARGETS`], with their tests whose name contains `filter`.
-fn programs(built: &Build, filter: Option<&str>) -> Result<Vec<Program>> {
+/// The programs of [`TARGETS`], with their tests whose name contains one of `filters`; all, if there is none.
+fn programs(built: &Build, filters: &[String]) -> Result<Vec<Program>> {
     let programs = TARGETS.into_iter().map(|target| {
         let found = built.programs.iter().find(|program| program.target == target);
         let found =
             found.ok_or_else(|| Error::refused(format!("there is no test program `{target}`"), "see e2e/tests"))?;
-        let listed = run_program(Command::new(&found.path).args(["--ignored", "--list"]).args(filter))?;
+        let listed = run_program(Command::new(&found.path).args(["--ignored", "--list"]).args(filters))?;
         Ok(Program {
             target,
             path: found.path.clone(),
@@ -362,6 +384,16 @@ mod tests {
         assert_eq!(chosen(Store::Althing, Some(Store::Althing)), ["a::b", "j_storage::c"]);
         assert!(chosen(Store::Etcd, Some(Store::Althing)).is_empty());
         assert_eq!(chosen(Store::Etcd, Some(Store::Etcd)), ["a::b"]);
+    }
+
+    #[test]
+    fn each_scenario_of_the_members_exists() {
+        for filter in OF_MEMBERS {
+            let (module, test) = filter.split_once("::").unwrap();
+            let file = paths::checkout().join(format!("e2e/tests/kubernetes/{module}.rs"));
+            let source = std::fs::read_to_string(file).unwrap();
+            assert!(source.contains(&format!("fn {test}")), "{filter}");
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use clap::Args;
 use comfy_table::{Cell, Table, presets::UTF8_NO_BORDERS};
 
 use crate::bench::instructions;
-use crate::changes::{self, Scope};
+use crate::changes::{self, Inputs, Scope};
 use crate::test_programs::{self, Build, Lane, Report};
 use crate::{browser, codegen, e2e, manifests, playground, sql, tool};
 
@@ -30,6 +30,9 @@ pub(crate) struct Options {
     /// Where all random tests start: a number, or `new` for a seed that is drawn and printed. Each run has the same one otherwise
     #[arg(long)]
     seed: Option<Seed>,
+    /// Also run the long checks whose files have not changed since they passed here, and those that a first run leaves out
+    #[arg(long)]
+    all: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -53,6 +56,16 @@ impl FromStr for Seed {
 }
 
 impl Options {
+    fn breadth(&self) -> Breadth {
+        if self.all {
+            Breadth::All
+        } else if changes::is_first_run().unwrap_or(true) {
+            Breadth::First
+        } else {
+            Breadth::Changed
+        }
+    }
+
     fn seed(&self) -> u64 {
         match self.seed {
             None => USUAL_SEED,
@@ -84,6 +97,7 @@ struct Check {
 struct Run {
     /// Of random tests.
     seed: u64,
+    breadth: Breadth,
     /// The closing lines of test runners.
     summaries: Vec<String>,
     /// Fetches and builds third-party programs while the first checks compile ours, because both often leave a core idle.
@@ -91,9 +105,60 @@ struct Run {
     /// Builds SQL and the playground, if they have changed. This and the next two run [`in_spare_time`].
     ahead: Option<JoinHandle<()>>,
     /// Runs the simulator's tests.
-    simulated: Option<JoinHandle<Printed>>,
+    simulated: Option<Result<(Due, JoinHandle<Printed>), String>>,
     /// Counts the instructions of fixed work.
     counted: Option<JoinHandle<Result<Option<String>, Error>>>,
+}
+
+/// Which of the long checks run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Breadth {
+    /// As `Changed`, without those that wait for a second run.
+    First,
+    /// Those whose files have changed since they passed on this machine.
+    Changed,
+    All,
+}
+
+/// A long check that has to run, with its files as they are before it. Without git, nothing is known of them.
+struct Due(Option<Inputs>);
+
+impl Breadth {
+    /// Why a check does not run, if it does not.
+    fn spares(self, scope: &Scope, has_passed: bool) -> Option<&'static str> {
+        match self {
+            Self::First if scope.skips_first_run => Some("left to the next run, because a first run builds for long"),
+            Self::First | Self::Changed if has_passed => Some("its files have not changed since it passed here"),
+            Self::First | Self::Changed | Self::All => None,
+        }
+    }
+
+    /// The error says why the check does not run.
+    fn due(self, scope: &Scope) -> Result<Due, String> {
+        let inputs = scope.inputs().ok();
+        match self.spares(scope, inputs.as_ref().is_some_and(Inputs::have_passed)) {
+            Some(why) => Err(format!("{why}; --all runs it")),
+            None => Ok(Due(inputs)),
+        }
+    }
+
+    /// Runs a check, if it is due.
+    fn if_due(self, scope: &Scope, check: impl FnOnce() -> CheckResult) -> CheckResult {
+        match self.due(scope) {
+            Ok(due) => due.ended(check()?),
+            Err(why) => Ok(Outcome::Skipped(why)),
+        }
+    }
+}
+
+impl Due {
+    /// Notes the files of a check that has passed.
+    fn ended(self, outcome: Outcome) -> CheckResult {
+        if let (Some(inputs), Outcome::Passed) = (self.0, &outcome) {
+            inputs.note_passed()?;
+        }
+        Ok(outcome)
+    }
 }
 
 /// The results of test programs, and the lines that they have printed.
@@ -121,7 +186,11 @@ fn in_spare_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -
 
 /// Waits for work that an earlier check has begun; `None` if it did not get so far.
 fn finished<T>(work: &mut Option<JoinHandle<T>>) -> Option<T> {
-    Some(work.take()?.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    work.take().map(join)
+}
+
+fn join<T>(work: JoinHandle<T>) -> T {
+    work.join().unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 impl Run {
@@ -186,7 +255,7 @@ const CHECKS: [Check; 16] = [
     },
     Check {
         name: "alert rules",
-        run: |_| alert_rules(),
+        run: |run| run.breadth.if_due(&changes::ALERT_RULES, alert_rules),
     },
     Check {
         name: "third-party programs",
@@ -241,6 +310,7 @@ pub(crate) fn run(options: &Options) -> bool {
         .set_header(["check", "result", "time", ""]);
     let mut run = Run {
         seed: options.seed(),
+        breadth: options.breadth(),
         summaries: Vec::new(),
         third_party: None,
         ahead: None,
@@ -254,7 +324,10 @@ pub(crate) fn run(options: &Options) -> bool {
         let begun = Instant::now();
         let (result, remark) = match (check.run)(&mut run) {
             Ok(Outcome::Passed) => ("passed", String::new()),
-            Ok(Outcome::Skipped(why)) => ("skipped", why),
+            Ok(Outcome::Skipped(why)) => {
+                println!("skipped: {why}");
+                ("skipped", why)
+            }
             Err(error) => {
                 passed = false;
                 eprintln!("{error}");
@@ -353,7 +426,8 @@ fn alert_rules() -> CheckResult {
 
 fn workspace_tests(run: &mut Run) -> CheckResult {
     let built = Arc::new(test_programs::build()?);
-    run.ahead = host::is_root().then(|| in_spare_time(build_ahead));
+    let breadth = run.breadth;
+    run.ahead = host::is_root().then(|| in_spare_time(move || build_ahead(breadth)));
     run.counted = Some(in_spare_time(instructions::check));
     println!(
         "random tests start from seed {0}; `cargo xtask test --seed {0}` repeats them",
@@ -366,30 +440,41 @@ fn workspace_tests(run: &mut Run) -> CheckResult {
         ("PROPTEST_RNG_SEED", run.seed.to_string()),
         ("ALTHING_SIM_BASE", run.seed.to_string()),
     ];
-    run.simulated = Some(in_spare_time({
+    // The record says only that the usual seed has passed.
+    let due = if run.seed == USUAL_SEED {
+        breadth.due(&changes::SIMULATOR)
+    } else {
+        Ok(Due(None))
+    };
+    run.simulated = Some(due.map(|due| {
         let (built, variables) = (Arc::clone(&built), variables.clone());
-        move || run_quietly(&built, Lane::Simulated, &variables)
+        (
+            due,
+            in_spare_time(move || run_quietly(&built, Lane::Simulated, &variables)),
+        )
     }));
     run.take(built.run(Lane::Others, &variables, |line| println!("{line}"))?)
 }
 
 fn simulated_tests(run: &mut Run) -> CheckResult {
-    let report = show(finished(&mut run.simulated).ok_or(NOT_BUILT)?)?;
-    run.take(report)
+    match run.simulated.take().ok_or(NOT_BUILT)? {
+        Ok((due, running)) => due.ended(run.take(show(join(running))?)?),
+        Err(why) => Ok(Outcome::Skipped(why)),
+    }
 }
 
-fn build_ahead() {
+fn build_ahead(breadth: Breadth) {
     // Not the program's path, because building the tests may have replaced the file.
     let this = format!("/proc/{}/exe", std::process::id());
     for (scope, task) in [(&changes::SQL, "sql"), (&changes::PLAYGROUND, "playground")] {
-        if !scope.inputs().is_ok_and(|inputs| inputs.have_passed()) {
+        if breadth.due(scope).is_ok() {
             // The check builds again, and shows what fails.
             let _ = run_program(Command::new(&this).args([task, "--build"]));
         }
     }
 }
 
-/// Runs a check, unless it has passed on this machine with the same files.
+/// Runs a check that needs clients or Chromium, if it is due.
 fn if_changed(run: &mut Run, scope: &Scope, check: impl FnOnce() -> Result<(), Error>) -> CheckResult {
     if !host::is_root() {
         return Ok(Outcome::Skipped(
@@ -397,21 +482,39 @@ fn if_changed(run: &mut Run, scope: &Scope, check: impl FnOnce() -> Result<(), E
         ));
     }
     finished(&mut run.ahead);
-    // Without git, nothing is known of changes.
-    let inputs = scope.inputs().ok();
-    if inputs.as_ref().is_some_and(|inputs| inputs.have_passed()) {
-        let why = "neither it nor what it uses has changed since it passed here";
-        println!("not built and not run: {why}");
-        return Ok(Outcome::Skipped(why.to_owned()));
-    }
-    check()?;
-    inputs.map(|inputs| inputs.note_passed()).transpose()?;
-    Ok(Outcome::Passed)
+    run.breadth.if_due(scope, || Ok(check().map(|()| Outcome::Passed)?))
 }
 
 fn end_to_end(run: &mut Run) -> CheckResult {
     if !host::is_root() {
         return Ok(Outcome::Skipped("needs root: namespaces, mounts, cgroups".to_owned()));
     }
-    run.take(e2e::run(&e2e::Options::default())?)
+    match run.breadth.due(&changes::OPERATOR) {
+        Ok(due) => due.ended(run.take(e2e::run(&e2e::Options::default())?)?),
+        Err(why) => {
+            run.take(e2e::run(&e2e::Options::of_members())?)?;
+            Ok(Outcome::Skipped(format!(
+                "the members' scenarios passed. The operator's: {why}"
+            )))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_check_runs_if_its_files_have_changed_or_all_are_asked_for_and_some_wait_for_a_second_run() {
+        for (breadth, has_passed, expected) in [
+            (Breadth::First, false, [true, false]),
+            (Breadth::Changed, false, [true, true]),
+            (Breadth::Changed, true, [false, false]),
+            (Breadth::All, true, [true, true]),
+        ] {
+            let runs =
+                [&changes::SIMULATOR, &changes::OPERATOR].map(|scope| breadth.spares(scope, has_passed).is_none());
+            assert_eq!(runs, expected, "{breadth:?}, passed: {has_passed}");
+        }
+    }
 }
