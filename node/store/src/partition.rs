@@ -173,7 +173,8 @@ impl Span {
     /// Whether a partition key lies in it.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
-        *self.start <= *key && self.end.as_ref().is_none_or(|end| *key < **end)
+        // With AVX-512, glibc's `memcmp` takes over 100 ns for an empty slice, whose address is not mapped.
+        (self.start.is_empty() || *self.start <= *key) && self.end.as_ref().is_none_or(|end| *key < **end)
     }
 
     /// Whether it is the whole keyspace.

@@ -4,6 +4,7 @@ mod key_map;
 mod keys;
 mod loader;
 mod sums;
+mod tournament;
 mod unsorted;
 
 use crate::mvcc::layout::{ROW_KEY_BYTES, Row, RowId, RowLocation, SUB_MAX};

@@ -4,6 +4,7 @@
 //! keys in one allocation, and knows how many of them exist. So a range counts its keys page by page: every answer of
 //! etcd's API has that count, and a client that lists a million keys asks for it two thousand times.
 
+use super::tournament::Tournament;
 use super::{Bounds, Change, History};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
@@ -58,6 +59,13 @@ impl Page {
             }
         }
         Err(low)
+    }
+
+    /// Touches each cache line of the page now, so that the loads from memory overlap. A merge would wait for one after another.
+    fn prefetch(&self) {
+        let keys = self.bytes.iter().step_by(64).map(|byte| i64::from(*byte));
+        let heads = self.histories.iter().map(|history| history.head.version);
+        std::hint::black_box(keys.chain(heads).fold(0, |all, read| all ^ read));
     }
 
     /// Number of keys before `key`.
@@ -363,19 +371,11 @@ impl KeyMap {
 
     /// As `merged`, key by key. Each key is copied once, however many maps there are.
     fn interleaved(mut drains: Vec<Drain>, mut join: impl FnMut(&[u8], &mut History, History)) -> Self {
-        // The drains that have keys left. The last one has the next key; of equal keys, the earliest map's comes first.
-        let mut turns = Vec::with_capacity(drains.len());
-        let line_up = |turns: &mut Vec<usize>, drains: &[Drain], number: usize| {
-            if let key @ Some(_) = drains[number].key() {
-                let at = turns.partition_point(|other| (drains[*other].key(), *other) > (key, number));
-                turns.insert(at, number);
-            }
-        };
-        (0..drains.len()).for_each(|number| line_up(&mut turns, &drains, number));
+        let mut tournament = Tournament::new(drains.len(), |number| drains[number].key());
         let mut map = InOrder::default();
-        while let Some(number) = turns.pop() {
+        while let Some(number) = tournament.winner() {
             drains[number].take(|key, history| map.push(key, history, &mut join));
-            line_up(&mut turns, &drains, number);
+            tournament.replay(map.last.key(map.last.len() - 1), |number| drains[number].key());
         }
         map.finish()
     }
@@ -507,6 +507,7 @@ impl Drain {
         self.at += 1;
         if self.at == page.len() {
             (self.page, self.at) = (self.rest.next(), 0);
+            self.page.iter().for_each(Page::prefetch);
         }
         result
     }

@@ -9,8 +9,8 @@ use super::{ALL, Index};
 use crate::mvcc::layout::{Row, RowLocation};
 use crate::ops::Partitioning;
 
-/// Bytes of the rows that are sorted into a small index: some 32,000 rows, which the second or third cache of a processor holds.
-const RUN_BYTES: usize = 3 << 20;
+/// Bytes of the rows that are sorted into a small index: some 12,000 rows, which the second cache of a processor holds.
+const RUN_BYTES: usize = 1 << 20;
 /// The same for each slot that has keys, if that is more: a slot's map takes a KiB in each index, however few keys it has.
 const SLOT_RUN_BYTES: usize = 3 << 10;
 /// Small indexes that are merged at once. A merge costs most for copying keys, so few wide ones are the cheapest, as long as
