@@ -262,7 +262,7 @@ impl<P: Platform> LocalReplicas<P> {
         }
     }
 
-    /// Reads one range; a single key on this thread, unless the store is locked for longer.
+    /// Reads one range; a single key on this thread, unless the store is locked for longer or the value is not in memory.
     ///
     /// # Errors
     /// As of [`LocalReplicas::read`].

@@ -52,6 +52,9 @@ pub enum StoreError {
         /// The panic's message.
         message: String,
     },
+    /// A value is not in memory, and the caller has asked not to wait for the disk.
+    #[error("a value must be read from the disk; read it on a thread that may wait")]
+    WouldWait,
     /// Another process has the store open.
     #[error("{dir} is in use by another process; stop that process first")]
     Locked {
@@ -160,6 +163,7 @@ impl StoreError {
             | Self::Corrupt { .. }
             | Self::Unreadable { .. } => true,
             Self::Io { .. }
+            | Self::WouldWait
             | Self::Locked { .. }
             | Self::Version { .. }
             | Self::OutOfOrder { .. }
@@ -182,6 +186,7 @@ impl StoreError {
             Self::Engine { .. }
             | Self::Damaged { .. }
             | Self::Panicked { .. }
+            | Self::WouldWait
             | Self::Locked { .. }
             | Self::Version { .. }
             | Self::Corrupt { .. }

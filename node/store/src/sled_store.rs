@@ -10,7 +10,7 @@
 //! 2. What sled takes for durable is durable: `althing_fsync` replaces `sync_file_range` by fdatasync. sled's order of
 //!    writes relies on that, and so does the moment at which it reuses a segment of its file; without it, a power cut
 //!    between two of our syncs left databases that opened as empty ones. What an earlier process wrote is synced before
-//!    sled reads it. A failed sync ends the process, and the next one reads what the disk has, not what the page cache
+//!    sled reads it. A failed sync of sled ends the process, and the next one reads what the disk has, not what the page cache
 //!    still shows. sled's own flusher is off: a flush follows each [`FLUSH_BYTES`] applied, and each `checkpoint`.
 //! 3. One tree, and one batch per apply, which includes the applied record. Nothing spans trees.
 //! 4. If `open` fails or panics, the directory moves into quarantine and the store starts empty: the WAL and snapshots
@@ -53,11 +53,12 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use value_log::Wait;
 use write::Role;
 
-/// Largest value or pack that stays in sled. In the value log, a smaller one would leave most of a page empty if it were
-/// alone in its batch. sled keeps a leaf of up to 20 rows as one record, and makes blob files of records above 128 KiB.
-pub const INLINE_BYTES_MAX: usize = 2 << 10;
+/// Largest value or pack that may stay in sled. sled keeps a leaf of up to 20 rows (16, plus what a merge of leaves may add)
+/// as one log record, and records above 128 KiB become blob files: 20 rows of 6 KiB with their keys stay below.
+pub const INLINE_BYTES_MAX: usize = 6 << 10;
 
 /// Most weight that one batch should have: readers and the next batch wait for it.
 pub const BATCH_BYTES: usize = 128 << 10;
@@ -107,7 +108,7 @@ pub enum Opened {
 
 /// One sled database of a node; all its groups share it.
 #[derive(Clone)]
-pub struct SledStore(Arc<Inner>);
+pub struct SledStore(Arc<Inner>, Wait);
 
 struct Inner {
     dir: PathBuf,
@@ -258,7 +259,7 @@ impl SledStore {
             defragmenting: Mutex::new(()),
             _lock: lock,
         };
-        Ok((Self(Arc::new(inner)), opened))
+        Ok((Self(Arc::new(inner), Wait::Yes), opened))
     }
 
     /// Moves away a store that turned out to be unusable after it was opened (in `Mvcc::open`, or by the check of rule
@@ -429,12 +430,26 @@ impl SledStore {
 impl StateStore for SledStore {
     const READS_AHEAD: bool = true;
 
+    /// sled itself still waits for a leaf that its cache lacks. Its rows are small, so that is rare.
+    fn without_waiting(&self) -> Self {
+        Self(Arc::clone(&self.0), Wait::No)
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.call(&self.current(), "read", |database| database.get(key))
+        self.call(&self.current(), "read", |database| database.get(key, self.1))
     }
 
     fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit) -> Result<Page, StoreError> {
-        self.call(&self.current(), "scan", |database| database.scan(span, order, limit))
+        let copy = |_: &Bytes, part: &[u8]| Bytes::copy_from_slice(part);
+        self.call(&self.current(), "scan", |database| {
+            database.scan(span, order, limit, copy)
+        })
+    }
+
+    fn scan_uncopied(&self, span: &KeySpan, limit: PageLimit) -> Result<Page, StoreError> {
+        self.call(&self.current(), "scan", |database| {
+            database.scan(span, Order::Forward, limit, Bytes::slice_ref)
+        })
     }
 
     fn apply(&self, batch: Batch) -> Result<(), StoreError> {

@@ -38,17 +38,6 @@ impl Batch {
         self.0.push(BatchOp::Run(rows.into_iter().collect()));
     }
 
-    /// Bytes of the keys and values that it puts.
-    #[must_use]
-    pub fn put_bytes(&self) -> usize {
-        let bytes = self.0.iter().map(|op| match op {
-            BatchOp::Put(key, value) => key.len() + value.len(),
-            BatchOp::Run(rows) => rows.iter().map(|(key, value)| key.len() + value.len()).sum(),
-            BatchOp::Delete(_) => 0,
-        });
-        bytes.sum()
-    }
-
     /// Adds a removal.
     pub fn delete(&mut self, key: impl Into<Bytes>) {
         self.0.push(BatchOp::Delete(key.into()));
@@ -123,6 +112,12 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// simulator must have none.
     const READS_AHEAD: bool = false;
 
+    /// A handle for a thread that must not wait. Its `get` may answer [`StoreError::WouldWait`] instead of reading the disk.
+    #[must_use]
+    fn without_waiting(&self) -> Self {
+        self.clone()
+    }
+
     /// Reads one key.
     ///
     /// # Errors
@@ -134,6 +129,14 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// # Errors
     /// If the engine fails.
     fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit) -> Result<Page, StoreError>;
+
+    /// As `scan` forward, for a caller that keeps no row for long: a row may keep its neighbours in memory.
+    ///
+    /// # Errors
+    /// If the engine fails.
+    fn scan_uncopied(&self, span: &KeySpan, limit: PageLimit) -> Result<Page, StoreError> {
+        self.scan(span, Order::Forward, limit)
+    }
 
     /// Applies a batch.
     ///

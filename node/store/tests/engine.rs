@@ -229,7 +229,7 @@ fn a_damaged_store_goes_into_quarantine_and_an_empty_one_takes_its_place() {
 fn with_a_large_value() -> (tempfile::TempDir, std::path::PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = sled(dir.path());
-    store.apply(batch(&[("a", &[7; 5_000])], &[])).unwrap();
+    store.apply(batch(&[("a", &[7; 7_000])], &[])).unwrap();
     store.checkpoint().unwrap();
     let values = dir.path().join("sled/values");
     (dir, values)
@@ -250,7 +250,7 @@ fn a_store_whose_value_log_is_cut_off_or_gone_goes_into_quarantine() {
 fn a_changed_byte_of_the_value_log_is_never_read_as_a_value() {
     let (dir, values) = with_a_large_value();
     let mut changed = std::fs::read(&values).unwrap();
-    changed[4_999] = 8;
+    changed[6_999] = 8;
     std::fs::write(&values, changed).unwrap();
     let (store, _) = sled(dir.path());
     let scanned = store.scan(&KeySpan::prefix(b""), Order::Forward, PageLimit::WALK);
@@ -260,15 +260,30 @@ fn a_changed_byte_of_the_value_log_is_never_read_as_a_value() {
 }
 
 #[test]
+fn a_read_that_must_not_wait_gets_the_value_or_is_told_so_and_never_finds_nothing() {
+    let (dir, values) = with_a_large_value();
+    let (store, _) = sled(dir.path());
+    let value = Some(Bytes::from(vec![7; 7_000]));
+    althing_fsync::forget(&std::fs::File::open(values).unwrap());
+    // A file system in memory forgets nothing, and some cannot tell whether a read would wait.
+    match store.without_waiting().get(b"a") {
+        Err(error) => assert!(matches!(error, StoreError::WouldWait), "{error}"),
+        Ok(found) => assert_eq!(found, value),
+    }
+    assert_eq!(store.get(b"a").unwrap(), value);
+    assert_eq!(store.without_waiting().get(b"a").unwrap(), value);
+}
+
+#[test]
 fn after_a_restart_new_values_take_the_pages_of_removed_ones_and_of_no_others() {
     let (dir, values) = with_a_large_value();
-    for change in [batch(&[("b", &[8; 5_000])], &["a"]), batch(&[("c", &[9; 5_000])], &[])] {
+    for change in [batch(&[("b", &[8; 7_000])], &["a"]), batch(&[("c", &[9; 7_000])], &[])] {
         let (store, _) = sled(dir.path());
         store.apply(change).unwrap();
         store.checkpoint().unwrap();
         assert_eq!(std::fs::metadata(&values).unwrap().len(), 4 * 4_096);
     }
-    let expected = [("b", 8), ("c", 9)].map(|(key, byte)| (bytes(key), Bytes::from(vec![byte; 5_000])));
+    let expected = [("b", 8), ("c", 9)].map(|(key, byte)| (bytes(key), Bytes::from(vec![byte; 7_000])));
     assert_eq!(rows(&sled(dir.path()).0), expected);
 }
 

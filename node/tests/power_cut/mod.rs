@@ -70,6 +70,11 @@ fn counter(client: u64) -> String {
     format!("counter/{client:02}")
 }
 
+/// The value of a counter. It is large, so that it lies in the value log, and later values take its pages after a compaction.
+fn counted(number: u64) -> String {
+    format!("{number:07000}")
+}
+
 /// A value of about 3 KiB, different for every put.
 fn value(client: u64, number: u64) -> String {
     format!("{client}.{number} ").repeat(2_900 / format!("{client}.{number} ").len() + (number % 40) as usize)
@@ -128,7 +133,7 @@ async fn load(node: &Node, trace: &Path, numbers: std::ops::Range<u64>, acks: &A
                         value: value.into(),
                         ..PutRequest::default()
                     };
-                    if number % 10 == 0 && kv.put(put(counter(client), number.to_string())).await.is_err() {
+                    if number % 10 == 0 && kv.put(put(counter(client), counted(number))).await.is_err() {
                         return;
                     }
                     if kv.put(put(key(client, number), value(client, number))).await.is_err() {
@@ -189,12 +194,15 @@ async fn record(shim: &Path, lie: &str, rounds: u64) -> Recording {
     load(&node, &trace_path, half..rounds, &acks).await;
     let begun = length();
     let revision = node.put("last", "1").await.unwrap();
-    let compact = CompactionRequest {
-        revision,
-        physical: true,
+    let compact = async {
+        let physical = true;
+        node.kv()
+            .await
+            .compact(CompactionRequest { revision, physical })
+            .await
+            .unwrap();
     };
-    node.kv().await.compact(compact).await.unwrap();
-    load(&node, &trace_path, rounds..rounds + 20, &acks).await;
+    tokio::join!(compact, load(&node, &trace_path, rounds..rounds + 20, &acks));
     let compaction = begun..length();
     let begun = length();
     let defragment = async {
@@ -348,6 +356,10 @@ async fn examine(node: &mut Node, expected: &Expected, seed: u64) -> Result<(), 
             return Err("it does not become ready".to_owned());
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    // The log could hide the damage by rebuilding the state.
+    if node.data_dir().join("state/quarantine-1").exists() {
+        return Err("the state store was damaged".to_owned());
     }
     let mut kv = node.kv().await;
     let list = RangeRequest {

@@ -167,7 +167,7 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// As of `range`.
     pub fn range_with(&self, range: &Range, locks: Locks) -> Result<RangeAnswer, StoreError> {
-        self.retry(|state, hold| self.look(state, range, locks, hold))
+        self.retry(|state, hold| self.look(&self.store, state, range, locks, hold))
     }
 
     /// As `range`, for a thread that must not wait: `None` if it would have to.
@@ -183,9 +183,12 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// As of `range`.
     pub fn try_range_with(&self, range: &Range, locks: Locks) -> Result<Option<RangeAnswer>, StoreError> {
-        match free(self.state.try_read()) {
-            Some(state) => self.look(state, range, locks, false),
-            None => Ok(None),
+        let Some(state) = free(self.state.try_read()) else {
+            return Ok(None);
+        };
+        match self.look(&self.store.without_waiting(), state, range, locks, false) {
+            Err(StoreError::WouldWait) => Ok(None),
+            found => found,
         }
     }
 
@@ -228,12 +231,13 @@ impl<S: StateStore> Mvcc<S> {
 
     /// Releases the lock, unless `hold` is set.
     fn fetching<'s>(
-        &'s self,
+        &self,
+        store: &'s S,
         state: RwLockReadGuard<'s, State>,
         hold: bool,
     ) -> (Shelf<'s, S>, Option<RwLockReadGuard<'s, State>>) {
         let shelf = Shelf {
-            store: &self.store,
+            store,
             group: self.group,
             locked: hold,
         };
@@ -244,6 +248,7 @@ impl<S: StateStore> Mvcc<S> {
     /// fetched.
     fn look(
         &self,
+        store: &S,
         state: RwLockReadGuard<'_, State>,
         range: &Range,
         locks: Locks,
@@ -263,7 +268,7 @@ impl<S: StateStore> Mvcc<S> {
             Err(error) => return Ok(Some(Err(error))),
         };
         let listed = state.list(range, revision);
-        let (shelf, _held) = self.fetching(state, hold);
+        let (shelf, _held) = self.fetching(store, state, hold);
         Ok(listed.fetch(&shelf)?.map(|result| Ok((Revision(current), result))))
     }
 
@@ -294,7 +299,7 @@ impl<S: StateStore> Mvcc<S> {
             Locks::Ignore => state.txns.settled_txn(txn, state.record.current),
             Locks::Heed | Locks::Absent => state.record.current,
         };
-        let (shelf, _held) = self.fetching(state, hold);
+        let (shelf, _held) = self.fetching(&self.store, state, hold);
         Ok(listed.fetch(&shelf)?.map(|result| Ok((Revision(current), result))))
     }
 }

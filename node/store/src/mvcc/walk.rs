@@ -2,7 +2,7 @@
 
 use crate::error::StoreError;
 use crate::mvcc::successor;
-use crate::state::{KeySpan, Order, Page, PageLimit, StateStore};
+use crate::state::{KeySpan, Page, PageLimit, StateStore};
 use bytes::Bytes;
 use std::sync::mpsc::sync_channel;
 use std::thread;
@@ -17,7 +17,7 @@ fn pages<S: StateStore>(store: &S, span: KeySpan) -> impl Iterator<Item = Result
     let mut rest = Some(span);
     std::iter::from_fn(move || {
         let span = rest.take()?;
-        let page = store.scan(&span, Order::Forward, PageLimit::WALK);
+        let page = store.scan_uncopied(&span, PageLimit::WALK);
         if let Ok(page) = &page {
             let start = successor(&page.last()?.0);
             rest = Some(KeySpan { start, ..span });
@@ -34,7 +34,7 @@ fn visit_all(
 }
 
 /// Visits the rows in order, on this thread. If the span is long and the engine [`StateStore::READS_AHEAD`], a second
-/// thread reads them meanwhile.
+/// thread reads them meanwhile. `visit` must copy what it keeps of a packed row, or the whole pack stays in memory.
 pub(crate) fn walk<S: StateStore>(
     store: &S,
     span: KeySpan,

@@ -8,6 +8,7 @@
 use super::cache::SCANNED;
 use super::database::Database;
 use super::rows::{Changes, DATA};
+use super::value_log::Wait;
 use super::write::Role;
 use super::{BATCH_BYTES, Broken, Inner, SLED_DIR, SledOptions, SledStore, io_error, remove_dir, sync_tree};
 use crate::error::StoreError;
@@ -202,7 +203,7 @@ impl Database {
             && let Some((at, row)) = self.call("scan", |_| rows.next().transpose())?
         {
             self.access_again(&at, SCANNED)?;
-            let content = self.content(&at, &row)?;
+            let content = self.content(&at, &row, Wait::Yes)?;
             bytes += at.len() + content.bytes.len();
             page.set(at.to_vec(), content.kind, content.bytes);
         }

@@ -91,6 +91,12 @@ impl Pages {
         extents
     }
 
+    /// Undoes an `allocate` whose values were never counted.
+    pub(super) fn give_back(&mut self, extents: &[Extent]) {
+        let pages: BTreeSet<usize> = extents.iter().flat_map(|extent| extent.pages()).collect();
+        self.free(&Vec::from_iter(pages));
+    }
+
     /// Takes the shortest free run of `wanted` pages, or else the longest one if it has `needed`, or else new pages.
     fn take_run(&mut self, needed: usize, wanted: usize) -> Range<usize> {
         let longest = self.by_length.last().filter(|(length, _)| *length >= needed);
@@ -195,6 +201,14 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_that_could_not_be_written_leaves_its_pages_to_the_next_one() {
+        let mut pages = Pages::default();
+        let failed = pages.allocate(&[3_000, 3_000]);
+        pages.give_back(&failed);
+        assert_eq!(add(&mut pages, &[3_000, 3_000]), failed);
+    }
+
+    #[test]
     fn counts_that_contradict_the_file_or_a_removal_are_refused() {
         assert!(Pages::load(2 * PAGE_BYTES, [(0, &[0, 1, 0][..])]).is_some());
         assert!(Pages::load(2 * PAGE_BYTES - 1, [(0, &[0, 1, 0][..])]).is_none());
@@ -208,7 +222,7 @@ mod tests {
         #[test]
         fn no_batch_gets_a_page_in_use_and_the_stored_counts_give_the_same_pages(
             batches in proptest::collection::vec(
-                (proptest::collection::vec(2_049..90_000_u32, 0..12), any::<u64>()), 1..40),
+                (proptest::collection::vec(257..90_000_u32, 0..12), any::<u64>()), 1..40),
         ) {
             let (mut pages, mut live, mut stored) = (Pages::default(), Vec::<Extent>::new(), BTreeMap::new());
             for (lens, mut dice) in batches {

@@ -3,6 +3,7 @@
 use super::cache::{READ, SCANNED};
 use super::database::Database;
 use super::rows::{Content, DATA, Kind, Stored, chunk_key, data_key, decode};
+use super::value_log::Wait;
 use crate::error::StoreError;
 use crate::mem::fill_page;
 use crate::pack;
@@ -10,6 +11,9 @@ use crate::state::{KeySpan, Order, Page, PageLimit};
 use bytes::Bytes;
 use sled::IVec;
 use std::sync::{Arc, PoisonError};
+
+/// Makes a key or value of its part of a pack.
+pub(super) type Cut = fn(&Bytes, &[u8]) -> Bytes;
 
 impl Database {
     /// While the result lives, no value is written over that a row points to from now on.
@@ -32,11 +36,11 @@ impl Database {
     }
 
     /// The caller is the writer, or has called [`Self::pin`] before it read the row.
-    pub(super) fn content(&self, at: &[u8], row: &[u8]) -> Result<Content, StoreError> {
+    pub(super) fn content(&self, at: &[u8], row: &[u8], wait: Wait) -> Result<Content, StoreError> {
         let (kind, stored) = self.decode(at, row)?;
         let bytes = match stored {
             Stored::Inline(bytes) => Bytes::copy_from_slice(bytes),
-            Stored::Logged(pointer) => self.values.read(pointer)?,
+            Stored::Logged(pointer) => self.values.read(pointer, wait)?,
             Stored::Chunked(chunks, len) => {
                 let mut value = Vec::new();
                 for number in 0..chunks {
@@ -51,16 +55,16 @@ impl Database {
         Ok(Content { kind, bytes })
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+    pub(super) fn get(&self, key: &[u8], wait: Wait) -> Result<Option<Bytes>, StoreError> {
         let _pinned = self.pin();
         let at = data_key(key);
         self.access_again(&at, READ)?;
         loop {
             let own = self.row(&at)?;
             let content = match &own {
-                Some(row) => self.content(&at, row),
+                Some(row) => self.content(&at, row, wait),
                 None => match self.pack_before(&at)? {
-                    Some((first, row)) => self.content(&first, &row),
+                    Some((first, row)) => self.content(&first, &row, wait),
                     None => return Ok(None),
                 },
             };
@@ -78,21 +82,20 @@ impl Database {
     }
 
     /// All rows that are stored in this one, with the keys as callers know them.
-    fn unfold(&self, at: &[u8], row: &[u8]) -> Result<Page, StoreError> {
-        let Content { kind, bytes } = self.content(at, row)?;
+    fn unfold(&self, at: &[u8], row: &[u8], cut: Cut) -> Result<Page, StoreError> {
+        let Content { kind, bytes } = self.content(at, row, Wait::Yes)?;
         match kind {
             Kind::Value => Ok(vec![(Bytes::copy_from_slice(&at[1..]), bytes)]),
-            // Copied, so that a row which the caller keeps does not keep its pack in memory.
             Kind::Pack => pack::entries(&bytes)
                 .map(|entry| {
                     let (key, value) = entry.ok_or_else(|| self.damaged("a broken pack", at))?;
-                    Ok((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)))
+                    Ok((cut(&bytes, key), cut(&bytes, value)))
                 })
                 .collect(),
         }
     }
 
-    pub(super) fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit) -> Result<Page, StoreError> {
+    pub(super) fn scan(&self, span: &KeySpan, order: Order, limit: PageLimit, cut: Cut) -> Result<Page, StoreError> {
         if span.is_empty() {
             return Ok(Page::new());
         }
@@ -120,7 +123,7 @@ impl Database {
         let rows = stored.flat_map(|stored| {
             let unfolded = stored.and_then(|(at, row)| {
                 self.access_again(&at, SCANNED)?;
-                self.unfold(&at, &row)
+                self.unfold(&at, &row, cut)
             });
             let (rows, error) = match unfolded {
                 Ok(mut rows) => {

@@ -6,6 +6,7 @@
 
 use super::database::Database;
 use super::rows::{Changes, Kind, Stored, data_key};
+use super::value_log::Wait;
 use super::write::CHANGE_WEIGHT;
 use crate::error::StoreError;
 use crate::pack;
@@ -87,7 +88,7 @@ impl Removal {
                 changes.remove(at);
                 return Ok(());
             }
-            let pack = database.content(&first, &row)?.bytes;
+            let pack = database.content(&first, &row, Wait::Yes)?.bytes;
             let mut last = &[][..];
             for entry in pack::entries(&pack) {
                 last = entry.ok_or_else(|| damaged(&first))?.0;

@@ -35,7 +35,13 @@ const LOGGED_PACK: u8 = 4;
 
 const CHUNK_BYTES: usize = 6 << 10;
 /// Largest pack. A read of one row reads and checks its whole pack, and a start reads one row of sled for each pack.
-const PACK_BYTES: usize = 6 << 10;
+const PACK_BYTES: usize = INLINE_BYTES_MAX;
+
+/// Largest value or pack that always stays in sled: a pointer and a system call for each read would cost more.
+const SMALL_BYTES_MAX: usize = 256;
+/// A batch with fewer bytes stays in sled, which saves a sync. A member with many shards writes many small batches, and applies
+/// no entries while it syncs.
+const LOGGED_BYTES_MIN: usize = 16 << 10;
 
 /// What a row of sled holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,10 +57,6 @@ pub(super) struct Content {
 }
 
 impl Content {
-    pub(super) fn is_inline(&self) -> bool {
-        self.bytes.len() <= INLINE_BYTES_MAX
-    }
-
     pub(super) fn inline_row(&self) -> Vec<u8> {
         match self.kind {
             Kind::Value => [&[INLINE], &self.bytes[..]].concat(),
@@ -128,6 +130,17 @@ pub(super) fn chunk_key(at: &[u8], number: u32) -> Vec<u8> {
 pub(super) struct Changes(pub(super) BTreeMap<Vec<u8>, Option<Content>>);
 
 impl Changes {
+    /// Values and packs above so many bytes go to the value log. In a small batch none do, if sled can keep them all.
+    pub(super) fn inline_bytes_max(&self) -> usize {
+        let lens = self.0.values().flatten().map(|content| content.bytes.len());
+        let larger = lens.filter(|len| *len > SMALL_BYTES_MAX);
+        if larger.clone().sum::<usize>() < LOGGED_BYTES_MIN && larger.max() <= Some(INLINE_BYTES_MAX) {
+            INLINE_BYTES_MAX
+        } else {
+            SMALL_BYTES_MAX
+        }
+    }
+
     pub(super) fn set(&mut self, at: Vec<u8>, kind: Kind, bytes: Bytes) {
         self.0.insert(at, Some(Content { kind, bytes }));
     }
@@ -157,6 +170,28 @@ impl Changes {
                 self.set(data_key(first), Kind::Pack, pack.into());
             }
             run = rest;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_uses_the_value_log_if_it_is_large_or_sled_cannot_keep_one_of_its_values() {
+        for (lens, logged) in [
+            (&[100; 1_000][..], 0),
+            (&[6_144, 6_144, 100], 0),
+            (&[6_145, 300, 100], 2),
+            (&[2_040; 250], 250),
+        ] {
+            let mut changes = Changes::default();
+            for (key, len) in (0_u32..).zip(lens) {
+                changes.put(&key.to_be_bytes(), vec![7; *len].into());
+            }
+            let most = changes.inline_bytes_max();
+            assert_eq!(lens.iter().filter(|len| **len > most).count(), logged, "{lens:?}");
         }
     }
 }

@@ -32,6 +32,30 @@ impl Pointer {
     }
 }
 
+/// Whether a read may wait for the disk.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Wait {
+    Yes,
+    No,
+}
+
+/// Fills the buffer from the kernel's cache. `Some(false)` if that lacks a part, and `None` if the file system cannot tell.
+#[cfg(target_os = "linux")]
+fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> Option<bool> {
+    use rustix::io::{Errno, ReadWriteFlags, preadv2};
+    let wanted = buffer.len();
+    match preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
+        Ok(read) => Some(read == wanted),
+        Err(Errno::AGAIN) => Some(false),
+        Err(_) => None,
+    }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<bool> {
+    None
+}
+
 pub(super) struct ValueLog {
     file: File,
     path: PathBuf,
@@ -51,9 +75,14 @@ impl ValueLog {
         Ok(self.file.metadata().map_err(io_error("measure", &self.path))?.len())
     }
 
-    pub(super) fn read(&self, Pointer { extent, checksum }: Pointer) -> Result<Bytes, StoreError> {
+    pub(super) fn read(&self, Pointer { extent, checksum }: Pointer, wait: Wait) -> Result<Bytes, StoreError> {
         let mut value = vec![0; extent.len as usize];
-        let what = match self.file.read_exact_at(&mut value, extent.offset) {
+        let read = match (read_cached(&self.file, &mut value, extent.offset), wait) {
+            (Some(true), _) => Ok(()),
+            (Some(false), Wait::No) => return Err(StoreError::WouldWait),
+            (Some(false), Wait::Yes) | (None, _) => self.file.read_exact_at(&mut value, extent.offset),
+        };
+        let what = match read {
             Ok(()) if crc32c::crc32c(&value) == checksum => return Ok(value.into()),
             Ok(()) => "has a wrong checksum",
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => "is cut off",

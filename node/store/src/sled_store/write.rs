@@ -101,17 +101,15 @@ impl Database {
         writer.free_retired(backlog::durable(&self.db));
 
         let (mut rows, mut logged, mut removed) = (Rows::default(), Vec::new(), Vec::new());
+        let inline_bytes_max = changes.inline_bytes_max();
         for (at, content) in &changes.0 {
             removed.extend(self.replace(at, &mut rows)?);
             match content {
-                Some(content) if !content.is_inline() => logged.push((&at[..], content)),
+                Some(content) if content.bytes.len() > inline_bytes_max => logged.push((&at[..], content)),
                 content => rows.set(at, content.as_ref().map(Content::inline_row)),
             }
         }
-        let added = self.log(&mut writer.pages, &logged, &mut rows)?;
-        if role == Role::InUse && !added.is_empty() {
-            self.values.sync()?;
-        }
+        let added = self.log(&mut writer.pages, &logged, role, &mut rows)?;
         let flushes = writer.unflushed > 0 && writer.unflushed + rows.weight > FLUSH_BYTES;
         if flushes {
             self.flush()?;
@@ -151,9 +149,14 @@ impl Database {
         Ok(None)
     }
 
-    /// Writes to the value log, and adds the rows that point there. After a failure the pages stay reserved, until the
-    /// next start.
-    fn log(&self, pages: &mut Pages, logged: &[(&[u8], &Content)], rows: &mut Rows) -> Result<Vec<Extent>, StoreError> {
+    /// Writes to the value log, and adds the rows that point there.
+    fn log(
+        &self,
+        pages: &mut Pages,
+        logged: &[(&[u8], &Content)],
+        role: Role,
+        rows: &mut Rows,
+    ) -> Result<Vec<Extent>, StoreError> {
         let len = |content: &Content| u32::try_from(content.bytes.len()).expect("invariant: values are below 4 GiB");
         let extents = pages.allocate(&logged.iter().map(|(_, content)| len(content)).collect::<Vec<_>>());
         let mut values = Vec::with_capacity(logged.len());
@@ -161,7 +164,13 @@ impl Database {
             rows.set(at, Some(content.logged_row(Pointer::new(extent, &content.bytes))));
             values.push((extent, &content.bytes));
         }
-        self.values.write(&values)?;
+        let syncs = role == Role::InUse && !values.is_empty();
+        let written = self
+            .values
+            .write(&values)
+            .and_then(|()| if syncs { self.values.sync() } else { Ok(()) });
+        // The import of a snapshot tries again after a failure.
+        written.inspect_err(|_| pages.give_back(&extents))?;
         Ok(extents)
     }
 }
@@ -171,6 +180,7 @@ mod tests {
     use super::*;
     use crate::SledOptions;
     use crate::sled_store::rows::data_key;
+    use crate::sled_store::value_log::Wait;
     use bytes::Bytes;
 
     const VALUE_BYTES: usize = 8 << 10;
@@ -198,7 +208,10 @@ mod tests {
         let (pinned, at) = (database.pin(), data_key(b"key"));
         let row = database.row(&at).unwrap().unwrap();
         assert_eq!([5, 6, 7].map(|byte| overwrite(&database, byte)), [2, 3, 4]);
-        assert_eq!(database.content(&at, &row).unwrap().bytes, vec![4; VALUE_BYTES]);
+        assert_eq!(
+            database.content(&at, &row, Wait::Yes).unwrap().bytes,
+            vec![4; VALUE_BYTES]
+        );
 
         drop(pinned);
         assert_eq!([8, 9, 10].map(|byte| overwrite(&database, byte)), [4, 4, 4]);
@@ -224,7 +237,7 @@ mod tests {
         database.db.insert(&at, &[1, 0x58, 0x1b, 0, 0]).unwrap();
         database.db.insert(b"ckey\0\0\0\0", &value[..6_144]).unwrap();
         database.db.insert(b"ckey\0\0\0\x01", &value[6_144..]).unwrap();
-        assert_eq!(database.get(b"key").unwrap().unwrap(), value);
+        assert_eq!(database.get(b"key", Wait::Yes).unwrap().unwrap(), value);
 
         let mut changes = Changes::default();
         changes.remove(at);
