@@ -1,6 +1,6 @@
 //! The state store's file in proportion to what it holds.
 //!
-//! sled uses freed parts of its file again and hardly ever gives them back. So a member copies what is live into a new
+//! sled and the value log use freed parts of their files again, and hardly ever give them back. So a member copies what is live into a new
 //! file when the old one has become many times as large, and when it is short of space as soon as that gives some back;
 //! clients can ask for it too (etcd's
 //! `defrag`). [`Fill::is_due`] decides; the rest of this module does it.
@@ -24,12 +24,12 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// A file below this is left alone: it costs less than the copies would.
 const FILE_BYTES_MIN: u64 = 32 << 20;
-/// So many times what is live a file may be. sled keeps its parts half full on average, and what waits for a compaction
+/// Percent of what is live that the files may take. sled keeps its parts half full on average, and what waits for a compaction
 /// comes and goes.
-const FILE_TIMES: u64 = 4;
+const FILE_PERCENT: u64 = 400;
 /// The same of a member that is short of space.
 const SHORT_BYTES_MIN: u64 = 8 << 20;
-const SHORT_TIMES: u64 = 2;
+const SHORT_PERCENT: u64 = 150;
 /// After a copy that a member made by itself, so many times as long as it took none is made, and no less than
 /// `REST_MIN`.
 const REST_TIMES: u32 = 10;
@@ -52,12 +52,18 @@ impl Fill {
     /// Whether the file should be copied now.
     #[must_use]
     pub(crate) fn is_due(self, short_of_space: bool) -> bool {
-        let (least, times) = if short_of_space {
-            (SHORT_BYTES_MIN, SHORT_TIMES)
+        let (least, percent) = if short_of_space {
+            (SHORT_BYTES_MIN, SHORT_PERCENT)
         } else {
-            (FILE_BYTES_MIN, FILE_TIMES)
+            (FILE_BYTES_MIN, FILE_PERCENT)
         };
-        self.on_disk >= least && self.on_disk >= times * self.in_use
+        self.on_disk >= least && 100 * self.on_disk >= percent * self.in_use
+    }
+
+    /// Whether a copy would give little back, because the last one came out as `copy`. Small rows stay in sled, which needs twice
+    /// their bytes however new it is.
+    fn is_as_tight_as(self, copy: Self) -> bool {
+        4 * self.on_disk <= 5 * copy.on_disk && 5 * self.in_use >= 4 * copy.in_use
     }
 }
 
@@ -244,7 +250,7 @@ impl Defragmenter {
 
     /// Copies the file whenever it is due, for as long as the node runs.
     pub(crate) async fn keep_in_proportion(self: Arc<Self>) {
-        let mut rested = self.clock.instant();
+        let (mut rested, mut last_copy) = (self.clock.instant(), Fill::default());
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let Some(Ok(on_disk)) = self.engine().map(|engine| engine.size_on_disk()) else {
@@ -255,9 +261,13 @@ impl Defragmenter {
                 continue;
             };
             let (started, in_use) = (self.clock.instant(), self.in_use());
-            if started >= rested && (Fill { on_disk, in_use }).is_due(self.volume.short_of_space()) {
+            let fill = Fill { on_disk, in_use };
+            if started >= rested && fill.is_due(self.volume.short_of_space()) && !fill.is_as_tight_as(last_copy) {
                 // It says itself what came of it; what was in its way may have changed next time.
-                let _ = self.run(turn, Pace::Gentle).await;
+                if let Ok(done) = self.run(turn, Pace::Gentle).await {
+                    let (on_disk, in_use) = (done.after, self.in_use());
+                    last_copy = Fill { on_disk, in_use };
+                }
                 let ended = self.clock.instant();
                 rested = ended + (ended.duration_since(started) * REST_TIMES).max(REST_MIN);
             }
@@ -272,14 +282,25 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
+    fn a_file_is_copied_again_only_after_it_has_grown_or_lost_rows() {
+        let fill = |on_disk, in_use| Fill { on_disk, in_use };
+        let later = [fill(210, 100), fill(260, 100), fill(200, 70)];
+        assert_eq!(
+            later.map(|now| now.is_as_tight_as(fill(200, 100))),
+            [true, false, false]
+        );
+        assert!(!fill(210, 100).is_as_tight_as(Fill::default()));
+    }
+
+    #[test]
     fn a_file_is_copied_when_it_is_many_times_what_is_live() {
         for (on_disk, in_use, short, expected, why) in [
             (1_300, 12, false, true, "after a burst"),
             (31, 0, false, false, "it is small"),
             (300, 100, false, false, "three times is sled's own way"),
             (400, 100, false, true, "four times is not"),
-            (300, 100, true, true, "the volume is full"),
-            (190, 100, true, false, "it would give little back"),
+            (160, 100, true, true, "the volume is full"),
+            (140, 100, true, false, "it would give little back"),
             (10, 0, true, true, "little is much on a full volume"),
         ] {
             let fill = Fill {
