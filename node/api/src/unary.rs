@@ -191,6 +191,7 @@ impl Gathered {
             self.first = data;
         } else {
             if self.rest.is_empty() {
+                self.rest.reserve(self.first.len() + data.len());
                 self.rest.extend_from_slice(&std::mem::take(&mut self.first));
             }
             self.rest.extend_from_slice(&data);

@@ -265,25 +265,23 @@ fn checksum(kind: u8, body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&[kind]), body)
 }
 
-fn seal(kind: u8, write: impl FnOnce(&mut BytesMut)) -> Bytes {
-    let mut out = BytesMut::new();
-    seal_to(&mut out, kind, write);
-    out.freeze()
-}
-
 /// Appends a frame; `write` appends its body.
 fn seal_to(out: &mut BytesMut, kind: u8, write: impl FnOnce(&mut BytesMut)) {
     let start = out.len();
-    let body = start + HEADER_BYTES;
     out.put_bytes(0, HEADER_BYTES);
     write(out);
-    let len = out.len() - body;
+    fill_header(kind, &mut out[start..]);
+}
+
+/// Writes the header of a frame into the room before its body.
+fn fill_header(kind: u8, frame: &mut [u8]) {
+    let (mut header, body) = frame.split_at_mut(HEADER_BYTES);
+    let len = body.len();
     assert!(
         len <= BODY_BYTES_MAX,
         "invariant: frames are built under the limit, this one has {len} bytes"
     );
-    let crc = checksum(kind, &out[body..]);
-    let mut header = &mut out[start..body];
+    let crc = checksum(kind, body);
     header.put_u32_le(u32::try_from(len).expect("invariant: under BODY_BYTES_MAX"));
     header.put_u32_le(crc);
     header.put_u8(kind);
@@ -365,37 +363,46 @@ impl Frame {
     }
 }
 
+/// Room with which a frame begins: that of a few messages without entries.
+const SMALL_FRAME_BYTES: usize = 128;
+
 /// Packs messages into as few frames as the limits allow, in order. Returns the frames and the number of messages left
 /// out because one alone exceeds the limit. Raft tolerates their loss, and the limits on entries prevent it.
 #[must_use]
 pub fn messages_to_frames(messages: &[Message]) -> (Vec<Bytes>, usize) {
     let mut frames = Vec::new();
     let mut too_long = 0;
-    let mut body = BytesMut::new();
-    let mut close = |body: &mut BytesMut| {
-        if !body.is_empty() {
-            frames.push(seal(MESSAGES, |out| out.unsplit(body.split())));
+    // Messages are encoded behind room for the header, so that their entries are copied only once.
+    let mut frame = BytesMut::new();
+    let mut close = |mut frame: BytesMut| {
+        if frame.len() > HEADER_BYTES {
+            fill_header(MESSAGES, &mut frame);
+            frames.push(frame.freeze());
         }
     };
     let mut rest = messages;
     while !rest.is_empty() {
-        let start = body.len();
+        if frame.is_empty() {
+            frame.reserve(SMALL_FRAME_BYTES);
+            frame.put_bytes(0, HEADER_BYTES);
+        }
+        let start = frame.len();
         let (piece, others) = rest.split_at(together(rest));
         rest = others;
-        encode_piece(piece, &mut body);
-        if body.len() - start > BODY_BYTES_MAX {
-            body.truncate(start);
+        encode_piece(piece, &mut frame);
+        if frame.len() - start > BODY_BYTES_MAX {
+            frame.truncate(start);
             too_long += 1;
-        } else if body.len() > BODY_BYTES_MAX {
-            let last = body.split_off(start);
-            close(&mut body);
-            body = last;
+        } else if frame.len() - HEADER_BYTES > BODY_BYTES_MAX {
+            let last = frame.split_off(start);
+            close(std::mem::replace(&mut frame, BytesMut::zeroed(HEADER_BYTES)));
+            frame.extend_from_slice(&last);
         }
-        if body.len() >= BODY_BYTES_TARGET {
-            close(&mut body);
+        if frame.len() - HEADER_BYTES >= BODY_BYTES_TARGET {
+            close(std::mem::take(&mut frame));
         }
     }
-    close(&mut body);
+    close(frame);
     (frames, too_long)
 }
 

@@ -386,7 +386,9 @@ fn a_snapshot_of_a_plain_configuration_is_announced_as_before_joint_consensus() 
         },
         transfer: 6,
     });
-    let bytes = seal(SNAPSHOT_HEAD, |out| out.put_slice(&body));
+    let mut bytes = BytesMut::new();
+    seal_to(&mut bytes, SNAPSHOT_HEAD, |out| out.put_slice(&body));
+    let bytes = bytes.freeze();
     assert_eq!(read(&bytes), Ok(frame.clone()));
     assert_eq!(
         frame.encode(),

@@ -153,6 +153,7 @@ pub(crate) fn encode_body(body: &Body, out: &mut BytesMut) {
             out.put_u64_le(index.unwrap_or_default().0);
         }
         Body::Forward { commands } => {
+            out.reserve(commands.iter().map(|command| 4 + command.len()).sum::<usize>() + 32);
             out.put_u8(FORWARD);
             put_count(commands.len(), out);
             for command in commands {

@@ -1,7 +1,7 @@
 //! Reads and writes frames on a socket.
 
 use althing_shard::frame::{Frame, FrameError, HEADER_BYTES, Header};
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -56,8 +56,14 @@ pub async fn read_hello(socket: &mut (impl AsyncRead + Unpin)) -> Result<Frame, 
 }
 
 async fn read_body(socket: &mut (impl AsyncRead + Unpin), header: Header) -> Result<(Frame, usize), WireError> {
-    let mut body = BytesMut::zeroed(header.len);
-    socket.read_exact(&mut body).await?;
+    // Not `read_exact`, whose buffer would have to be filled with zeros first.
+    let mut body = BytesMut::with_capacity(header.len);
+    while body.len() < header.len {
+        let left = header.len - body.len();
+        if socket.read_buf(&mut (&mut body).limit(left)).await? == 0 {
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+        }
+    }
     Ok((header.decode_body(body.freeze())?, HEADER_BYTES + header.len))
 }
 
