@@ -12,6 +12,9 @@ use althing_e2e::{Error, Result, paths};
 /// What every check depends on.
 const COMMON: [&str; 2] = ["rust-toolchain.toml", ".cargo"];
 
+/// A file of the cache, which is there once a run has ended.
+const HAS_RUN: &str = "tests-have-run";
+
 /// The files that a check depends on.
 pub(crate) struct Scope {
     /// Of its record in the cache.
@@ -20,7 +23,7 @@ pub(crate) struct Scope {
     paths: &'static [&'static str],
     /// Whether the first run on a machine leaves the check to the second. The first one builds for an hour, and CI ends a run
     /// after 90 minutes.
-    pub(crate) skips_first_run: bool,
+    skips_first_run: bool,
 }
 
 /// The rules, and their tests.
@@ -36,6 +39,7 @@ pub(crate) const SIMULATOR: Scope = Scope {
     paths: &[
         "Cargo.toml",
         "Cargo.lock",
+        "e2e/xtask/src/tests.rs",
         "node/auth",
         "node/fsync",
         "node/raft",
@@ -53,6 +57,7 @@ pub(crate) const SIMULATOR: Scope = Scope {
 pub(crate) const OPERATOR: Scope = Scope {
     name: "operator",
     paths: &[
+        "Cargo.toml",
         "Cargo.lock",
         "operator",
         "crds",
@@ -61,8 +66,12 @@ pub(crate) const OPERATOR: Scope = Scope {
         "node/admin",
         "node/src/admin",
         "e2e/cluster",
+        "e2e/src/chart.rs",
+        "e2e/src/control_plane",
         "e2e/src/image",
         "e2e/src/testbed",
+        "e2e/src/workload",
+        "e2e/xtask/src/e2e.rs",
         "e2e/tests/bed*",
         "e2e/tests/kubernetes",
     ],
@@ -126,16 +135,63 @@ pub(crate) const ADMIN_PAGE: Scope = Scope {
     skips_first_run: true,
 };
 
-/// Whether no check has left a record in this cache yet.
+/// Which of the long checks run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Breadth {
+    /// As `Changed`, without those that wait for a second run.
+    First,
+    /// Those whose files have changed since they passed on this machine.
+    Changed,
+    All,
+}
+
+impl Breadth {
+    /// Why a check does not run, if it does not.
+    fn spares(self, scope: &Scope, has_passed: bool) -> Option<&'static str> {
+        match self {
+            Self::First | Self::Changed if has_passed => Some("its files have not changed since it passed here"),
+            Self::First if scope.skips_first_run => Some("left to the next run, because a first run builds for long"),
+            Self::First | Self::Changed | Self::All => None,
+        }
+    }
+
+    /// The error says why the check does not run.
+    pub(crate) fn due(self, scope: &Scope) -> std::result::Result<Due, String> {
+        let inputs = scope.inputs().ok();
+        match self.spares(scope, inputs.as_ref().is_some_and(Inputs::have_passed)) {
+            Some(why) => Err(format!("{why}; --all runs it")),
+            None => Ok(Due(inputs)),
+        }
+    }
+}
+
+/// A long check that has to run, with its files as they are before it. Without git, nothing is known of them.
+#[derive(Default)]
+pub(crate) struct Due(Option<Inputs>);
+
+impl Due {
+    /// # Errors
+    /// The cache cannot be written.
+    pub(crate) fn note_passed(&self) -> Result<()> {
+        self.0.as_ref().map_or(Ok(()), Inputs::note_passed)
+    }
+}
+
+/// Whether no run of `cargo xtask test` has come to its end with this cache.
 ///
 /// # Errors
 /// The cache cannot be created.
 pub(crate) fn is_first_run() -> Result<bool> {
-    Ok(!records()?.exists())
+    Ok(!paths::cache()?.join(HAS_RUN).exists())
 }
 
-fn records() -> Result<PathBuf> {
-    Ok(paths::cache()?.join("passed"))
+/// Notes that a run has come to its end, so that what all runs need is built.
+///
+/// # Errors
+/// The cache cannot be written.
+pub(crate) fn note_run() -> Result<()> {
+    let file = paths::cache()?.join(HAS_RUN);
+    fs::write(&file, "").map_err(Error::io("write", &file))
 }
 
 impl Scope {
@@ -143,14 +199,14 @@ impl Scope {
     ///
     /// # Errors
     /// The checkout is not a git repository, or the cache cannot be created.
-    pub(crate) fn inputs(&self) -> Result<Inputs> {
-        let record = records()?.join(self.name);
+    fn inputs(&self) -> Result<Inputs> {
+        let record = paths::cache()?.join("passed").join(self.name);
         Inputs::within(paths::checkout(), record, &[&COMMON, self.paths].concat())
     }
 }
 
 /// The files of a check as they are now.
-pub(crate) struct Inputs {
+struct Inputs {
     /// Has `listing` as it was when the check last passed.
     record: PathBuf,
     /// A line for each file: the hash of its content, and its path.
@@ -184,7 +240,7 @@ impl Inputs {
     }
 
     /// Whether the check has passed with exactly these files.
-    pub(crate) fn have_passed(&self) -> bool {
+    fn have_passed(&self) -> bool {
         fs::read_to_string(&self.record).is_ok_and(|recorded| recorded == self.listing)
     }
 
@@ -192,7 +248,7 @@ impl Inputs {
     ///
     /// # Errors
     /// The cache cannot be written.
-    pub(crate) fn note_passed(&self) -> Result<()> {
+    fn note_passed(&self) -> Result<()> {
         if let Some(folder) = self.record.parent() {
             fs::create_dir_all(folder).map_err(Error::io("create", folder))?;
         }
@@ -203,6 +259,19 @@ impl Inputs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_check_runs_if_its_files_have_changed_or_all_are_asked_for_and_some_wait_for_a_second_run() {
+        for (breadth, has_passed, expected) in [
+            (Breadth::First, false, [true, false]),
+            (Breadth::Changed, false, [true, true]),
+            (Breadth::Changed, true, [false, false]),
+            (Breadth::All, true, [true, true]),
+        ] {
+            let runs = [&SIMULATOR, &OPERATOR].map(|scope| breadth.spares(scope, has_passed).is_none());
+            assert_eq!(runs, expected, "{breadth:?}, passed: {has_passed}");
+        }
+    }
 
     #[test]
     fn every_path_of_a_scope_names_some_file() {

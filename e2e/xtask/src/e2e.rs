@@ -37,10 +37,11 @@ const BESIDE: [&str; 4] = ["e_bad_input::", "i_surroundings::", "m_charts::", "m
 
 /// The scenarios that a change of the members alone is most likely to break: installation, faults, metrics, shards, a full
 /// volume, and Kubernetes' own state. Each is a part of a test's name.
-const OF_MEMBERS: [&str; 7] = [
+const OF_MEMBERS: [&str; 8] = [
     "a_install::",
     "c_faults::with_four_shards_a_killed",
     "c_faults::with_four_shards_a_leader_cut_off",
+    "c_faults::with_four_shards_a_lost_volume",
     "f_observability::",
     "g_shards::",
     "h_upkeep::a_full_volume",

@@ -15,7 +15,7 @@ use clap::Args;
 use comfy_table::{Cell, Table, presets::UTF8_NO_BORDERS};
 
 use crate::bench::instructions;
-use crate::changes::{self, Inputs, Scope};
+use crate::changes::{self, Breadth, Due, Scope};
 use crate::test_programs::{self, Build, Lane, Report};
 use crate::{browser, codegen, e2e, manifests, playground, sql, tool};
 
@@ -59,7 +59,7 @@ impl Options {
     fn breadth(&self) -> Breadth {
         if self.all {
             Breadth::All
-        } else if changes::is_first_run().unwrap_or(true) {
+        } else if changes::is_first_run().unwrap_or(false) {
             Breadth::First
         } else {
             Breadth::Changed
@@ -110,55 +110,20 @@ struct Run {
     counted: Option<JoinHandle<Result<Option<String>, Error>>>,
 }
 
-/// Which of the long checks run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Breadth {
-    /// As `Changed`, without those that wait for a second run.
-    First,
-    /// Those whose files have changed since they passed on this machine.
-    Changed,
-    All,
-}
-
-/// A long check that has to run, with its files as they are before it. Without git, nothing is known of them.
-struct Due(Option<Inputs>);
-
-impl Breadth {
-    /// Why a check does not run, if it does not.
-    fn spares(self, scope: &Scope, has_passed: bool) -> Option<&'static str> {
-        match self {
-            Self::First if scope.skips_first_run => Some("left to the next run, because a first run builds for long"),
-            Self::First | Self::Changed if has_passed => Some("its files have not changed since it passed here"),
-            Self::First | Self::Changed | Self::All => None,
-        }
-    }
-
-    /// The error says why the check does not run.
-    fn due(self, scope: &Scope) -> Result<Due, String> {
-        let inputs = scope.inputs().ok();
-        match self.spares(scope, inputs.as_ref().is_some_and(Inputs::have_passed)) {
-            Some(why) => Err(format!("{why}; --all runs it")),
-            None => Ok(Due(inputs)),
-        }
-    }
-
-    /// Runs a check, if it is due.
-    fn if_due(self, scope: &Scope, check: impl FnOnce() -> CheckResult) -> CheckResult {
-        match self.due(scope) {
-            Ok(due) => due.ended(check()?),
-            Err(why) => Ok(Outcome::Skipped(why)),
-        }
+/// Runs a long check, if it is due.
+fn if_due(breadth: Breadth, scope: &Scope, check: impl FnOnce() -> CheckResult) -> CheckResult {
+    match breadth.due(scope) {
+        Ok(due) => ended(&due, check()?),
+        Err(why) => Ok(Outcome::Skipped(why)),
     }
 }
 
-impl Due {
-    /// Notes the files of a check that has passed.
-    fn ended(self, outcome: Outcome) -> CheckResult {
-        if let (Some(inputs), Outcome::Passed) = (self.0, &outcome) {
-            inputs.note_passed()?;
-        }
-        Ok(outcome)
+/// Notes the files of a long check, if it has passed.
+fn ended(due: &Due, outcome: Outcome) -> CheckResult {
+    if matches!(outcome, Outcome::Passed) {
+        due.note_passed()?;
     }
+    Ok(outcome)
 }
 
 /// The results of test programs, and the lines that they have printed.
@@ -255,7 +220,7 @@ const CHECKS: [Check; 16] = [
     },
     Check {
         name: "alert rules",
-        run: |run| run.breadth.if_due(&changes::ALERT_RULES, alert_rules),
+        run: |run| if_due(run.breadth, &changes::ALERT_RULES, alert_rules),
     },
     Check {
         name: "third-party programs",
@@ -325,7 +290,7 @@ pub(crate) fn run(options: &Options) -> bool {
         let (result, remark) = match (check.run)(&mut run) {
             Ok(Outcome::Passed) => ("passed", String::new()),
             Ok(Outcome::Skipped(why)) => {
-                println!("skipped: {why}");
+                println!("{why}");
                 ("skipped", why)
             }
             Err(error) => {
@@ -348,6 +313,9 @@ pub(crate) fn run(options: &Options) -> bool {
         ]
         .map(Cell::new),
     );
+    if let Err(error) = changes::note_run() {
+        eprintln!("{error}");
+    }
     println!("\n{table}\n");
     // Last, as the test runners wrote them: what reads this output looks for them at the end.
     run.summaries.iter().for_each(|line| println!("{line}"));
@@ -425,8 +393,14 @@ fn alert_rules() -> CheckResult {
 }
 
 fn workspace_tests(run: &mut Run) -> CheckResult {
-    let built = Arc::new(test_programs::build()?);
     let breadth = run.breadth;
+    // Before the build, so that a file which is edited meanwhile is not noted. The record is of the usual seed.
+    let due = if run.seed == USUAL_SEED {
+        breadth.due(&changes::SIMULATOR)
+    } else {
+        Ok(Due::default())
+    };
+    let built = Arc::new(test_programs::build()?);
     run.ahead = host::is_root().then(|| in_spare_time(move || build_ahead(breadth)));
     run.counted = Some(in_spare_time(instructions::check));
     println!(
@@ -440,12 +414,6 @@ fn workspace_tests(run: &mut Run) -> CheckResult {
         ("PROPTEST_RNG_SEED", run.seed.to_string()),
         ("ALTHING_SIM_BASE", run.seed.to_string()),
     ];
-    // The record says only that the usual seed has passed.
-    let due = if run.seed == USUAL_SEED {
-        breadth.due(&changes::SIMULATOR)
-    } else {
-        Ok(Due(None))
-    };
     run.simulated = Some(due.map(|due| {
         let (built, variables) = (Arc::clone(&built), variables.clone());
         (
@@ -458,7 +426,7 @@ fn workspace_tests(run: &mut Run) -> CheckResult {
 
 fn simulated_tests(run: &mut Run) -> CheckResult {
     match run.simulated.take().ok_or(NOT_BUILT)? {
-        Ok((due, running)) => due.ended(run.take(show(join(running))?)?),
+        Ok((due, running)) => ended(&due, run.take(show(join(running))?)?),
         Err(why) => Ok(Outcome::Skipped(why)),
     }
 }
@@ -482,7 +450,7 @@ fn if_changed(run: &mut Run, scope: &Scope, check: impl FnOnce() -> Result<(), E
         ));
     }
     finished(&mut run.ahead);
-    run.breadth.if_due(scope, || Ok(check().map(|()| Outcome::Passed)?))
+    if_due(run.breadth, scope, || Ok(check().map(|()| Outcome::Passed)?))
 }
 
 fn end_to_end(run: &mut Run) -> CheckResult {
@@ -490,31 +458,12 @@ fn end_to_end(run: &mut Run) -> CheckResult {
         return Ok(Outcome::Skipped("needs root: namespaces, mounts, cgroups".to_owned()));
     }
     match run.breadth.due(&changes::OPERATOR) {
-        Ok(due) => due.ended(run.take(e2e::run(&e2e::Options::default())?)?),
+        Ok(due) => ended(&due, run.take(e2e::run(&e2e::Options::default())?)?),
         Err(why) => {
             run.take(e2e::run(&e2e::Options::of_members())?)?;
             Ok(Outcome::Skipped(format!(
                 "the members' scenarios passed. The operator's: {why}"
             )))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_long_check_runs_if_its_files_have_changed_or_all_are_asked_for_and_some_wait_for_a_second_run() {
-        for (breadth, has_passed, expected) in [
-            (Breadth::First, false, [true, false]),
-            (Breadth::Changed, false, [true, true]),
-            (Breadth::Changed, true, [false, false]),
-            (Breadth::All, true, [true, true]),
-        ] {
-            let runs =
-                [&changes::SIMULATOR, &changes::OPERATOR].map(|scope| breadth.spares(scope, has_passed).is_none());
-            assert_eq!(runs, expected, "{breadth:?}, passed: {has_passed}");
         }
     }
 }
