@@ -12,6 +12,19 @@ use althing_e2e::{Error, Result, paths};
 /// What every check depends on.
 const COMMON: [&str; 2] = ["rust-toolchain.toml", ".cargo"];
 
+/// The simulator, and the crates that it is built from.
+const SIMULATOR_CRATES: &[&str] = &[
+    "node/auth",
+    "node/fsync",
+    "node/raft",
+    "node/routing",
+    "node/shard",
+    "node/sim",
+    "node/slots",
+    "node/store",
+    "node/wal",
+];
+
 /// A file of the cache, which is there once a run has ended.
 const HAS_RUN: &str = "tests-have-run";
 
@@ -21,6 +34,8 @@ pub(crate) struct Scope {
     name: &'static str,
     /// Files and folders of the checkout, as git's pathspecs.
     paths: &'static [&'static str],
+    /// More of them, which another scope has too.
+    shared: &'static [&'static str],
     /// Whether the first run on a machine leaves the check to the second. The first one builds for an hour, and CI ends a run
     /// after 90 minutes.
     skips_first_run: bool,
@@ -30,26 +45,15 @@ pub(crate) struct Scope {
 pub(crate) const ALERT_RULES: Scope = Scope {
     name: "alert-rules",
     paths: &["charts/althing/rules"],
+    shared: &[],
     skips_first_run: false,
 };
 
 /// The simulator and all that it runs. With the same files and the same seed, its tests do exactly the same again.
 pub(crate) const SIMULATOR: Scope = Scope {
     name: "simulator",
-    paths: &[
-        "Cargo.toml",
-        "Cargo.lock",
-        "e2e/xtask/src/tests.rs",
-        "node/auth",
-        "node/fsync",
-        "node/raft",
-        "node/routing",
-        "node/shard",
-        "node/sim",
-        "node/slots",
-        "node/store",
-        "node/wal",
-    ],
+    paths: &["Cargo.toml", "Cargo.lock", "e2e/xtask/src/tests.rs"],
+    shared: SIMULATOR_CRATES,
     skips_first_run: false,
 };
 
@@ -75,6 +79,7 @@ pub(crate) const OPERATOR: Scope = Scope {
         "e2e/tests/bed*",
         "e2e/tests/kubernetes",
     ],
+    shared: &[],
     skips_first_run: true,
 };
 
@@ -96,6 +101,7 @@ pub(crate) const SQL: Scope = Scope {
         "node/slots",
         "node/store",
     ],
+    shared: &[],
     skips_first_run: true,
 };
 
@@ -109,16 +115,8 @@ pub(crate) const PLAYGROUND: Scope = Scope {
         "Cargo.lock",
         "e2e/*browser*",
         "e2e/xtask/src/playground.rs",
-        "node/auth",
-        "node/fsync",
-        "node/raft",
-        "node/routing",
-        "node/shard",
-        "node/sim",
-        "node/slots",
-        "node/store",
-        "node/wal",
     ],
+    shared: SIMULATOR_CRATES,
     skips_first_run: true,
 };
 
@@ -132,6 +130,7 @@ pub(crate) const ADMIN_PAGE: Scope = Scope {
         "playground/edge",
         "e2e/*browser*",
     ],
+    shared: &[],
     skips_first_run: true,
 };
 
@@ -201,7 +200,7 @@ impl Scope {
     /// The checkout is not a git repository, or the cache cannot be created.
     fn inputs(&self) -> Result<Inputs> {
         let record = paths::cache()?.join("passed").join(self.name);
-        Inputs::within(paths::checkout(), record, &[&COMMON, self.paths].concat())
+        Inputs::within(paths::checkout(), record, &[&COMMON, self.paths, self.shared].concat())
     }
 }
 
@@ -276,7 +275,7 @@ mod tests {
     #[test]
     fn every_path_of_a_scope_names_some_file() {
         for scope in [&ALERT_RULES, &SIMULATOR, &OPERATOR, &SQL, &PLAYGROUND, &ADMIN_PAGE] {
-            for path in scope.paths {
+            for path in scope.paths.iter().chain(scope.shared) {
                 let inputs = Inputs::within(paths::checkout(), PathBuf::new(), &[path]).unwrap();
                 assert!(!inputs.listing.is_empty(), "{path} of {}", scope.name);
             }
@@ -285,14 +284,14 @@ mod tests {
 
     #[test]
     fn the_scope_of_the_simulator_has_every_crate_that_it_is_built_from() {
-        for folder in SIMULATOR.paths.iter().filter(|path| path.starts_with("node/")) {
+        for folder in SIMULATOR.shared {
             let manifest = fs::read_to_string(paths::checkout().join(folder).join("Cargo.toml")).unwrap();
             let used = manifest
                 .lines()
                 .filter_map(|line| line.strip_prefix("althing-")?.split(' ').next());
             for name in used {
                 assert!(
-                    SIMULATOR.paths.contains(&&*format!("node/{name}")),
+                    SIMULATOR.shared.contains(&&*format!("node/{name}")),
                     "{name} of {folder}"
                 );
             }
