@@ -9,7 +9,7 @@ use crate::mvcc::shard::Shard;
 use crate::mvcc::split::Reshape;
 use crate::mvcc::txns::{Transactions, TxnChanges};
 use crate::mvcc::unflushed::Written;
-use crate::mvcc::view::{Delta, Fail, View, compare_holds, finish_range, read_revision};
+use crate::mvcc::view::{Collector, Delta, Fail, View, compare_holds, read_revision};
 use crate::ops::{
     Command, Compare, Delete, KeyRange, KeyValue, LeaseId, Op, OpError, OpResult, Put, Range, RangeResult, Revision,
     RevisionSource, ShardRange, Txn, Verdict,
@@ -359,14 +359,11 @@ impl<'a, S: StateStore> Exec<'a, S> {
             return Ok(RangeResult::default());
         }
         let listing = self.view().rows_of(range, revision);
-        let kvs = listing
-            .rows
-            .into_iter()
-            .map(|id| self.fetch(id))
-            .collect::<Result<_, _>>()?;
-        let mut result = finish_range(range, kvs, listing.count);
-        result.more |= listing.more;
-        Ok(result)
+        let mut kvs = Collector::new(range, listing.rows.len());
+        for place in listing.rows {
+            kvs.push(self.fetch(place)?);
+        }
+        Ok(kvs.finish(listing.count, listing.more))
     }
 
     fn put(&mut self, put: &Put) -> Result<OpResult, Fail> {

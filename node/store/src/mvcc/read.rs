@@ -6,7 +6,7 @@ use crate::mvcc::apply::free;
 use crate::mvcc::exec::{Exec, Path};
 use crate::mvcc::layout::RowLocation;
 use crate::mvcc::shard::Access;
-use crate::mvcc::view::{Fail, View, finish_range};
+use crate::mvcc::view::{Collector, Fail, View};
 use crate::mvcc::{Locks, Mvcc, RangeAnswer, State, parse_row};
 use crate::ops::{Op, OpError, OpResult, Range, RangeResult, Revision, Txn};
 use crate::state::StateStore;
@@ -120,7 +120,7 @@ impl State {
 impl Listed<'_> {
     /// `None` if a row was deleted since: the caller lists again.
     fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<RangeResult>, StoreError> {
-        let mut kvs = Vec::with_capacity(self.rows.len());
+        let mut kvs = Collector::new(self.range, self.rows.len());
         for (place, found) in self.rows {
             let row = found.fetch(from.store)?;
             if row.is_none() && !from.locked {
@@ -128,9 +128,7 @@ impl Listed<'_> {
             }
             kvs.push(parse_row(from.group, place, row)?);
         }
-        let mut result = finish_range(self.range, kvs, self.count);
-        result.more |= self.more;
-        Ok(Some(result))
+        Ok(Some(kvs.finish(self.count, self.more)))
     }
 }
 

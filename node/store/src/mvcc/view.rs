@@ -208,41 +208,91 @@ pub(crate) fn rows_wanted(range: &Range) -> usize {
     }
 }
 
+/// Rows beyond twice its limit that a range collects before it drops those that cannot be in its answer.
+const COLLECTED_MIN: usize = 256;
+
+/// Collects the rows of a range in key order, and keeps little more than its answer needs. With a filter or another order, a range
+/// fetches all rows whatever its limit is.
+pub(crate) struct Collector<'r> {
+    range: &'r Range,
+    kvs: Vec<KeyValue>,
+    /// One more than the limit, which shows whether there are more.
+    needed: usize,
+}
+
+impl<'r> Collector<'r> {
+    /// For so many rows.
+    pub(crate) fn new(range: &'r Range, rows: usize) -> Self {
+        let needed = limit_of(range).saturating_add(1);
+        let kvs = Vec::with_capacity(rows.min(needed));
+        Self { range, kvs, needed }
+    }
+
+    pub(crate) fn push(&mut self, mut kv: KeyValue) {
+        if !passes_filters(self.range, &kv) {
+            return;
+        }
+        if self.range.keys_only && !matches!(self.range.sort, Some((SortTarget::Value, _))) {
+            // The key shares the memory of the value.
+            (kv.key, kv.value) = (Bytes::copy_from_slice(&kv.key), Bytes::new());
+        }
+        self.kvs.push(kv);
+        if self.kvs.len() >= self.needed.saturating_mul(2).saturating_add(COLLECTED_MIN) {
+            sort(self.range, &mut self.kvs);
+            self.kvs.truncate(self.needed);
+        }
+    }
+
+    /// `count` and `more` are those of its [`Listing`].
+    pub(crate) fn finish(self, count: i64, more: bool) -> RangeResult {
+        let mut result = finish_range(self.range, self.kvs, count);
+        result.more |= more;
+        result
+    }
+}
+
+fn limit_of(range: &Range) -> usize {
+    range
+        .limit
+        .map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
+}
+
+fn passes_filters(range: &Range, kv: &KeyValue) -> bool {
+    let within =
+        |revision: Revision, (min, max): (i64, i64)| (min == 0 || revision.0 >= min) && (max == 0 || revision.0 <= max);
+    within(kv.mod_revision, range.mod_revision) && within(kv.create_revision, range.create_revision)
+}
+
+/// Stable, so ties stay in key order.
+fn sort(range: &Range, kvs: &mut [KeyValue]) {
+    let Some((target, order)) = range.sort else { return };
+    let compare = |left: &KeyValue, right: &KeyValue| match target {
+        SortTarget::Key => left.key.cmp(&right.key),
+        SortTarget::Version => left.version.cmp(&right.version),
+        SortTarget::Create => left.create_revision.cmp(&right.create_revision),
+        SortTarget::Mod => left.mod_revision.cmp(&right.mod_revision),
+        SortTarget::Value => left.value.cmp(&right.value),
+    };
+    kvs.sort_by(|left, right| {
+        if order == SortOrder::Descending {
+            compare(right, left)
+        } else {
+            compare(left, right)
+        }
+    });
+}
+
 /// Makes the answer of a range from its rows, which are in key order: filter, sort, truncate, drop values, in etcd's
 /// order. From the rows of several shards together it makes the answer of all of them.
 #[must_use]
 pub fn finish_range(range: &Range, mut kvs: Vec<KeyValue>, count: i64) -> RangeResult {
-    let within =
-        |revision: Revision, (min, max): (i64, i64)| (min == 0 || revision.0 >= min) && (max == 0 || revision.0 <= max);
+    let limit = limit_of(range);
     if range.filters() {
-        kvs.retain(|kv| {
-            within(kv.mod_revision, range.mod_revision) && within(kv.create_revision, range.create_revision)
-        });
+        kvs.retain(|kv| passes_filters(range, kv));
+    } else if matches!(range.sort, Some((_, SortOrder::Unsaid))) {
+        kvs.truncate(limit.saturating_add(1));
     }
-    let limit = range
-        .limit
-        .map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX));
-    if let Some((target, order)) = range.sort {
-        if order == SortOrder::Unsaid && !range.filters() {
-            kvs.truncate(limit.saturating_add(1));
-        }
-        let descending = order == SortOrder::Descending;
-        let compare = |left: &KeyValue, right: &KeyValue| match target {
-            SortTarget::Key => left.key.cmp(&right.key),
-            SortTarget::Version => left.version.cmp(&right.version),
-            SortTarget::Create => left.create_revision.cmp(&right.create_revision),
-            SortTarget::Mod => left.mod_revision.cmp(&right.mod_revision),
-            SortTarget::Value => left.value.cmp(&right.value),
-        };
-        // Stable, so ties stay in key order.
-        kvs.sort_by(|left, right| {
-            if descending {
-                compare(right, left)
-            } else {
-                compare(left, right)
-            }
-        });
-    }
+    sort(range, &mut kvs);
     let more = kvs.len() > limit;
     kvs.truncate(limit);
     if range.keys_only {
@@ -273,5 +323,45 @@ pub fn compare_holds(compare: &Compare, kv: Option<&KeyValue>) -> bool {
         CompareOp::Greater => order.is_gt(),
         CompareOp::Less => order.is_lt(),
         CompareOp::NotEqual => order.is_ne(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    proptest! {
+        #[test]
+        fn a_range_keeps_few_rows_and_has_the_answer_of_all_of_them(
+            revisions in proptest::collection::vec(1..50_i64, 0..900),
+            target in select(vec![SortTarget::Key, SortTarget::Mod, SortTarget::Value]),
+            order in proptest::option::of(select(vec![SortOrder::Unsaid, SortOrder::Ascending, SortOrder::Descending])),
+            (limit, keys_only, min) in (1..5_u64, any::<bool>(), select(vec![0, 10])),
+        ) {
+            let range = Range {
+                sort: order.map(|order| (target, order)),
+                limit: Some(limit),
+                keys_only,
+                mod_revision: (min, 0),
+                ..Range::of(KeyRange::From(Bytes::new()))
+            };
+            let kv = |(number, revision): (u32, i64)| KeyValue {
+                key: number.to_be_bytes().to_vec().into(),
+                value: (revision % 7).to_string().into(),
+                mod_revision: Revision(revision),
+                ..KeyValue::default()
+            };
+            let all: Vec<_> = (0..).zip(revisions).map(kv).take(rows_wanted(&range)).collect();
+            let mut collector = Collector::new(&range, all.len());
+            for kv in &all {
+                collector.push(kv.clone());
+                prop_assert!(collector.kvs.len() < COLLECTED_MIN + 10);
+            }
+            let has_values = collector.kvs.iter().any(|kv| !kv.value.is_empty());
+            prop_assert!(!keys_only || !has_values || target == SortTarget::Value);
+            prop_assert_eq!(collector.finish(7, false), finish_range(&range, all, 7));
+        }
     }
 }
