@@ -224,8 +224,9 @@ async fn a_log_without_room_for_its_next_segment_waits_and_loses_nothing() {
     }
 }
 
-/// Fills a volume with values until puts are refused, then deletes and compacts them all.
-async fn fill_and_delete(node: &Node, value_bytes: usize) {
+/// Fills a volume with values until puts are refused, then deletes and compacts those whose numbers begin with `first` or a higher
+/// digit.
+async fn fill_and_delete(node: &Node, value_bytes: usize, first: u8) {
     let value = "x".repeat(value_bytes);
     let number = AtomicU32::new(0);
     eventually("the volume is full", || async {
@@ -239,7 +240,7 @@ async fn fill_and_delete(node: &Node, value_bytes: usize) {
     .await;
     let mut kv = node.kv().await;
     let all = DeleteRangeRequest {
-        key: "large/".into(),
+        key: format!("large/{first}").into(),
         range_end: "large0".into(),
         ..DeleteRangeRequest::default()
     };
@@ -260,7 +261,7 @@ async fn a_full_volume_is_emptied_by_deleting_compacting_and_defragmenting() {
     node.bootstrap().await;
     // Twice, because the first time must leave what the second one needs.
     for _ in 0..2 {
-        fill_and_delete(&node, 500_000).await;
+        fill_and_delete(&node, 500_000, 0).await;
         let mut client = MaintenanceClient::new(node.channel());
         client.defragment(DefragmentRequest {}).await.unwrap();
         taken(&node, "after").await;
@@ -280,8 +281,23 @@ async fn a_full_volume_of_400_mb_takes_puts_again_by_itself_after_a_compaction()
     node.with_data_dir(volume.0.path().join("data"));
     node.run();
     node.bootstrap().await;
-    fill_and_delete(&node, 1_000_000).await;
+    fill_and_delete(&node, 1_000_000, 0).await;
     taken(&node, "after").await;
+    assert!(node.terminate().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_volume_takes_puts_again_after_a_deletion_although_no_copy_of_the_rest_fits() {
+    let Some(volume) = Small::mount(200) else { return };
+    let mut node = node_on(volume.0.path(), 32 * MIB);
+    node.run();
+    node.bootstrap().await;
+    // About a fifth of the values.
+    fill_and_delete(&node, 500_000, 5).await;
+    taken(&node, "after").await;
+    let mut client = MaintenanceClient::new(node.channel());
+    let refused = client.defragment(DefragmentRequest {}).await.unwrap_err();
+    assert_eq!(refused.message(), NO_SPACE);
     assert!(node.terminate().success());
 }
 

@@ -3,7 +3,8 @@
 //! sled and the value log use freed parts of their files again, and hardly ever give them back. So a member copies what is live into a new
 //! file when the old one has become many times as large, and when it is short of space as soon as that gives some back;
 //! clients can ask for it too (etcd's
-//! `defrag`). [`Fill::is_due`] decides; the rest of this module does it.
+//! `defrag`). [`Fill::is_due`] decides; the rest of this module does it. A full volume has no room for a copy, so there the value log
+//! gives its free pages back first.
 
 use crate::clock::Clock;
 use crate::replica::Replicas;
@@ -217,10 +218,35 @@ impl Defragmenter {
         }
     }
 
+    /// What long work calls between its steps. It pauses, and says whether the node still runs.
+    fn pauses(&self, pace: Pace) -> impl FnMut() -> bool {
+        let mut last: Option<Instant> = None;
+        move || {
+            if let Some(last) = last {
+                // No batch is applied during a step, and the apply thread must get its turn.
+                std::thread::sleep(self.clock.instant().duration_since(last) * pace.pauses());
+            }
+            last = Some(self.clock.instant());
+            !self.replicas.is_stopping()
+        }
+    }
+
+    /// Has the value log give its free pages back to the volume.
+    async fn release_free_pages(self: &Arc<Self>, engine: SledStore) {
+        let this = Arc::clone(self);
+        if let Ok(Err(error)) = apart(move || engine.release_free_pages(this.pauses(Pace::Brisk))).await {
+            tracing::warn!(%error, "the state store cannot give free pages back to the volume");
+        }
+    }
+
     fn copy(&self, pace: Pace) -> Result<Defragmented, DefragError> {
         let (engine, in_use) = (self.engine().ok_or(DefragError::Stopped)?, self.in_use());
         let disk_space = &self.volume.disk_space;
-        let fits = disk_space.takes_copy(in_use) || disk_space.clear() && disk_space.takes_copy(in_use);
+        // A copy that no client has asked for must not make the member refuse writes.
+        let spares_writes = pace == Pace::Gentle && !self.volume.short_of_space();
+        let kept = if spares_writes { disk_space.free_again() } else { 0 };
+        let fits = || disk_space.takes_copy(in_use, kept);
+        let fits = fits() || !spares_writes && disk_space.clear() && fits();
         let no_room = || DefragError::NoRoom {
             in_use,
             free: disk_space.free(),
@@ -231,16 +257,12 @@ impl Defragmenter {
         let options = SledOptions {
             cache_bytes: self.cache_bytes,
         };
-        let mut last: Option<Instant> = None;
-        let mut is_full = false;
+        let (mut is_full, mut pause) = (false, self.pauses(pace));
         let go_on = || {
-            if let Some(last) = last {
-                // No batch is applied while a page is copied, and the apply thread must get its turn.
-                std::thread::sleep(self.clock.instant().duration_since(last) * pace.pauses());
-            }
-            last = Some(self.clock.instant());
-            is_full = !disk_space.takes_cleaning(disk_space.free());
-            !is_full && !self.replicas.is_stopping()
+            let is_running = pause();
+            let free = disk_space.free();
+            is_full = !disk_space.takes_cleaning(free) || free < kept;
+            !is_full && is_running
         };
         match engine.defragment(options, go_on) {
             Err(_) if is_full => Err(no_room()),
@@ -253,9 +275,11 @@ impl Defragmenter {
         let (mut rested, mut last_copy) = (self.clock.instant(), Fill::default());
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
-            let Some(Ok(on_disk)) = self.engine().map(|engine| engine.size_on_disk()) else {
-                continue;
-            };
+            let Some(engine) = self.engine() else { continue };
+            if self.volume.short_of_space() {
+                self.release_free_pages(engine.clone()).await;
+            }
+            let Ok(on_disk) = engine.size_on_disk() else { continue };
             self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));
             let Ok(turn) = Arc::clone(&self.turn).try_lock_owned() else {
                 continue;

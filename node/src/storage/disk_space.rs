@@ -151,10 +151,13 @@ impl DiskSpace {
         free >= self.floor / CLEANING_SHARE
     }
 
-    /// Whether there is room for a copy of so many bytes of rows.
+    /// Whether there is room for a copy of so many bytes of rows, so that at least `kept` bytes stay free.
     #[must_use]
-    pub(crate) fn takes_copy(&self, bytes: u64) -> bool {
-        self.free() >= (self.floor / CLEANING_SHARE).saturating_add(bytes.saturating_add(bytes / COPY_SHARE))
+    pub(crate) fn takes_copy(&self, bytes: u64, kept: u64) -> bool {
+        self.free()
+            >= kept
+                .max(self.floor / CLEANING_SHARE)
+                .saturating_add(bytes.saturating_add(bytes / COPY_SHARE))
     }
 
     /// Whether the log may make a segment that it needs now. As much stays as while space is being freed: a segment that dies gives its room

@@ -20,7 +20,7 @@
 //! 7. The cache is sized by the caller. sled exceeds that size by far if pages are read only once or twice; `cache.rs`
 //!    prevents it.
 //! 8. Deleting does not shrink the file; [`SledStore::defragment`] copies the live rows into a fresh store and replaces
-//!    the marker.
+//!    the marker. The value log can also give its free pages back without a copy ([`SledStore::release_free_pages`]).
 //! 9. The host checks at start that the WAL's log has the last applied entry ([`crate::Mvcc::needs_log`]), because only
 //!    the host sees both.
 //! 10. On a full disk ([`StoreError::is_no_space`]) the host stops writing to sled.
@@ -398,6 +398,19 @@ impl SledStore {
     #[must_use]
     pub fn cache_bytes(&self) -> u64 {
         self.current().cache.filled_bytes()
+    }
+
+    /// Gives the value log's free pages back to the file system, for as long as `go_on` says so between its steps. Unlike a
+    /// defragmentation it needs no room. Later writes to these pages cost more, so it is for a volume that is short of space.
+    ///
+    /// # Errors
+    /// If the disk fails, or the file system cannot make holes in files.
+    pub fn release_free_pages(&self, mut go_on: impl FnMut() -> bool) -> Result<(), StoreError> {
+        let database = self.current();
+        // A page is free only when the removal of its values is durable.
+        self.call(&database, "flush", Database::flush)?;
+        while self.call(&database, "free pages", Database::release_some)? && go_on() {}
+        Ok(())
     }
 
     /// What was done since the store was opened.

@@ -477,6 +477,34 @@ fn defragmenting_gives_space_back_and_keeps_every_row() {
 }
 
 #[test]
+fn free_pages_go_back_to_the_volume_and_the_values_beside_them_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = sled(dir.path());
+    let key = |number: u8| format!("key{number:03}");
+    let put = |number: u8| {
+        store
+            .apply(batch(&[(&key(number), &vec![number; 50_000])], &[]))
+            .unwrap()
+    };
+    (0..120).for_each(put);
+    for number in (0..120).filter(|number| number % 3 != 0) {
+        store.apply(batch(&[], &[&key(number)])).unwrap();
+    }
+    store.checkpoint().unwrap();
+    let (before, size) = (rows(&store), store.size_on_disk().unwrap());
+    store.release_free_pages(|| true).unwrap();
+    assert!(store.size_on_disk().unwrap() <= size - 80 * 50_000);
+    assert_eq!(rows(&store), before);
+
+    (120..200).for_each(put);
+    store.checkpoint().unwrap();
+    drop(store);
+    let (store, _) = sled(dir.path());
+    store.verify().unwrap();
+    assert_eq!(rows(&store).len(), 120);
+}
+
+#[test]
 fn writing_and_reading_go_on_while_a_store_is_defragmented() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = sled(dir.path());

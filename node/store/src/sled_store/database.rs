@@ -111,7 +111,7 @@ impl Database {
     }
 
     pub(super) fn size_on_disk(&self) -> Result<u64, StoreError> {
-        Ok(self.call("measure", sled::Db::size_on_disk)? + self.values.len()?)
+        Ok(self.call("measure", sled::Db::size_on_disk)? + self.values.size_on_disk()?)
     }
 
     pub(super) fn blobs(&self) -> Result<BTreeSet<OsString>, StoreError> {

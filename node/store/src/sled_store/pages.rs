@@ -51,6 +51,8 @@ pub(super) struct Pages {
     runs: BTreeMap<usize, usize>,
     /// The same runs, as length and first page.
     by_length: BTreeSet<(usize, usize)>,
+    /// Regions with free pages that may still take space on the volume.
+    unreleased: BTreeSet<usize>,
 }
 
 impl Pages {
@@ -163,8 +165,23 @@ impl Pages {
             let run = run[0]..run[0] + run.len();
             let in_use = self.counts[run.clone()].iter().any(|count| *count > 0);
             assert!(!in_use, "invariant: no value lies in the freed pages {run:?}");
+            self.unreleased
+                .extend(run.start / REGION_PAGES..run.end.div_ceil(REGION_PAGES));
             self.add_run(run);
         }
+    }
+
+    /// The free bytes of one region that has lost values since it was last returned; `None` if there is no such region.
+    pub(super) fn take_unreleased(&mut self) -> Option<Vec<Range<u64>>> {
+        let start = self.unreleased.pop_first()? * REGION_PAGES;
+        let end = start + REGION_PAGES;
+        let runs = self
+            .runs
+            .range(..end)
+            .rev()
+            .map(|(first, length)| *first..first + length);
+        let bytes = |run: Range<usize>| run.start.max(start) as u64 * PAGE_BYTES..run.end.min(end) as u64 * PAGE_BYTES;
+        Some(runs.take_while(|run| run.end > start).map(bytes).collect())
     }
 }
 

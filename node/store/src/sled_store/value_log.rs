@@ -11,6 +11,7 @@ use crate::error::StoreError;
 use bytes::Bytes;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 #[cfg(unix)]
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -56,6 +57,18 @@ fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<bool> {
     None
 }
 
+#[cfg(target_os = "linux")]
+fn punch_hole(file: &File, bytes: &Range<u64>) -> io::Result<()> {
+    use rustix::fs::{FallocateFlags, fallocate};
+    let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    Ok(fallocate(file, hole, bytes.start, bytes.end - bytes.start)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn punch_hole(_: &File, _: &Range<u64>) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 pub(super) struct ValueLog {
     file: File,
     path: PathBuf,
@@ -73,6 +86,22 @@ impl ValueLog {
 
     pub(super) fn len(&self) -> Result<u64, StoreError> {
         Ok(self.file.metadata().map_err(io_error("measure", &self.path))?.len())
+    }
+
+    /// Bytes that it takes on the volume: without holes.
+    pub(super) fn size_on_disk(&self) -> Result<u64, StoreError> {
+        let metadata = self.file.metadata().map_err(io_error("measure", &self.path))?;
+        #[cfg(unix)]
+        return Ok(metadata
+            .len()
+            .min(std::os::unix::fs::MetadataExt::blocks(&metadata) * 512));
+        #[cfg(not(unix))]
+        Ok(metadata.len())
+    }
+
+    /// Gives the space of free pages back to the file system. The file keeps its length.
+    pub(super) fn punch_hole(&self, bytes: &Range<u64>) -> Result<(), StoreError> {
+        punch_hole(&self.file, bytes).map_err(io_error("free a part of", &self.path))
     }
 
     pub(super) fn read(&self, Pointer { extent, checksum }: Pointer, wait: Wait) -> Result<Bytes, StoreError> {

@@ -135,6 +135,18 @@ impl Database {
         Ok(flushes)
     }
 
+    /// Gives the free pages of one region back to the file system. `false` if none were left.
+    pub(super) fn release_some(&self) -> Result<bool, StoreError> {
+        // No batch may take these pages meanwhile.
+        let writer = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        writer.free_retired(backlog::durable(&self.db));
+        let Some(free) = writer.pages.take_unreleased() else {
+            return Ok(false);
+        };
+        free.iter().try_for_each(|bytes| self.values.punch_hole(bytes))?;
+        Ok(true)
+    }
+
     /// Prepares the end of the row that is at a key now. Returns its place in the value log, if it has one.
     fn replace(&self, at: &[u8], rows: &mut Rows) -> Result<Option<Extent>, StoreError> {
         let Some(row) = self.row(at)? else { return Ok(None) };
