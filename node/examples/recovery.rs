@@ -12,7 +12,7 @@ use althing_routing::member_info::MemberInfo;
 use althing_shard::envelope::{BootNonce, Envelope};
 use althing_store::codec::encode_command;
 use althing_store::ops::{Command, Put};
-use althing_store::{ApplyItem, Mvcc, SledOptions, SledStore};
+use althing_store::{ApplyItem, Mvcc, SledOptions, SledStore, Sweep};
 use althing_wal::{GroupWrite, Options, StdDisk, Wal};
 use bytes::BytesMut;
 use clap::Parser;
@@ -111,6 +111,8 @@ fn write_volume(dir: &Path, args: &Args) -> Result<()> {
             .map(|number| ApplyItem::unstamped(put(number, args.value_bytes)))
             .collect();
         store.apply(&items, meta(next))?;
+        // As a member does between batches: it saves its index from time to time.
+        while store.compact_step()? == Sweep::More {}
         done = next;
         if done % 100_000 == 0 {
             store.checkpoint()?;

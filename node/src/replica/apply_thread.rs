@@ -1,5 +1,5 @@
-//! The apply thread. It applies the entries that the event loop does not apply itself, writes applied rows to sled, installs snapshots, and
-//! deletes compacted revisions.
+//! The apply thread. It applies the entries that the event loop does not apply itself, writes applied rows to sled, installs snapshots,
+//! deletes compacted revisions, and saves the key indexes.
 
 use crate::replica::apply::Applier;
 use crate::replica::backlog::{Backlog, Ready};
@@ -10,7 +10,7 @@ use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL};
 use crate::storage::groups::{SnapshotImports, Store};
 use althing_raft::ids::GroupId;
 use althing_shard::Event;
-use althing_store::Sweep;
+use althing_store::{IndexSaving, Sweep};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
@@ -247,7 +247,13 @@ impl ApplyThread {
         if !self.disk_space.takes_cleaning(free) {
             return Some(now + SWEEP_PAUSE);
         }
-        let step = |store: &Arc<Store>| match self.applier.soon(|| store.compact_step()) {
+        let has_room = self.disk_space.takes_extras(free);
+        let saving = if has_room {
+            IndexSaving::WhenDue
+        } else {
+            IndexSaving::Never
+        };
+        let step = |store: &Arc<Store>| match self.applier.soon(|| store.compact_step_with(saving)) {
             Ok(swept) => swept,
             Err(error) => die("old revisions cannot be deleted", &error),
         };
@@ -285,7 +291,7 @@ impl ApplyThread {
         }
         if busy.is_empty() {
             paused.then_some(now + SWEEP_PAUSE)
-        } else if turn.clients_write && self.disk_space.takes_extras(free) {
+        } else if turn.clients_write && has_room {
             let ended = self.applier.clock.instant();
             Some(ended + sweep_pace::rest(ended.duration_since(now), history))
         } else {

@@ -7,6 +7,7 @@
 
 mod lease;
 pub(crate) mod shard;
+pub(crate) mod varint;
 
 use crate::ops::{
     Command, Compare, CompareOp, CompareTarget, Delete, KeyRange, Op, Put, Range, Revision, SortOrder, SortTarget,
@@ -45,6 +46,12 @@ pub enum CodecError {
         what: &'static str,
         /// The tag.
         tag: u8,
+    },
+    /// A value that no version writes.
+    #[error("{what} is impossible")]
+    Impossible {
+        /// What was being read.
+        what: &'static str,
     },
     /// Transactions nested deeper than [`TXN_DEPTH_MAX`].
     #[error("transactions are nested deeper than {TXN_DEPTH_MAX}")]

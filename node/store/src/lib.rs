@@ -39,8 +39,8 @@ pub use keyspace::{AccessError, KeyspaceError};
 pub use mem::MemStore;
 pub use mvcc::{
     ApplyItem, CHILD_BIRTH, ChangeQuery, Changes, ChangesEnd, Claim, CommandResult, HashQuery, HistoryHash,
-    HistoryHold, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StoreSize, Sweep, Weighed, Weighing,
-    compare_holds, finish_range, groups, tidy,
+    HistoryHold, IndexSaving, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StoreSize, Sweep, Weighed,
+    Weighing, compare_holds, finish_range, groups, tidy,
 };
 pub use sled_store::{
     BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, SledOptions, SledStore, Work,

@@ -88,7 +88,7 @@ pub(crate) fn find(pack: &[u8], wanted: &[u8]) -> Option<Option<Bytes>> {
 
 /// The pack without some of its rows; `None` if that leaves nothing.
 pub(crate) fn without(pack: &[u8], gone: impl Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
-    // Damaged entries cannot be kept; `open` has checked all of them.
+    // Damaged entries cannot be kept; the caller has checked all of them.
     let kept = entries(pack)
         .flatten()
         .filter(|(key, _)| !gone(key))

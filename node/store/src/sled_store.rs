@@ -14,7 +14,8 @@
 //!    still shows. sled's own flusher is off: a flush follows each [`FLUSH_BYTES`] applied, and each `checkpoint`.
 //! 3. One tree, and one batch per apply, which includes the applied record. Nothing spans trees.
 //! 4. If `open` fails or panics, the directory moves into quarantine and the store starts empty: the WAL and snapshots
-//!    rebuild it. Panics of all other calls are caught too; after one, every call fails.
+//!    rebuild it. Panics of all other calls are caught too; after one, every call fails. If a call finds damage, the next
+//!    `open` reads all rows (`verify.rs`).
 //! 5. No value ever becomes a blob file: one above [`INLINE_BYTES_MAX`] lies in a file of our own, see `value_log.rs`.
 //! 6. One thread writes at a time; others only read. No sled transactions, merge operators or subscriptions.
 //! 7. The cache is sized by the caller. sled exceeds that size by far if pages are read only once or twice; `cache.rs`
@@ -36,6 +37,7 @@ mod read;
 mod removal;
 mod rows;
 mod value_log;
+mod verify;
 mod write;
 
 pub use defrag::Defragmented;
@@ -76,10 +78,11 @@ const REMOVAL_BYTES: usize = BATCH_BYTES * 3 / 8;
 
 const MARKER: &str = "FORMAT";
 /// Content of the marker for a store in [`SLED_DIR`]; the name of a directory that a defragmentation created follows
-/// it. Version 2: rows may be packed. Version 3: there is a value log.
-const MARKER_TEXT: &str = "althing-store 3";
+/// it. Version 2: rows may be packed. Version 3: there is a value log. Version 4: a build that deletes rows must keep
+/// the saved index right.
+const MARKER_TEXT: &str = "althing-store 4";
 /// This build reads the earlier versions too, and replaces their marker before it writes.
-const MARKER_TEXTS: [&str; 3] = [MARKER_TEXT, "althing-store 2", "althing-store 1"];
+const MARKER_TEXTS: [&str; 4] = [MARKER_TEXT, "althing-store 3", "althing-store 2", "althing-store 1"];
 const SLED_DIR: &str = "sled";
 const QUARANTINE: &str = "quarantine-";
 
@@ -231,7 +234,7 @@ impl SledStore {
             if path.is_dir() {
                 sync_tree(&path)?;
             }
-            match Database::open(&path, options) {
+            match Database::open(&path, options).and_then(Database::verified_if_suspect) {
                 Ok(database) => {
                     Self::mark_version(dir, &path)?;
                     (database, Opened::Existing)
@@ -379,6 +382,9 @@ impl SledStore {
             return Err(broken.error(action, &database.path));
         }
         let result = call(database);
+        if result.as_ref().is_err_and(StoreError::is_damage) {
+            database.suspect();
+        }
         if let Err(StoreError::Panicked { .. }) = &result {
             // The first reason stays.
             let _ = self.0.broken.set(Broken::Panicked);
@@ -419,15 +425,22 @@ impl SledStore {
         self.0.writer.lock().unwrap_or_else(PoisonError::into_inner).work
     }
 
-    /// Applies the batch that `fill` makes, to the copy of a defragmentation too.
+    /// Applies what `fill` removes and returns as one batch, to the copy of a defragmentation too.
     fn write<T>(
         &self,
-        fill: impl FnOnce(&Database, &mut Changes, &mut Removal) -> Result<T, StoreError>,
+        fill: impl FnOnce(&Database, &mut Changes, &mut Removal) -> Result<(T, Batch), StoreError>,
     ) -> Result<T, StoreError> {
         let Writing { copy, work } = &mut *self.0.writer.lock().unwrap_or_else(PoisonError::into_inner);
         self.call(&self.current(), "apply a batch", |database| {
             let (mut changes, mut removal) = (Changes::default(), Removal::default());
-            let filled = fill(database, &mut changes, &mut removal)?;
+            let (filled, batch) = fill(database, &mut changes, &mut removal)?;
+            for op in batch.0 {
+                match op {
+                    BatchOp::Put(key, value) => changes.put(&key, value),
+                    BatchOp::Run(run) => changes.put_run(&run),
+                    BatchOp::Delete(key) => removal.add(database, &key, &mut changes)?,
+                }
+            }
             let thinning = removal.finish(&mut changes);
             work.syncs += u64::from(database.write(&changes, Role::InUse)?);
             work.batches += 1;
@@ -466,19 +479,10 @@ impl StateStore for SledStore {
     }
 
     fn apply(&self, batch: Batch) -> Result<(), StoreError> {
-        self.write(|database, changes, removal| {
-            for op in batch.0 {
-                match op {
-                    BatchOp::Put(key, value) => changes.put(&key, value),
-                    BatchOp::Run(run) => changes.put_run(&run),
-                    BatchOp::Delete(key) => removal.add(database, &key, changes)?,
-                }
-            }
-            Ok(())
-        })
+        self.write(|_, _, _| Ok(((), batch)))
     }
 
-    fn remove_some(&self, keys: &[Bytes]) -> Result<usize, StoreError> {
+    fn remove_some_with(&self, keys: &[Bytes], also: impl FnOnce(usize) -> Batch) -> Result<usize, StoreError> {
         self.write(|database, changes, removal| {
             let mut removed = 0;
             for key in keys {
@@ -489,7 +493,7 @@ impl StateStore for SledStore {
                 removal.add(database, key, changes)?;
                 removed += 1;
             }
-            Ok(removed)
+            Ok((removed, also(removed)))
         })
     }
 

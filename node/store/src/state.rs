@@ -5,8 +5,8 @@ use bytes::Bytes;
 
 /// Rows that the default [`StateStore::remove_some`] removes in one batch.
 const REMOVALS_MAX: usize = 1024;
-/// Page that the default [`StateStore::clear_some`] scans: about as much as an engine removes at once.
-const CLEAR_PAGE: PageLimit = PageLimit {
+/// Page that is scanned for rows to remove: about as much as an engine removes at once.
+pub(crate) const CLEAR_PAGE: PageLimit = PageLimit {
     rows: REMOVALS_MAX,
     bytes: 256 << 10,
 };
@@ -162,8 +162,16 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// # Errors
     /// If the engine fails.
     fn remove_some(&self, keys: &[Bytes]) -> Result<usize, StoreError> {
+        self.remove_some_with(keys, |_| Batch::default())
+    }
+
+    /// As `remove_some`. `also` gets the number of removed keys, and returns further changes for the same batch.
+    ///
+    /// # Errors
+    /// If the engine fails.
+    fn remove_some_with(&self, keys: &[Bytes], also: impl FnOnce(usize) -> Batch) -> Result<usize, StoreError> {
         let keys = &keys[..keys.len().min(REMOVALS_MAX)];
-        let mut batch = Batch::default();
+        let mut batch = also(keys.len());
         keys.iter().for_each(|key| batch.delete(key.clone()));
         self.apply(batch)?;
         Ok(keys.len())

@@ -260,6 +260,24 @@ fn a_changed_byte_of_the_value_log_is_never_read_as_a_value() {
 }
 
 #[test]
+fn after_a_read_has_found_damage_the_next_start_reads_all_rows() {
+    for stays in [true, false] {
+        let (dir, values) = with_a_large_value();
+        let sound = std::fs::read(&values).unwrap();
+        std::fs::write(&values, vec![0; sound.len()]).unwrap();
+        let (store, _) = sled(dir.path());
+        assert!(store.verify().unwrap_err().is_damage());
+        drop(store);
+        if !stays {
+            std::fs::write(&values, sound).unwrap();
+        }
+        let (_store, opened) = sled(dir.path());
+        assert_eq!(matches!(opened, Opened::Quarantined { .. }), stays, "{opened:?}");
+        assert!(!dir.path().join("sled/SUSPECT").exists());
+    }
+}
+
+#[test]
 fn a_read_that_must_not_wait_gets_the_value_or_is_told_so_and_never_finds_nothing() {
     let (dir, values) = with_a_large_value();
     let (store, _) = sled(dir.path());
@@ -291,10 +309,10 @@ fn after_a_restart_new_values_take_the_pages_of_removed_ones_and_of_no_others() 
 fn a_store_of_another_version_is_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     drop(sled(dir.path()));
-    std::fs::write(dir.path().join("FORMAT"), "althing-store 4\n").unwrap();
+    std::fs::write(dir.path().join("FORMAT"), "althing-store 99\n").unwrap();
     let error = SledStore::open(dir.path(), OPTIONS).err().unwrap();
     assert!(
-        matches!(&error, StoreError::Version { found, .. } if found == "althing-store 4"),
+        matches!(&error, StoreError::Version { found, .. } if found == "althing-store 99"),
         "{error}"
     );
 }
@@ -422,7 +440,7 @@ fn a_store_of_the_version_before_is_read_and_then_marked_as_this_one() {
     let (store, opened) = sled(dir.path());
     assert_eq!(opened, Opened::Existing);
     assert_eq!(store.get(b"a").unwrap(), Some(bytes("1")));
-    assert_eq!(std::fs::read_to_string(&marker).unwrap(), "althing-store 3\n");
+    assert_eq!(std::fs::read_to_string(&marker).unwrap(), "althing-store 4\n");
 }
 
 fn rows(store: &SledStore) -> Vec<(Bytes, Bytes)> {
@@ -445,6 +463,34 @@ fn databases(dir: &Path) -> Vec<String> {
         .unwrap()
         .map(|item| item.unwrap().file_name().into_string().unwrap());
     names.filter(|name| name.starts_with("sled")).collect()
+}
+
+#[test]
+fn free_pages_go_back_to_the_volume_and_the_values_beside_them_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = sled(dir.path());
+    let key = |number: u8| format!("key{number:03}");
+    let put = |number: u8| {
+        store
+            .apply(batch(&[(&key(number), &vec![number; 50_000])], &[]))
+            .unwrap()
+    };
+    (0..120).for_each(put);
+    for number in (0..120).filter(|number| number % 3 != 0) {
+        store.apply(batch(&[], &[&key(number)])).unwrap();
+    }
+    store.checkpoint().unwrap();
+    let (before, size) = (rows(&store), store.size_on_disk().unwrap());
+    store.release_free_pages(|| true).unwrap();
+    assert!(store.size_on_disk().unwrap() <= size - 80 * 50_000);
+    assert_eq!(rows(&store), before);
+
+    (120..200).for_each(put);
+    store.checkpoint().unwrap();
+    drop(store);
+    let (store, _) = sled(dir.path());
+    store.verify().unwrap();
+    assert_eq!(rows(&store).len(), 120);
 }
 
 #[test]
@@ -474,34 +520,6 @@ fn defragmenting_gives_space_back_and_keeps_every_row() {
     assert_eq!(rows(&store).len(), before.len() + 1);
     store.defragment(OPTIONS, || true).unwrap();
     assert_eq!(databases(dir.path()), ["sled-2"]);
-}
-
-#[test]
-fn free_pages_go_back_to_the_volume_and_the_values_beside_them_stay() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, _) = sled(dir.path());
-    let key = |number: u8| format!("key{number:03}");
-    let put = |number: u8| {
-        store
-            .apply(batch(&[(&key(number), &vec![number; 50_000])], &[]))
-            .unwrap()
-    };
-    (0..120).for_each(put);
-    for number in (0..120).filter(|number| number % 3 != 0) {
-        store.apply(batch(&[], &[&key(number)])).unwrap();
-    }
-    store.checkpoint().unwrap();
-    let (before, size) = (rows(&store), store.size_on_disk().unwrap());
-    store.release_free_pages(|| true).unwrap();
-    assert!(store.size_on_disk().unwrap() <= size - 80 * 50_000);
-    assert_eq!(rows(&store), before);
-
-    (120..200).for_each(put);
-    store.checkpoint().unwrap();
-    drop(store);
-    let (store, _) = sled(dir.path());
-    store.verify().unwrap();
-    assert_eq!(rows(&store).len(), 120);
 }
 
 #[test]

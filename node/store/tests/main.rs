@@ -14,6 +14,7 @@ mod leases;
 mod loads;
 mod model;
 mod retention;
+mod saved_index;
 mod semantics;
 mod shard;
 mod shards;

@@ -445,6 +445,7 @@ fn open_copy(copy: &Path, groups: &[GroupId]) -> Result<Applications, Closed> {
     if let Opened::Quarantined { reason, .. } = opened {
         return Err(Closed::Damaged(reason));
     }
+    engine.verify().map_err(damaged)?;
     let mut found = BTreeMap::new();
     // Also those that the log does not know: a start looks at them too.
     let mut all: BTreeSet<GroupId> = groups.iter().copied().collect();

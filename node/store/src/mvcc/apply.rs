@@ -4,6 +4,7 @@ use crate::error::StoreError;
 use crate::mvcc::exec::Exec;
 use crate::mvcc::layout::AppliedRecord;
 use crate::mvcc::leases::LeaseChanges;
+use crate::mvcc::saved_index::scan_cost;
 use crate::mvcc::split::Reshape;
 use crate::mvcc::txns::{Transactions, TxnChanges};
 use crate::mvcc::unflushed::Written;
@@ -87,10 +88,18 @@ impl State {
         if news.record.needs_log && !self.record.needs_log {
             self.pending.need_log();
         }
+        let partitioning = news.shard_range().partitioning;
+        if partitioning != self.record.shard.shard_range.partitioning {
+            self.saved.reorder();
+        }
         self.record = news.record;
-        self.index.set_partitioning(self.record.shard.shard_range.partitioning);
+        self.index.set_partitioning(partitioning);
+        let cost = scan_cost(&self.index);
         for (key, history) in news.delta {
             self.index.extend(&key, history.head, &history.changes);
+        }
+        if let Some(oldest) = news.written.oldest() {
+            self.saved.add_rows(scan_cost(&self.index) - cost, oldest);
         }
         for (member, context) in &news.members {
             match context {
@@ -262,7 +271,10 @@ impl<S: StateStore> Mvcc<S> {
                 }
                 ApplyItem::Command { command, stamp } => match exec.command(command, *stamp) {
                     Ok((revision, result)) => Some(CommandResult { revision, result }),
-                    Err(Fail::Store(error)) => return Err(error),
+                    Err(Fail::Store(error)) => {
+                        self.distrust_saved_index(state.slot(), &error);
+                        return Err(error);
+                    }
                     Err(Fail::Op(error)) => unreachable!("commands report {error} as a result"),
                 },
             });

@@ -2,12 +2,14 @@
 
 use crate::error::StoreError;
 use crate::mvcc::index::Index;
-use crate::mvcc::layout::{Row, RowLocation, Slot, slot_key};
+use crate::mvcc::layout::{RowLocation, Slot, slot_key};
 use crate::mvcc::row_sources::Source;
-use crate::mvcc::slot_refs::SlotRecord;
-use crate::mvcc::{Mvcc, State, Sweep, Writer};
+use crate::mvcc::saved_index::SavedIndex;
+use crate::mvcc::slot_refs::{SlotRecord, parts_in_use};
+use crate::mvcc::sweep::Sweeping;
+use crate::mvcc::{IndexSaving, Mvcc, State, Sweep, Writer, decode_stored, successor};
 use crate::ops::Partitioning;
-use crate::state::{Batch, KeySpan, StateStore};
+use crate::state::{Batch, CLEAR_PAGE, KeySpan, StateStore};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -55,39 +57,52 @@ impl Leftover {
     }
 }
 
-/// Finds leftovers again when a group is opened: a restart forgets them.
+/// Finds and deletes the leftovers in a slot after a start, which has forgotten them.
 pub(super) struct Search {
     partitioning: Partitioning,
-    /// The parts of the present slot that are in use. `None`: nothing of it may be deleted, or another group does it.
-    in_use: Option<Source>,
-    found: Index,
+    /// The parts of the slot that groups referred to at the start. These never grow.
+    in_use: Source,
+    late: bool,
+    /// The rows that are not looked at yet.
+    rest: KeySpan,
 }
 
 impl Search {
-    pub(super) fn new(partitioning: Partitioning) -> Self {
-        Self {
-            partitioning,
-            in_use: None,
-            found: Index::new(partitioning),
+    /// The searches that a group must do in the slots that it shares.
+    pub(super) fn all<S: StateStore>(store: &S, state: &State) -> Result<Vec<Self>, StoreError> {
+        let mut searches = Vec::new();
+        for slot in state.inherited_slots() {
+            if let Some(in_use) = parts_in_use(store, slot, state.group)?.filter(|in_use| !in_use.is_whole()) {
+                searches.extend([false, true].map(|late| Self {
+                    partitioning: state.record.shard.shard_range.partitioning,
+                    in_use: in_use.clone(),
+                    late,
+                    rest: slot.rows_from(0, late),
+                }));
+            }
         }
+        Ok(searches)
     }
 
-    /// Goes on with the rows of another slot.
-    pub(super) fn enter(&mut self, in_use: Option<Source>) {
-        self.in_use = in_use;
-    }
-
-    /// Takes a row that does not belong to the group which is being opened.
-    pub(super) fn take(&mut self, place: RowLocation, row: &Row, row_bytes: usize) {
-        let unused = |in_use: &Source| !in_use.has(self.partitioning, &row.key);
-        if self.in_use.as_ref().is_some_and(unused) {
-            self.found.load(place, row, row_bytes);
+    /// Looks at some rows, and deletes those of no group; `true` if none is left to look at.
+    fn clear_some<S: StateStore>(&mut self, store: &S) -> Result<bool, StoreError> {
+        let page = store.scan_uncopied(&self.rest, CLEAR_PAGE)?;
+        let Some((last, _)) = page.last() else { return Ok(true) };
+        let mut next = successor(last);
+        let mut unused = Vec::new();
+        for (key, stored) in page {
+            let (row, _) = decode_stored(self.in_use.slot.group, self.late, stored)?;
+            if !self.in_use.has(self.partitioning, &row.key) {
+                unused.push(key);
+            }
         }
-    }
-
-    /// What was found in these sources.
-    pub(super) fn end(self, sources: &[Source]) -> Option<Leftover> {
-        (self.found.sums.rows > 0).then(|| Leftover::of_shared(sources.to_vec(), self.found))
+        if !unused.is_empty() {
+            next = unused
+                .get(store.remove_some(&unused)?)
+                .map_or(next, |key| Bytes::copy_from_slice(key));
+        }
+        self.rest.start = next;
+        Ok(false)
     }
 }
 
@@ -173,6 +188,8 @@ impl<S: StateStore> Mvcc<S> {
         });
         // It owns no keys, so that later requests are refused with `WrongShard`.
         nothing.record.shard.shard_range.span.end = Some(Bytes::new());
+        nothing.saved = SavedIndex::never();
+        writer.saving = None;
         let old = std::mem::replace(&mut *self.write(), nothing);
         self.leave_behind(&mut writer, old)
     }
@@ -185,12 +202,20 @@ impl<S: StateStore> Mvcc<S> {
     }
 
     /// Deletes a bounded number of rows that compaction, an installed snapshot or the group's removal made unreachable.
-    /// Then it counts what is retained, if that has changed. The writing thread calls it between batches, until it returns
-    /// `Done`.
+    /// Then it counts what is retained, and saves the key index, if these are due. The writing thread calls it between
+    /// batches, until it returns `Done`.
     ///
     /// # Errors
     /// If the engine fails.
     pub fn compact_step(&self) -> Result<Sweep, StoreError> {
+        self.compact_step_with(IndexSaving::WhenDue)
+    }
+
+    /// As `compact_step`, with another rule for saving the key index.
+    ///
+    /// # Errors
+    /// If the engine fails.
+    pub fn compact_step_with(&self, saving: IndexSaving) -> Result<Sweep, StoreError> {
         let mut writer = self.writer();
         if writer.is_pinned() {
             return Ok(Sweep::Paused);
@@ -209,6 +234,23 @@ impl<S: StateStore> Mvcc<S> {
             }
             return Ok(Sweep::More);
         }
-        self.sweep(&mut writer)
+        if self.keep_saved_index(&mut writer, saving)? {
+            return Ok(Sweep::More);
+        }
+        let swept = self.sweep(&mut writer)?;
+        // So savings and rounds of the sweep take turns, however much clients write.
+        let sweep = writer.sweep.as_ref();
+        if sweep.map_or(writer.count.is_none(), Sweeping::is_between_rounds) && self.begin_saving(&mut writer, saving) {
+            return Ok(Sweep::More);
+        }
+        // It comes last, because it may read gigabytes and find nothing.
+        if let Some(search) = writer.searches.last_mut().filter(|_| swept != Sweep::More) {
+            let cleared = search.clear_some(&self.store);
+            if cleared.inspect_err(|error| self.distrust_saved_index(self.read().slot(), error))? {
+                writer.searches.pop();
+            }
+            return Ok(Sweep::More);
+        }
+        Ok(swept)
     }
 }

@@ -126,7 +126,7 @@ impl<S: StateStore> Mvcc<S> {
                 if state.place() != place {
                     return Ok(Err(OpError::WrongShard));
                 }
-                next = state.index.walk(cursor, LOOKS_MAX, |history| {
+                next = state.index.walk(cursor, LOOKS_MAX, |_, history| {
                     let before = rows.len();
                     rows.extend(
                         counted(history, from, upto).map(|change| (change.place(), state.find(change.place()))),

@@ -1,8 +1,9 @@
-//! The key index: every key's changes, in memory, rebuilt from the rows at open.
+//! The key index: every key's changes, in memory. A start loads what is saved of it, and scans the other rows.
 
 mod key_map;
 mod keys;
 mod loader;
+pub(super) mod saved;
 mod sums;
 mod tournament;
 mod unsorted;
@@ -22,7 +23,7 @@ use sums::Sums;
 pub(crate) const LOOKS_MAX: usize = 4096;
 
 /// One change, and where its row is. 16 bytes, because the index has one for each row.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Change {
     main: i64,
     /// The number inside the revision; the top bit marks a late row.
@@ -368,19 +369,19 @@ impl Index {
         looks_max: usize,
         mut visit: impl FnMut(RowLocation) -> bool,
     ) -> Option<IndexCursor> {
-        self.walk(cursor, looks_max, |history| {
+        self.walk(cursor, looks_max, |_, history| {
             let old = &history.changes[..history.prunable(compacted)];
             old.iter().take_while(|change| visit(change.place())).count()
         })
     }
 
-    /// Visits keys, in any order, from a cursor on, until about `looks_max` keys and changes were looked at; `visit`
+    /// Visits keys, by buckets and then in order, from a cursor on, until about `looks_max` keys and changes were looked at; `visit`
     /// says at how many changes it has looked. Returns where to continue (`None` at the end).
     pub(crate) fn walk(
         &self,
         cursor: IndexCursor,
         looks_max: usize,
-        mut visit: impl FnMut(&History) -> usize,
+        mut visit: impl FnMut(&[u8], &History) -> usize,
     ) -> Option<IndexCursor> {
         let mut looks = 0;
         let IndexCursor { bucket: first, after } = cursor;
@@ -388,7 +389,7 @@ impl Index {
             let after = after.as_deref().filter(|_| *number == first);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
             for (key, history) in bucket.keys.range((start, Bound::Unbounded)) {
-                looks += 1 + visit(history);
+                looks += 1 + visit(key, history);
                 if looks >= looks_max {
                     return Some(IndexCursor::behind(*number, key));
                 }

@@ -12,6 +12,7 @@
 //! group u64 | 'D' | slot u32 | 'T' | transaction -> the decision, if this group coordinates it
 //! group u64 | 'D' | slot u32 | 'G' | lease -> record of a lease that existed when the slot began
 //! group u64 | 'D' | slot u32 | 'H' | lease -> record of a lease that is newer, or has changed since
+//! group u64 | 'D' | slot u32 | 'I' | ...   -> the saved key index, see `saved_index.rs`
 //! ```
 //!
 //! Big-endian in keys, so that byte order is number order; little-endian in values. Rows are sorted by revision first:
@@ -123,6 +124,11 @@ impl Slot {
         self.kind(b'E')
     }
 
+    /// The key of the saved index's header. The keys of its other rows begin with it.
+    pub(crate) fn saved_index_key(self) -> Vec<u8> {
+        self.kind(b'I')
+    }
+
     pub(crate) fn member_key(self, member: MemberId) -> Vec<u8> {
         let mut key = self.kind(b'M');
         key.put_u64(member.0);
@@ -174,6 +180,15 @@ impl Slot {
 
     pub(crate) fn all_rows_span(self) -> KeySpan {
         KeySpan::prefix(&self.kind(b'R'))
+    }
+
+    /// The late rows or the others, from a revision on.
+    pub(crate) fn rows_from(self, main: i64, late: bool) -> KeySpan {
+        let (id, source) = (RowId { main, sub: 0 }, 0);
+        KeySpan {
+            start: self.key_of(RowLocation { id, source, late }).into(),
+            ..if late { self.late_span() } else { self.all_rows_span() }
+        }
     }
 
     /// Decodes a row's key; `None` if it does not belong to this slot.

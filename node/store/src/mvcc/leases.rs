@@ -156,6 +156,10 @@ impl Leases {
         }
     }
 
+    pub(super) fn lease_of(&self, key: &[u8]) -> Option<LeaseId> {
+        self.of_key.get(key).copied()
+    }
+
     /// Notes the lease that a key has from now on.
     pub(crate) fn set_key(&mut self, key: &[u8], lease: Option<LeaseId>) {
         if let Some((key, before)) = self.of_key.remove_entry(key) {
@@ -282,7 +286,7 @@ impl LeaseChanges {
     pub(super) fn lease_of(&self, base: &Leases, key: &[u8]) -> Option<LeaseId> {
         match self.of_key.get(key) {
             Some(changed) => *changed,
-            None => base.of_key.get(key).copied(),
+            None => base.lease_of(key),
         }
     }
 

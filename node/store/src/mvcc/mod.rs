@@ -21,6 +21,7 @@ mod open;
 mod read;
 mod retained;
 pub(crate) mod row_sources;
+mod saved_index;
 pub(crate) mod shard;
 mod shard_exec;
 mod slot_refs;
@@ -46,7 +47,7 @@ use apply::MemberChanges;
 use bytes::Bytes;
 pub use changes::{ChangeQuery, Changes, ChangesEnd};
 pub use claim::{Claim, Need};
-use gc::Leftover;
+use gc::{Leftover, Search};
 pub use hash::{HashQuery, HistoryHash};
 pub use holds::HistoryHold;
 use holds::Holds;
@@ -56,6 +57,8 @@ pub use leases::LeaseView;
 use leases::Leases;
 use retained::{Count, RetainedBytes};
 use row_sources::Source;
+pub use saved_index::IndexSaving;
+use saved_index::{SavedIndex, Saving};
 use shard::Shard;
 pub use slot_refs::{groups, tidy};
 pub use split::CHILD_BIRTH;
@@ -199,6 +202,7 @@ pub(crate) struct State {
     pub(crate) pending: Unflushed,
     /// Size of the history that it retains.
     retained: RetainedBytes,
+    saved: SavedIndex,
 }
 
 impl State {
@@ -214,6 +218,7 @@ impl State {
             leases: Leases::default(),
             pending: Unflushed::default(),
             retained: RetainedBytes::default(),
+            saved: SavedIndex::default(),
         }
     }
 
@@ -280,16 +285,20 @@ fn decode_row(group: GroupId, place: RowLocation, row: Option<Bytes>) -> Result<
         group,
         what: format!("the row of revision {}.{} is missing", id.main, id.sub),
     })?;
-    let row = if place.late {
-        Row::split_late(row).map(|(_, row)| row)
+    Ok(decode_stored(group, place.late, row)?.0)
+}
+
+/// Decodes a row as the engine has it. Also returns the size that the index counts for it.
+fn decode_stored(group: GroupId, late: bool, stored: Bytes) -> Result<(Row, usize), StoreError> {
+    let row = if late {
+        Row::split_late(stored).map(|(_, row)| row)
     } else {
-        Ok(row)
+        Ok(stored)
     };
-    row.and_then(Row::decode).map_err(|source| StoreError::Unreadable {
-        group,
-        what: "a revision row",
-        source,
-    })
+    let decoded = row.and_then(|row| Ok((row.len(), Row::decode(row)?)));
+    let what = "a revision row";
+    let (bytes, row) = decoded.map_err(|source| StoreError::Unreadable { group, what, source })?;
+    Ok((row, bytes))
 }
 
 /// As `decode_row`, for a row that is no removal.
@@ -308,10 +317,14 @@ struct Writer<S> {
     sweep: Option<Sweeping>,
     /// The count of retained history that is under way.
     count: Option<Count>,
+    /// The saving of the index that is under way.
+    saving: Option<Saving>,
     /// Slots to clear, unless another group still refers to them.
     stale_slots: Vec<Slot>,
     /// Rows of replaced states in slots that other groups still refer to.
     leftovers: Vec<Leftover>,
+    /// Where such rows may be from before the start.
+    searches: Vec<Search>,
     /// The slot of the import under way, and the flag that makes the import void.
     importing: Option<(u32, Arc<AtomicBool>)>,
     /// Largest slot number used so far.
@@ -331,8 +344,10 @@ impl<S> Writer<S> {
         Self {
             sweep: None,
             count: None,
+            saving: None,
             stale_slots: Vec::new(),
             leftovers: Vec::new(),
+            searches: Vec::new(),
             importing: None,
             last_slot,
             exports: Arc::new(()),

@@ -4,15 +4,16 @@ use crate::error::StoreError;
 use crate::mvcc::gc::Search;
 use crate::mvcc::holds::Holds;
 use crate::mvcc::index::Loader;
-use crate::mvcc::layout::{AppliedRecord, LeaseTable, Row, RowLocation, Slot, slot_key};
+use crate::mvcc::layout::{AppliedRecord, LeaseTable, RowLocation, Slot, slot_key};
 use crate::mvcc::leases::{LeaseRecord, lease_id};
 use crate::mvcc::row_sources::Source;
-use crate::mvcc::slot_refs::{SlotRecord, clear_unused, parts_in_use, put_sources, referred_to};
+use crate::mvcc::saved_index::{Loaded, scan_cost};
+use crate::mvcc::slot_refs::{SlotRecord, clear_unused, put_sources, referred_to};
 use crate::mvcc::txns::Table;
 use crate::mvcc::walk::walk;
-use crate::mvcc::{Mvcc, State, Writer};
+use crate::mvcc::{Mvcc, State, Writer, decode_stored};
 use crate::ops::LeaseId;
-use crate::state::{Batch, KeySpan, StateStore};
+use crate::state::{Batch, StateStore};
 use althing_raft::ids::GroupId;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, RwLock};
@@ -22,13 +23,11 @@ struct Scanned {
     index: Loader,
     /// Of each key its newest row that has a lease. Whether the key has a newer row is known only at the end.
     leased: BTreeMap<Vec<u8>, (RowLocation, LeaseId)>,
-    /// Rows that belong to no group.
-    search: Search,
 }
 
 impl<S: StateStore> Mvcc<S> {
-    /// Opens a group's state and rebuilds its index by a scan of its rows. A group that was never written is fresh:
-    /// revision 1, nothing applied, no members.
+    /// Opens a group's state. It loads the saved index if there is one, and scans the other rows. A group that was never
+    /// written is fresh: revision 1, nothing applied, no members.
     ///
     /// # Errors
     /// If the engine fails, or if stored rows contradict each other: rebuild from a snapshot and the log then.
@@ -55,11 +54,11 @@ impl<S: StateStore> Mvcc<S> {
         state.sources = inherited;
         state.sources.push(Source::own(slot));
         state.load_tables(&store)?;
-        let search = state.load_index(&store)?;
+        state.load_index(&store)?;
         state.count_at_once();
         let last_slot = referred_to(&store, group)?.last().copied();
         let mut writer = Writer::new(last_slot.map_or(number, |last| last.max(number)));
-        writer.leftovers.extend(search.end(&state.sources));
+        writer.searches = Search::all(&store, &state)?;
         if let Some(unused) = state.let_unused_go() {
             let mut batch = Batch::default();
             put_sources(&mut batch, group, (&unused, slot), (&state.sources, slot));
@@ -116,52 +115,45 @@ impl State {
         Ok(())
     }
 
-    /// Builds the index, and attaches keys to their leases. Returns the rows that it met and that belong to no group.
-    fn load_index<S: StateStore>(&mut self, store: &S) -> Result<Search, StoreError> {
-        let partitioning = self.record.shard.shard_range.partitioning;
-        let mut scanned = Scanned {
-            index: Loader::new(partitioning),
-            leased: BTreeMap::new(),
-            search: Search::new(partitioning),
+    /// Builds the index, and attaches keys to their leases.
+    fn load_index<S: StateStore>(&mut self, store: &S) -> Result<(), StoreError> {
+        let mut leased = BTreeMap::new();
+        let saved = self.load_saved_index(store, |key, place, lease| {
+            leased.insert(key.to_vec(), (place, lease));
+        })?;
+        let (saved_cost, from, index) = match saved {
+            Some(Loaded { index, revision }) => (scan_cost(&index), revision + 1, Loader::after(index)),
+            None => (0, 0, Loader::new(self.record.shard.shard_range.partitioning)),
         };
+        let mut scanned = Scanned { index, leased };
         for source in 0..=self.own {
-            self.load_rows(store, source, &mut scanned)?;
+            for late in [false, true] {
+                self.load_rows(store, (source, late), from, &mut scanned)?;
+            }
         }
         self.index = scanned.index.finish();
+        self.saved.add_rows(scan_cost(&self.index) - saved_cost, from);
         for (key, (place, lease)) in scanned.leased {
             let newest = self.index.get(&key).and_then(|history| history.changes.last());
             if newest.is_some_and(|newest| newest.place() == place) {
                 self.leases.set_key(&key, Some(lease));
             }
         }
-        Ok(scanned.search)
+        Ok(())
     }
 
-    /// Loads the rows of one source.
-    fn load_rows<S: StateStore>(&self, store: &S, source: u8, scanned: &mut Scanned) -> Result<(), StoreError> {
-        let slot = self.sources[usize::from(source)].slot;
-        // No other group refers to the slot that the group writes into.
-        let shared = source != self.own;
-        scanned.search.enter(if shared {
-            parts_in_use(store, slot, self.group)?
-        } else {
-            None
-        });
-        self.load_span(store, (source, false), slot.all_rows_span(), scanned)?;
-        self.load_span(store, (source, true), slot.late_span(), scanned)
-    }
-
-    fn load_span<S: StateStore>(
+    /// Loads the late rows of one source or its other rows, from a revision on.
+    fn load_rows<S: StateStore>(
         &self,
         store: &S,
         (number, late): (u8, bool),
-        span: KeySpan,
+        from: i64,
         scanned: &mut Scanned,
     ) -> Result<(), StoreError> {
         let (group, current) = (self.group, self.record.current);
         let partitioning = self.record.shard.shard_range.partitioning;
         let source = &self.sources[usize::from(number)];
-        walk(store, span, |key, value| {
+        walk(store, source.slot.rows_from(from, late), |key, value| {
             let id = if late {
                 source.slot.parse_late_key(&key)
             } else {
@@ -171,25 +163,13 @@ impl State {
                 group,
                 what: "a row's key has a wrong length".to_owned(),
             })?;
-            let row = if late {
-                Row::split_late(value).map(|(_, row)| row)
-            } else {
-                Ok(value)
-            };
-            let (bytes, row) = row
-                .and_then(|row| Ok((row.len(), Row::decode(row)?)))
-                .map_err(|source| StoreError::Unreadable {
-                    group,
-                    what: "a revision row",
-                    source,
-                })?;
+            let (row, bytes) = decode_stored(group, late, value)?;
             let place = RowLocation {
                 source: number,
                 late,
                 id,
             };
             if !source.has(partitioning, &row.key) {
-                scanned.search.take(place, &row, bytes);
                 return Ok(());
             }
             if id.main > current {

@@ -107,7 +107,7 @@ impl State {
             return;
         };
         let mut bytes = 0;
-        self.index.walk(IndexCursor::default(), usize::MAX, |history| {
+        self.index.walk(IndexCursor::default(), usize::MAX, |_, history| {
             bytes += bytes_before(compacted, history);
             0
         });
@@ -152,7 +152,7 @@ impl<S: StateStore> Mvcc<S> {
             };
             let last = last.filter(|count| count.extent == extent);
             let (cursor, mut bytes) = last.map(|count| (count.cursor, count.bytes)).unwrap_or_default();
-            let next = state.index.walk(cursor, LOOKS_MAX, |history| {
+            let next = state.index.walk(cursor, LOOKS_MAX, |_, history| {
                 bytes += bytes_before(extent.compacted, history);
                 history.prunable(extent.compacted)
             });

@@ -33,6 +33,13 @@ pub(super) struct Sweeping {
     phase: Phase,
 }
 
+impl Sweeping {
+    /// Whether a round has ended, and the next one has not begun.
+    pub(super) fn is_between_rounds(&self) -> bool {
+        matches!(&self.phase, Phase::Look { cursor, .. } if *cursor == IndexCursor::default())
+    }
+}
+
 enum Phase {
     /// Looks for old rows.
     Look { cursor: IndexCursor, found: Oldest },
@@ -100,21 +107,13 @@ impl Oldest {
 impl<S: StateStore> Mvcc<S> {
     /// Does one step of deleting history.
     pub(super) fn sweep(&self, writer: &mut Writer<S>) -> Result<Sweep, StoreError> {
-        let (compacted, kept_from) = {
-            let state = self.read();
-            (state.record.compacted, state.record.kept_from())
-        };
+        let kept_from = self.read().record.kept_from();
         // The compaction may have been taken back since (`Exec::admit`).
         let sweeping = match writer.sweep.take().filter(|sweeping| sweeping.target <= kept_from) {
             Some(sweeping) => sweeping,
             None => {
                 if self.read().record.swept >= kept_from {
-                    let retains = kept_from < compacted;
-                    return Ok(if retains {
-                        self.count_retained(writer)
-                    } else {
-                        Sweep::Done
-                    });
+                    return Ok(self.count_retained(writer));
                 }
                 // Under this lock no reader takes a hold, and none looks at `history_from`.
                 let mut state = self.write();
@@ -163,12 +162,8 @@ impl<S: StateStore> Mvcc<S> {
             }
             Phase::Delete { rows, deleted, more } => {
                 let left = rows.range((deleted.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-                let next: Vec<Bytes> = {
-                    let state = self.read();
-                    let next = left.clone().take(NAMED_MAX);
-                    next.map(|row| state.key_of(*row).into()).collect()
-                };
-                let deleted = left.take(self.store.remove_some(&next)?).last().copied().or(deleted);
+                let next: Vec<RowLocation> = left.take(NAMED_MAX).copied().collect();
+                let deleted = next[..self.delete_some(&next)?].last().copied().or(deleted);
                 if deleted.as_ref() != rows.last() {
                     Phase::Delete { rows, deleted, more }
                 } else {
@@ -188,6 +183,24 @@ impl<S: StateStore> Mvcc<S> {
                 }
             }
         }))
+    }
+
+    /// Deletes the first of these rows in one batch, and returns how many.
+    fn delete_some(&self, rows: &[RowLocation]) -> Result<usize, StoreError> {
+        let keys: Vec<Bytes> = {
+            let state = self.read();
+            rows.iter().map(|row| state.key_of(*row).into()).collect()
+        };
+        let mut is_listed = false;
+        let deleted = self.store.remove_some_with(&keys, |deleted| {
+            let list = self.read().list_removals(rows[..deleted].iter().copied());
+            is_listed = !list.0.is_empty();
+            list
+        })?;
+        if is_listed {
+            self.write().count_removals(deleted);
+        }
+        Ok(deleted)
     }
 
     /// Records that history before `target` is deleted.

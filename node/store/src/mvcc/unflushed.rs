@@ -36,6 +36,12 @@ impl Written {
         if late { &mut self.late } else { &mut self.rows }
     }
 
+    /// The oldest revision that has a row here.
+    pub(super) fn oldest(&self) -> Option<i64> {
+        let first = [&self.rows, &self.late].map(|rows| rows.first_key_value());
+        first.into_iter().flatten().map(|(id, _)| id.main).min()
+    }
+
     pub(super) fn get(&self, place: RowLocation) -> Option<&Bytes> {
         let rows = if place.late { &self.late } else { &self.rows };
         rows.get(&place.id)
@@ -199,6 +205,7 @@ impl State {
     fn put_pending(&self, batch: &mut Batch) {
         let (slot, pending) = (self.slot(), &self.pending);
         self.put_rows(batch);
+        self.saved.put_pending(slot, batch);
         for ((table, txn), row) in &pending.txns {
             let key = slot.txn_key(*table, *txn);
             match row {

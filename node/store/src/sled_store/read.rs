@@ -29,17 +29,20 @@ impl Database {
         decode(row).ok_or_else(|| self.damaged("an unknown tag", at))
     }
 
-    /// The row of the pack that would hold a key which has no row of its own: the last row before it.
-    pub(super) fn pack_before(&self, at: &[u8]) -> Result<Option<(IVec, IVec)>, StoreError> {
+    /// The row of sled that would hold a key, with its own key: the key's row, or else a pack before it.
+    pub(super) fn holder(&self, at: &[u8]) -> Result<Option<(IVec, IVec)>, StoreError> {
+        if let Some(own) = self.row(at)? {
+            return Ok(Some((at.into(), own)));
+        }
         let before = self.call("read", |db| db.get_lt(at))?;
         Ok(before.filter(|(at, row)| at.first() == Some(&DATA) && matches!(decode(row), Some((Kind::Pack, _)))))
     }
 
     /// The caller is the writer, or has called [`Self::pin`] before it read the row.
-    pub(super) fn content(&self, at: &[u8], row: &[u8], wait: Wait) -> Result<Content, StoreError> {
+    pub(super) fn content(&self, at: &[u8], row: &IVec, wait: Wait) -> Result<Content, StoreError> {
         let (kind, stored) = self.decode(at, row)?;
         let bytes = match stored {
-            Stored::Inline(bytes) => Bytes::copy_from_slice(bytes),
+            Stored::Inline(bytes) => Bytes::from_owner(row.clone()).slice(row.len() - bytes.len()..),
             Stored::Logged(pointer) => self.values.read(pointer, wait)?,
             Stored::Chunked(chunks, len) => {
                 let mut value = Vec::new();
@@ -60,29 +63,23 @@ impl Database {
         let at = data_key(key);
         self.access_again(&at, READ)?;
         loop {
-            let own = self.row(&at)?;
-            let content = match &own {
-                Some(row) => self.content(&at, row, wait),
-                None => match self.pack_before(&at)? {
-                    Some((first, row)) => self.content(&first, &row, wait),
-                    None => return Ok(None),
-                },
-            };
-            return match content {
+            let holder = self.holder(&at)?;
+            let Some((first, row)) = &holder else { return Ok(None) };
+            return match self.content(first, row, wait) {
                 Ok(Content { kind, bytes }) => match kind {
                     Kind::Value => Ok(Some(bytes)),
                     Kind::Pack => pack::find(&bytes, key).ok_or_else(|| self.damaged("a broken pack", &at)),
                 },
                 // A row and its chunks are read one after another. If the row has changed meanwhile, they did not belong
                 // together: read again.
-                Err(_) if self.row(&at)? != own => continue,
+                Err(_) if self.holder(&at)? != holder => continue,
                 Err(error) => Err(error),
             };
         }
     }
 
     /// All rows that are stored in this one, with the keys as callers know them.
-    fn unfold(&self, at: &[u8], row: &[u8], cut: Cut) -> Result<Page, StoreError> {
+    pub(super) fn unfold(&self, at: &[u8], row: &IVec, cut: Cut) -> Result<Page, StoreError> {
         let Content { kind, bytes } = self.content(at, row, Wait::Yes)?;
         match kind {
             Kind::Value => Ok(vec![(Bytes::copy_from_slice(&at[1..]), bytes)]),
@@ -103,10 +100,7 @@ impl Database {
         let start = data_key(&span.start);
         let end = span.end.as_ref().map_or_else(|| vec![DATA + 1], |end| data_key(end));
         // The first rows of the span may lie in a pack that begins before it.
-        let mut first = match self.row(&start)? {
-            Some(_) => None,
-            None => self.pack_before(&start)?,
-        };
+        let mut first = self.holder(&start)?.filter(|(at, _)| *at != start);
         let mut rows = self.call("scan", |db| Ok(db.range(start..end)))?;
         let stored = std::iter::from_fn(|| {
             let forward = order == Order::Forward;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Bytes that a removal takes out of sled weigh their number divided by this: sled writes their leaves again, but not each
 /// time. `examples/log_bytes.rs` measures that.
-const SLED_PARTS: usize = 2;
+pub(super) const SLED_PARTS: usize = 2;
 /// The same for a pack in the value log, which is read once and written once at most.
 const LOGGED_PARTS: usize = 4;
 
@@ -75,12 +75,8 @@ impl Removal {
         let damaged = |at: &[u8]| database.damaged("a broken pack", at);
         if !self.is_at(key) {
             let at = data_key(key);
-            let (first, row) = match database.row(&at)? {
-                Some(row) => (at.as_slice().into(), row),
-                None => match database.pack_before(&at)? {
-                    Some(found) => found,
-                    None => return Ok(()),
-                },
+            let Some((first, row)) = database.holder(&at)? else {
+                return Ok(());
             };
             let decoded = database.decode(&first, &row)?;
             if decoded.0 == Kind::Value {

@@ -8,6 +8,7 @@ use super::FLUSH_BYTES;
 use super::backlog::{self, Backlog};
 use super::database::Database;
 use super::pages::{Extent, Pages};
+use super::removal::SLED_PARTS;
 use super::rows::{Changes, Content, Stored, chunk_key, region_key};
 use super::value_log::Pointer;
 use crate::error::StoreError;
@@ -152,10 +153,10 @@ impl Database {
         let Some(row) = self.row(at)? else { return Ok(None) };
         match self.decode(at, &row)?.1 {
             Stored::Logged(pointer) => return Ok(Some(pointer.extent)),
-            Stored::Inline(bytes) => rows.weight += bytes.len() / 2,
+            Stored::Inline(bytes) => rows.weight += bytes.len() / SLED_PARTS,
             Stored::Chunked(chunks, len) => {
                 (0..chunks).for_each(|number| rows.set(&chunk_key(at, number), None));
-                rows.weight += len / 2;
+                rows.weight += len / SLED_PARTS;
             }
         }
         Ok(None)

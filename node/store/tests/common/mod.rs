@@ -3,6 +3,7 @@
 
 pub mod arb;
 pub mod flat;
+pub mod saved;
 pub mod world;
 
 use althing_raft::entry::SnapshotMeta;

@@ -5,16 +5,18 @@ mod parts;
 mod step;
 
 use super::flat::{Map, Model};
+use super::saved::assert_that_a_scan_finds_the_same;
 use super::{Keys, meta};
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_store::ops::{
     Command, Decision, KeyRange, Op, OpError, OpResult, Partitioning, Range, Revision, RevisionSource, ShardCommand,
     ShardRange, ShardResult, Span, Txn, TxnId, Verdict,
 };
-use althing_store::{ApplyItem, CHILD_BIRTH, Locks, Mvcc, StateStore, StoreError, Sweep, groups, tidy};
+use althing_store::{ApplyItem, CHILD_BIRTH, IndexSaving, Locks, Mvcc, StateStore, StoreError, Sweep, groups, tidy};
 use bytes::Bytes;
 pub use journal::Journal;
-use parts::{clip, part_of, path_is_free, without_refused};
+pub use parts::clip;
+use parts::{part_of, path_is_free, without_refused};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 pub use step::{Step, steps};
@@ -131,6 +133,7 @@ impl<S: StateStore> World<S> {
     fn recover(&mut self, store: S) {
         self.groups.clear();
         self.store = store;
+        assert_that_a_scan_finds_the_same(&self.store);
         tidy(&self.store).unwrap();
         for group in groups(&self.store).unwrap().into_iter().chain([FIRST]) {
             let mvcc = Mvcc::open(self.store.clone(), group).unwrap();
@@ -594,7 +597,7 @@ pub fn run<S: StateStore>(
             Step::Sweep(steps) => {
                 for keys in world.groups.values() {
                     for _ in 0..steps {
-                        if keys.mvcc.compact_step().unwrap() != Sweep::More {
+                        if keys.mvcc.compact_step_with(IndexSaving::Often).unwrap() != Sweep::More {
                             break;
                         }
                     }

@@ -62,6 +62,13 @@ impl Loader {
         }
     }
 
+    /// One that begins with the index of earlier rows.
+    pub(crate) fn after(earlier: Index) -> Self {
+        let mut loader = Self::new(earlier.partitioning);
+        loader.runs.push(earlier);
+        loader
+    }
+
     /// As [`Index::load`].
     pub(crate) fn load(&mut self, place: RowLocation, row: &Row, row_bytes: usize) {
         self.newest.push(place, row, row_bytes);

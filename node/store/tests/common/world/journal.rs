@@ -21,6 +21,15 @@ impl Journal {
         }
         crashed
     }
+
+    /// Looks at each state that a crash can leave.
+    pub fn after_each_batch(&self, look: impl Fn(&MemStore)) {
+        let store = MemStore::default();
+        for batch in self.batches.lock().unwrap().iter() {
+            store.apply(batch.clone()).unwrap();
+            look(&store);
+        }
+    }
 }
 
 impl StateStore for Journal {

@@ -44,8 +44,8 @@ pub fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => (any::<u8>(), arb::key(), any::<u8>()).prop_map(|(shard, at, slot)| Step::Split(shard, at, slot)),
         2 => any::<u8>().prop_map(Step::Merge),
         1 => any::<u8>().prop_map(Step::Bounce),
-        1 => (1..40i64).prop_map(Step::Compact),
-        1 => any::<u8>().prop_map(Step::Sweep),
+        2 => (1..40i64).prop_map(Step::Compact),
+        4 => prop_oneof![1..8_u8, any::<u8>()].prop_map(Step::Sweep),
         1 => any::<u8>().prop_map(Step::WriteOut),
         2 => any::<u8>().prop_map(Step::Crash),
     ];
