@@ -26,7 +26,8 @@ const FEED: Most = Most {
     bytes: 1 << 20,
 };
 /// A reader that is so few revisions behind lacks what was written a moment ago, which is in memory unless it is much.
-/// That is read at once, because what reads here is a long task. Anything else is read on another thread.
+/// That is read at once, because what reads here is a long task. Anything else is read on another thread, and so is a
+/// revision with thousands of changes.
 const NEAR: i64 = 256;
 /// Longest wait for changes: each costs a request to another member, or a look at the feed.
 pub(super) const NEWS_WAIT: Duration = Duration::from_secs(5);
@@ -82,7 +83,7 @@ impl<P: Platform> Watches<P> {
             events_max: most.events,
             bytes_max: most.bytes,
         };
-        let found = if current.0.saturating_sub(after.0) <= NEAR {
+        let found = if current.0.saturating_sub(after.0) <= NEAR && after >= store.last_large_revision() {
             store.changes(&query)
         } else {
             self.platform.changes(store, query).await?

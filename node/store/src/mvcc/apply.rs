@@ -10,13 +10,16 @@ use crate::mvcc::txns::{Transactions, TxnChanges};
 use crate::mvcc::unflushed::Written;
 use crate::mvcc::view::{Delta, Fail};
 use crate::mvcc::{ApplyItem, CommandResult, Mvcc, State};
-use crate::ops::ShardRange;
+use crate::ops::{Revision, ShardRange};
 use crate::state::StateStore;
 use althing_raft::entry::{ConfigChange, ConfigState, ConfigStep, SnapshotMeta};
 use althing_raft::ids::MemberId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::TryLockError;
+
+/// A batch that changes more keys is large: its events and their previous values take over ten milliseconds to read.
+const LARGE_BATCH_KEYS: usize = 4096;
 
 /// Members set (`Some`) and removed (`None`) by a batch.
 pub(super) type MemberChanges = BTreeMap<MemberId, Option<Bytes>>;
@@ -94,6 +97,9 @@ impl State {
         }
         self.record = news.record;
         self.index.set_partitioning(partitioning);
+        if news.delta.len() > LARGE_BATCH_KEYS {
+            self.last_large = self.record.current;
+        }
         let cost = scan_cost(&self.index);
         for (key, history) in news.delta {
             self.index.extend(&key, history.head, &history.changes);
@@ -196,6 +202,13 @@ impl<S: StateStore> Mvcc<S> {
             }
         }
         Ok(results)
+    }
+
+    /// The revision after the last batch that changed thousands of keys, as a deletion of a prefix may; 0 if there was none since
+    /// the start. A thread that must not wait should not read the changes up to it.
+    #[must_use]
+    pub fn last_large_revision(&self) -> Revision {
+        Revision(self.read().last_large)
     }
 
     /// The applied position, and [`Mvcc::has_full_batch`]; `None` if a writer holds the state right now.
@@ -380,6 +393,24 @@ mod tests {
         sweep();
         assert_eq!(value_at(21).as_deref(), Ok("21"));
         assert_eq!(mvcc.size().unwrap().revisions, 1);
+    }
+
+    #[test]
+    fn a_deletion_of_thousands_of_keys_is_a_large_revision() {
+        let mvcc = Mvcc::open(MemStore::default(), GroupId::FIRST_SHARD).unwrap();
+        let run = |command| drop(mvcc.apply(&[ApplyItem::unstamped(command)], next(&mvcc)).unwrap());
+        for number in 0..=LARGE_BATCH_KEYS {
+            run(Command::Put(Put {
+                key: number.to_string().into(),
+                value: Some(Bytes::new()),
+                lease: Some(0),
+                prev_kv: false,
+            }));
+        }
+        assert_eq!(mvcc.last_large_revision(), Revision(0));
+        let (keys, prev_kv) = (KeyRange::From(Bytes::new()), false);
+        run(Command::Delete(crate::ops::Delete { keys, prev_kv }));
+        assert_eq!(mvcc.last_large_revision(), mvcc.current_revision());
     }
 
     #[test]

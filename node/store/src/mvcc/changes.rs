@@ -87,8 +87,15 @@ pub enum ChangesEnd {
 }
 
 type Answer = Result<Changes, ChangesEnd>;
-/// Rows of whole revisions, in order, and the last of these revisions.
-type Rows = (Vec<(RowLocation, Row)>, i64);
+
+/// What a scan has found.
+#[derive(Default)]
+struct Rows {
+    /// Those of the reader's keys, in whole revisions.
+    wanted: Vec<(RowLocation, Row)>,
+    /// The number of the others. They are not kept, because one revision may have millions.
+    others: usize,
+}
 
 /// An answer while it is made.
 struct Reading<'q> {
@@ -313,7 +320,8 @@ struct Listed {
 }
 
 /// A scan of the engine for the first changes after a revision.
-struct Scan {
+struct Scan<'q> {
+    keys: Option<&'q KeyRange>,
     group: GroupId,
     partitioning: Partitioning,
     /// The slots, with their numbers.
@@ -326,8 +334,8 @@ struct Scan {
     limit: PageLimit,
 }
 
-impl Scan {
-    fn new(state: &State, reading: &Reading<'_>) -> Self {
+impl<'q> Scan<'q> {
+    fn new(state: &State, reading: &Reading<'q>) -> Self {
         let (after, upto) = (reading.upto, state.stored().min(reading.last));
         let sources = (0_u8..=u8::MAX).zip(&state.sources);
         let sources: Vec<_> = sources
@@ -346,6 +354,7 @@ impl Scan {
             bytes: (bytes / sources.len().max(1)).clamp(SCAN_MIN.bytes, SCAN_MAX.bytes),
         };
         Self {
+            keys: reading.query.keys.as_ref(),
             group: state.group,
             partitioning: state.record.shard.shard_range.partitioning,
             late: late.collect(),
@@ -356,10 +365,12 @@ impl Scan {
         }
     }
 
-    fn run<S: StateStore>(&self, store: &S) -> Result<Rows, StoreError> {
-        let mut rows = Vec::new();
+    /// The rows in order, and the last revision of which it has all.
+    fn run<S: StateStore>(&self, store: &S) -> Result<(Rows, i64), StoreError> {
+        let mut rows = Rows::default();
         for (place, row) in &self.late {
-            rows.push((*place, decode_row(self.group, *place, Some(row.clone()))?));
+            rows.wanted
+                .push((*place, decode_row(self.group, *place, Some(row.clone()))?));
         }
         let mut upto = self.upto;
         for (number, source) in &self.sources {
@@ -367,10 +378,10 @@ impl Scan {
                 upto = self.read(store, *number, source, late, upto, &mut rows)?;
             }
         }
-        rows.retain(|(place, _)| place.id.main <= upto);
-        rows.sort_unstable_by_key(|(place, _)| *place);
+        rows.wanted.retain(|(place, _)| place.id.main <= upto);
+        rows.wanted.sort_unstable_by_key(|(place, _)| *place);
         // A late row may have reached the engine meanwhile.
-        rows.dedup_by_key(|(place, _)| *place);
+        rows.wanted.dedup_by_key(|(place, _)| *place);
         Ok((rows, upto))
     }
 
@@ -383,7 +394,7 @@ impl Scan {
         source: &Source,
         late: bool,
         upto: i64,
-        rows: &mut Vec<(RowLocation, Row)>,
+        rows: &mut Rows,
     ) -> Result<i64, StoreError> {
         let slot = source.slot;
         let place = |id: RowId| RowLocation {
@@ -423,8 +434,13 @@ impl Scan {
                 revision = id.main;
                 first = first.or(Some(revision));
                 let row = decode_row(self.group, place(id), Some(value))?;
-                if source.is_whole() || source.has(self.partitioning, &row.key) {
-                    rows.push((place(id), row));
+                if !source.is_whole() && !source.has(self.partitioning, &row.key) {
+                    continue;
+                }
+                if self.keys.is_none_or(|keys| keys.contains(&row.key)) {
+                    rows.wanted.push((place(id), row));
+                } else {
+                    rows.others += 1;
                 }
             }
             // The last revision may have more rows.
@@ -565,8 +581,8 @@ impl<S: StateStore> Mvcc<S> {
             let scan = Scan::new(&state, reading);
             drop(state);
             let (rows, upto) = scan.run(&self.store)?;
-            let (scanned, before) = (rows.len(), reading.events.len());
-            for (place, row) in rows {
+            let (scanned, before) = (rows.wanted.len() + rows.others, reading.events.len());
+            for (place, row) in rows.wanted {
                 if !reading.add(place.id.main, row) {
                     break;
                 }

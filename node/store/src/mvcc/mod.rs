@@ -203,6 +203,8 @@ pub(crate) struct State {
     /// Size of the history that it retains.
     retained: RetainedBytes,
     saved: SavedIndex,
+    /// See [`Mvcc::last_large_revision`].
+    last_large: i64,
 }
 
 impl State {
@@ -219,6 +221,7 @@ impl State {
             pending: Unflushed::default(),
             retained: RetainedBytes::default(),
             saved: SavedIndex::default(),
+            last_large: 0,
         }
     }
 
