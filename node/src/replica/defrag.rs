@@ -92,7 +92,7 @@ impl Pace {
 pub(crate) enum DefragError {
     /// The volume has no room for a copy.
     #[error(
-        "a copy of {in_use} bytes of rows does not fit on the volume, which has {free} bytes free; delete more, compact, and try again, \
+        "a copy of {in_use} bytes of rows does not fit on the volume, which has {free} bytes free for it; delete more, compact, and try again, \
          or enlarge the volume"
     )]
     NoRoom {
@@ -232,11 +232,13 @@ impl Defragmenter {
     }
 
     /// Has the value log give its free pages back to the volume.
-    async fn release_free_pages(self: &Arc<Self>, engine: SledStore) {
-        let this = Arc::clone(self);
-        if let Ok(Err(error)) = apart(move || engine.release_free_pages(this.pauses(Pace::Brisk))).await {
-            tracing::warn!(%error, "the state store cannot give free pages back to the volume");
+    fn release_free_pages(&self, engine: &SledStore) -> Result<(), StoreError> {
+        let disk_space = &self.volume.disk_space;
+        // sled never recovers from a write that finds no room.
+        if disk_space.takes_cleaning(disk_space.free()) {
+            engine.checkpoint()?;
         }
+        engine.release_free_pages(self.pauses(Pace::Brisk))
     }
 
     fn copy(&self, pace: Pace) -> Result<Defragmented, DefragError> {
@@ -249,7 +251,7 @@ impl Defragmenter {
         let fits = fits() || !spares_writes && disk_space.clear() && fits();
         let no_room = || DefragError::NoRoom {
             in_use,
-            free: disk_space.free(),
+            free: disk_space.free().saturating_sub(kept),
         };
         if !fits {
             return Err(no_room());
@@ -273,11 +275,17 @@ impl Defragmenter {
     /// Copies the file whenever it is due, for as long as the node runs.
     pub(crate) async fn keep_in_proportion(self: Arc<Self>) {
         let (mut rested, mut last_copy) = (self.clock.instant(), Fill::default());
+        let mut has_warned = false;
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let Some(engine) = self.engine() else { continue };
             if self.volume.short_of_space() {
-                self.release_free_pages(engine.clone()).await;
+                let (this, engine) = (Arc::clone(&self), engine.clone());
+                if let Ok(Err(error)) = apart(move || this.release_free_pages(&engine)).await
+                    && !std::mem::replace(&mut has_warned, true)
+                {
+                    tracing::warn!(%error, "the state store cannot give free pages back to the volume");
+                }
             }
             let Ok(on_disk) = engine.size_on_disk() else { continue };
             self.metrics.store_bytes.set(i64::try_from(on_disk).unwrap_or(i64::MAX));

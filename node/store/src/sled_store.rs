@@ -408,13 +408,12 @@ impl SledStore {
 
     /// Gives the value log's free pages back to the file system, for as long as `go_on` says so between its steps. Unlike a
     /// defragmentation it needs no room. Later writes to these pages cost more, so it is for a volume that is short of space.
+    /// A page is free when the removal of its values is durable, so a `checkpoint` before this call may free more.
     ///
     /// # Errors
     /// If the disk fails, or the file system cannot make holes in files.
     pub fn release_free_pages(&self, mut go_on: impl FnMut() -> bool) -> Result<(), StoreError> {
         let database = self.current();
-        // A page is free only when the removal of its values is durable.
-        self.call(&database, "flush", Database::flush)?;
         while self.call(&database, "free pages", Database::release_some)? && go_on() {}
         Ok(())
     }

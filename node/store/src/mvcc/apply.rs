@@ -195,7 +195,10 @@ impl<S: StateStore> Mvcc<S> {
         match news.reshape.take() {
             None => self.write().take_in(news),
             Some(reshape) => {
-                if let Err(error) = self.reshape(&mut writer, news, reshape, neighbour)? {
+                let reshaped = self.reshape(&mut writer, news, reshape, neighbour);
+                if let Err(error) =
+                    reshaped.inspect_err(|error| self.distrust_saved_index(self.read().slot(), error))?
+                {
                     let last = results.last_mut().and_then(Option::as_mut);
                     last.expect("invariant: the last item was a command").result = Err(error);
                 }

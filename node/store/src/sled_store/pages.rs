@@ -171,9 +171,14 @@ impl Pages {
         }
     }
 
-    /// The free bytes of one region that has lost values since it was last returned; `None` if there is no such region.
-    pub(super) fn take_unreleased(&mut self) -> Option<Vec<Range<u64>>> {
-        let start = self.unreleased.pop_first()? * REGION_PAGES;
+    /// Notes that the bytes of [`Pages::next_unreleased`] take no space any more.
+    pub(super) fn released(&mut self) {
+        self.unreleased.pop_first();
+    }
+
+    /// The free bytes of the first region in which they may still take space; `None` if there is no such region.
+    pub(super) fn next_unreleased(&self) -> Option<Vec<Range<u64>>> {
+        let start = self.unreleased.first()? * REGION_PAGES;
         let end = start + REGION_PAGES;
         let runs = self
             .runs

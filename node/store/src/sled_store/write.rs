@@ -141,10 +141,11 @@ impl Database {
         // No batch may take these pages meanwhile.
         let writer = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         writer.free_retired(backlog::durable(&self.db));
-        let Some(free) = writer.pages.take_unreleased() else {
+        let Some(free) = writer.pages.next_unreleased() else {
             return Ok(false);
         };
         free.iter().try_for_each(|bytes| self.values.punch_hole(bytes))?;
+        writer.pages.released();
         Ok(true)
     }
 
