@@ -10,7 +10,9 @@ type Row = (&'static str, &'static str, &'static str, fn(&Line) -> f64);
 
 const ROWS: [Row; 7] = [
     ("writing", "all keys twice", "s", |line| line.write_seconds),
-    ("listing", "all keys, in pages", "s", |line| line.list_seconds),
+    ("listing", "a million keys", "s", |line| {
+        line.list_seconds * 1e6 / line.listed_keys as f64
+    }),
     ("compaction", "of half the history", "s", |line| line.compaction_seconds),
     ("puts meanwhile", "p99", "ms", |line| line.puts_meanwhile.p99_ms),
     ("restart", "of a killed member", "s", |line| line.restart_seconds),

@@ -21,8 +21,8 @@ use crate::progress::Step;
 
 /// Transactions under way at once: enough for the members to write them together.
 const UNDER_WAY: usize = 32;
-/// Time limit for a list. etcd counts all keys for each page, so a list takes it much longer with more keys.
-const LIST_LIMIT: Duration = Duration::from_secs(600);
+/// Time limit for a list: enough to know its speed. etcd counts all keys for each page, so it would need hours for many millions.
+const LIST_LIMIT: Duration = Duration::from_secs(90);
 /// Time limit for a compaction. Hundreds of millions of revisions take long.
 const COMPACTION_LIMIT: Duration = Duration::from_secs(3_600);
 /// Time between two looks at the members' sizes, and between two tries to reach a member that starts.
