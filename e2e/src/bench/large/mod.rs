@@ -110,7 +110,7 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
     step.note("deleting");
     let (begun, mut compaction) = (clock.now(), None);
     let meanwhile = runtime.block_on(load::put(&connections, clock, &puts, async {
-        compaction = Some(requests::compact(&addresses, clock, listed.revision, length).await);
+        compaction = Some(requests::compact(&addresses, clock, data, listed.revision, length).await);
     }));
     let meanwhile = meanwhile.map_err(failed("putting"))?;
     let compaction = compaction.expect("invariant: clients put until the compaction has ended");

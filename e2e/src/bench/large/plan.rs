@@ -1,5 +1,7 @@
 //! The data: sizes, keys, and how much is written and read at once. Pure.
 
+use std::time::Duration;
+
 use super::super::plan::KEY_BYTES;
 
 /// Most keys.
@@ -47,11 +49,23 @@ impl Data {
         self.keys_of(PAGE_BYTES, PAGE_KEYS_MAX)
     }
 
+    /// Althing deletes in rounds that look at all keys, and gets smaller only at the end of each. This is four times as long as a
+    /// round took with 20 million keys on two cores.
+    pub fn round_max(self) -> Duration {
+        Duration::from_micros(20 * self.keys as u64)
+    }
+
     /// The key that is written as this one, from 0. After all keys the first one comes again.
     pub fn key(self, written: usize) -> String {
         let keys = self.keys as u64;
         format!("althing/bench/large/{:012}", written as u64 % keys * STEP % keys)
     }
+}
+
+/// Whether a member has lost most of the old half of its history, by its bytes in use. Less than half goes, because clients put
+/// meanwhile, and etcd counts whole pages.
+pub fn is_halved(before: i64, now: i64) -> bool {
+    10 * now <= 7 * before
 }
 
 #[cfg(test)]
@@ -69,6 +83,11 @@ mod tests {
             assert!(written.iter().all(|key| key.len() == KEY_BYTES));
             assert_eq!(data.key(keys), data.key(0));
         }
+    }
+
+    #[test]
+    fn a_compaction_has_not_ended_after_its_first_rounds() {
+        assert_eq!([100, 94, 55].map(|now| is_halved(100, now)), [false, false, true]);
     }
 
     #[test]

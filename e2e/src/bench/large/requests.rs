@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::super::load::{Clock, Connections, EVERYTHING, connect};
-use super::plan::Data;
+use super::plan::{Data, is_halved};
 use crate::progress::Step;
 
 /// Transactions under way at once: enough for the members to write them together.
@@ -114,10 +114,11 @@ pub(super) async fn list(address: &str, clock: Clock, data: Data, step: &Step) -
 }
 
 /// Has the history before a revision deleted. Returns how long it took until no member got smaller any more, for as long
-/// as `settled`.
+/// as `settled`. While most of the old half is still there, it waits longer.
 pub(super) async fn compact(
     addresses: &[String],
     clock: Clock,
+    data: Data,
     revision: i64,
     settled: Duration,
 ) -> Result<Duration, Status> {
@@ -125,7 +126,7 @@ pub(super) async fn compact(
     for address in addresses {
         let mut client = MaintenanceClient::new(connect(address).await?);
         let size = size(&mut client).await?;
-        members.push((client, size));
+        members.push((client, size, size));
     }
     let mut client = KvClient::new(connect(&addresses[0]).await?);
     let begun = clock.now();
@@ -135,18 +136,23 @@ pub(super) async fn compact(
         physical: false,
     };
     client.compact(request).await?;
-    // A member looks through its keys first, which may take longer than `settled`.
     let mut smaller = None;
     loop {
         sleep(LOOK).await;
-        for (client, least) in &mut members {
+        for (client, _, least) in &mut members {
             let size = size(client).await?;
             if size < *least {
                 (*least, smaller) = (size, Some(clock.now()));
             }
         }
         let now = clock.now();
-        if let Some(smaller) = smaller.filter(|smaller| now - *smaller >= settled) {
+        let are_halved = members.iter().all(|(_, before, least)| is_halved(*before, *least));
+        let quiet = if are_halved {
+            settled
+        } else {
+            settled + data.round_max()
+        };
+        if let Some(smaller) = smaller.filter(|smaller| now - *smaller >= quiet) {
             return Ok(smaller - begun);
         }
         if now - begun >= COMPACTION_LIMIT {
