@@ -5,21 +5,16 @@ use crate::common::*;
 use althing_raft::entry::{ConfigChange, ConfigStep};
 use althing_raft::ids::MemberId;
 use althing_store::ops::{Op, Put, Txn};
-use althing_store::{ApplyItem, KeySpan, MemStore, Mvcc, Order, PageLimit, StateStore};
+use althing_store::{ApplyItem, MemStore, Mvcc};
 
 /// Whether a row only says that a state needs its log. Earlier versions neither write nor read it.
 fn is_new(key: &[u8]) -> bool {
-    // After the group and the slot's number.
-    key.get(8) == Some(&b'D') && key.get(13) == Some(&b'E')
+    kind(key) == Some(b'E')
 }
 
 fn dump(store: &MemStore) -> Vec<u8> {
-    let limit = PageLimit {
-        rows: usize::MAX,
-        bytes: usize::MAX,
-    };
-    let rows = store.scan(&KeySpan::prefix(&[]), Order::Forward, limit).unwrap();
-    rows.into_iter()
+    scan_prefix(store, &[])
+        .into_iter()
         .filter(|(key, _)| !is_new(key))
         .flat_map(|(key, value)| [key, value])
         .flatten()

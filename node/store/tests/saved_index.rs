@@ -1,6 +1,6 @@
 //! A start loads the saved key index, and finds what a scan of all rows would find.
 
-use crate::common::saved::{assert_that_a_scan_finds_the_same, copy, kind, rows};
+use crate::common::saved::{assert_that_a_scan_finds_the_same, copy, rows};
 use crate::common::world::Journal;
 use crate::common::*;
 use althing_raft::ids::GroupId;

@@ -6,9 +6,7 @@ use althing_store::ops::{
     Command, KeyRange, OpError, OpResult, Partitioning, Range, Revision, RevisionSource, ShardCommand, ShardRange,
     ShardResult, Span,
 };
-use althing_store::{
-    ApplyItem, CHILD_BIRTH, KeySpan, MemStore, Mvcc, Order, PageLimit, StateStore, StoreError, groups, tidy,
-};
+use althing_store::{ApplyItem, CHILD_BIRTH, MemStore, Mvcc, StateStore, StoreError, groups, tidy};
 use bytes::Bytes;
 
 const CHILD: GroupId = GroupId(2);
@@ -108,14 +106,7 @@ fn rows(store: &MemStore) -> usize {
 }
 
 fn rows_under(store: &MemStore, prefix: &[u8]) -> usize {
-    let limit = PageLimit {
-        rows: usize::MAX,
-        bytes: usize::MAX,
-    };
-    store
-        .scan(&KeySpan::prefix(prefix), Order::Forward, limit)
-        .unwrap()
-        .len()
+    scan_prefix(store, prefix).len()
 }
 
 #[test]

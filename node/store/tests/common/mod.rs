@@ -12,7 +12,7 @@ use althing_store::ops::{
     Command, Compare, CompareOp, CompareTarget, Delete, KeyRange, KeyValue, Op, OpError, OpResult, Put, Range,
     RangeResult, Revision, RevisionSource, Txn,
 };
-use althing_store::{ApplyItem, MemStore, Mvcc, StateStore, Sweep};
+use althing_store::{ApplyItem, KeySpan, MemStore, Mvcc, Order, Page, PageLimit, StateStore, Sweep};
 use bytes::Bytes;
 
 pub const G: GroupId = GroupId::FIRST_SHARD;
@@ -109,6 +109,20 @@ impl<S: StateStore> Keys<S> {
     pub fn revision(&self) -> i64 {
         self.mvcc.current_revision().0
     }
+}
+
+/// All rows of an engine whose keys begin with a prefix.
+pub fn scan_prefix(store: &impl StateStore, prefix: &[u8]) -> Page {
+    let limit = PageLimit {
+        rows: usize::MAX,
+        bytes: usize::MAX,
+    };
+    store.scan(&KeySpan::prefix(prefix), Order::Forward, limit).unwrap()
+}
+
+/// The kind of a row of a slot, after the group and the slot's number.
+pub fn kind(key: &[u8]) -> Option<u8> {
+    key.get(13).copied().filter(|_| key[8] == b'D')
 }
 
 pub fn bytes(text: &str) -> Bytes {

@@ -1,21 +1,11 @@
 //! Compares a start that loads the saved index with one that scans all rows.
 
-use super::all;
+use super::{all, kind, scan_prefix};
 use althing_store::ops::{LeaseId, Range, Revision};
-use althing_store::{Batch, KeySpan, Locks, MemStore, Mvcc, Order, Page, PageLimit, StateStore, groups};
-
-const EVERYTHING: PageLimit = PageLimit {
-    rows: usize::MAX,
-    bytes: usize::MAX,
-};
-
-/// The kind of a row of a slot, after the group and the slot's number.
-pub fn kind(key: &[u8]) -> Option<u8> {
-    key.get(13).copied().filter(|_| key[8] == b'D')
-}
+use althing_store::{Batch, Locks, MemStore, Mvcc, Page, StateStore, groups};
 
 pub fn rows(store: &impl StateStore) -> Page {
-    store.scan(&KeySpan::prefix(&[]), Order::Forward, EVERYTHING).unwrap()
+    scan_prefix(store, &[])
 }
 
 /// A copy with the rows that `keeps` says.

@@ -1,11 +1,12 @@
 //! A keyspace of one or several shards to test leases with, and short names for operations on leases.
 
+use crate::common::scan_prefix;
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_store::ops::{
     Command, Decision, LeaseId, LeaseOp, LessorId, Op, OpError, OpResult, Put, Revision, RevisionSource, ShardCommand,
     ShardRange, ShardResult, Span, Txn, TxnId,
 };
-use althing_store::{ApplyItem, KeySpan, MemStore, Mvcc, Order, PageLimit, StateStore, Sweep};
+use althing_store::{ApplyItem, MemStore, Mvcc, StateStore, Sweep};
 use bytes::Bytes;
 
 pub(super) const HOME: GroupId = GroupId::FIRST_SHARD;
@@ -342,11 +343,7 @@ pub(super) fn commit(revision: i64) -> Decision {
 /// The keys that a revision removed, in the order of their rows, which is that of events.
 pub(super) fn removed_at(store: &MemStore, revision: i64) -> Vec<String> {
     let prefix = [&HOME.0.to_be_bytes()[..], b"D\0\0\0\0R", &revision.to_be_bytes()].concat();
-    let limit = PageLimit {
-        rows: usize::MAX,
-        bytes: usize::MAX,
-    };
-    let rows = store.scan(&KeySpan::prefix(&prefix), Order::Forward, limit).unwrap();
+    let rows = scan_prefix(store, &prefix);
     // Before the key of a removal come a version, a kind and a length.
     let key = |(_, row): (Bytes, Bytes)| String::from_utf8(row[6..].to_vec()).unwrap();
     rows.into_iter().map(key).collect()
