@@ -86,13 +86,11 @@ pub(crate) fn find(pack: &[u8], wanted: &[u8]) -> Option<Option<Bytes>> {
     Some(None)
 }
 
-/// The pack without some of its rows; `None` if that leaves nothing.
-pub(crate) fn without(pack: &[u8], gone: impl Fn(&[u8]) -> bool) -> Option<Vec<u8>> {
+/// The pack without the rows at some positions; `None` if that leaves nothing.
+pub(crate) fn without(pack: &[u8], gone: impl Fn(usize) -> bool) -> Option<Vec<u8>> {
     // Damaged entries cannot be kept; the caller has checked all of them.
-    let kept = entries(pack)
-        .flatten()
-        .filter(|(key, _)| !gone(key))
-        .collect::<Vec<_>>();
+    let rows = entries(pack).flatten().enumerate();
+    let kept: Vec<_> = rows.filter(|(at, _)| !gone(*at)).map(|(_, row)| row).collect();
     (!kept.is_empty()).then(|| encode(kept.into_iter()))
 }
 
@@ -128,7 +126,8 @@ mod tests {
             let rows: BTreeMap<_, _> = rows.into_iter().map(|(key, value)| (key.to_vec(), vec![value])).collect();
             let gone = |key: &[u8]| (key[0] % 2 == 1) == odd;
             let left: BTreeMap<_, _> = rows.clone().into_iter().filter(|(key, _)| !gone(key)).collect();
-            prop_assert_eq!(without(&pack(&rows), gone), (!left.is_empty()).then(|| pack(&left)));
+            let keys: Vec<&Vec<u8>> = rows.keys().collect();
+            prop_assert_eq!(without(&pack(&rows), |at| gone(keys[at])), (!left.is_empty()).then(|| pack(&left)));
         }
 
         #[test]

@@ -481,15 +481,19 @@ impl StateStore for SledStore {
         self.write(|_, _, _| Ok(((), batch)))
     }
 
-    fn remove_some_with(&self, keys: &[Bytes], also: impl FnOnce(usize) -> Batch) -> Result<usize, StoreError> {
+    fn remove_some_with(
+        &self,
+        keys: impl Iterator<Item: AsRef<[u8]>>,
+        also: impl FnOnce(usize) -> Batch,
+    ) -> Result<usize, StoreError> {
         self.write(|database, changes, removal| {
             let mut removed = 0;
             for key in keys {
                 // Never ends between two rows of one pack, which would be written twice.
-                if removal.weight() >= REMOVAL_BYTES && !removal.is_at(key) {
+                if removal.weight() >= REMOVAL_BYTES && !removal.has_pack_of(key.as_ref()) {
                     break;
                 }
-                removal.add(database, key, changes)?;
+                removal.add(database, key.as_ref(), changes)?;
                 removed += 1;
             }
             Ok((removed, also(removed)))

@@ -162,19 +162,26 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// # Errors
     /// If the engine fails.
     fn remove_some(&self, keys: &[Bytes]) -> Result<usize, StoreError> {
-        self.remove_some_with(keys, |_| Batch::default())
+        self.remove_some_with(keys.iter(), |_| Batch::default())
     }
 
-    /// As `remove_some`. `also` gets the number of removed keys, and returns further changes for the same batch.
+    /// As `remove_some`, and it takes hardly more keys from the iterator than it removes. `also` gets the number of removed keys,
+    /// and returns further changes for the same batch.
     ///
     /// # Errors
     /// If the engine fails.
-    fn remove_some_with(&self, keys: &[Bytes], also: impl FnOnce(usize) -> Batch) -> Result<usize, StoreError> {
-        let keys = &keys[..keys.len().min(REMOVALS_MAX)];
-        let mut batch = also(keys.len());
-        keys.iter().for_each(|key| batch.delete(key.clone()));
+    fn remove_some_with(
+        &self,
+        keys: impl Iterator<Item: AsRef<[u8]>>,
+        also: impl FnOnce(usize) -> Batch,
+    ) -> Result<usize, StoreError> {
+        let delete = |key: &[u8]| BatchOp::Delete(Bytes::copy_from_slice(key));
+        let deletions: Vec<BatchOp> = keys.take(REMOVALS_MAX).map(|key| delete(key.as_ref())).collect();
+        let removed = deletions.len();
+        let mut batch = also(removed);
+        batch.0.extend(deletions);
         self.apply(batch)?;
-        Ok(keys.len())
+        Ok(removed)
     }
 
     /// Removes the first rows of a span in one batch; `true` if the span was empty. Repeat it to clear a span.

@@ -19,8 +19,9 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use sums::Sums;
 
-/// Keys and changes that one look at the index visits, if it may go on later: about a millisecond of the index's lock.
-pub(crate) const LOOKS_MAX: usize = 4096;
+/// Keys and changes that one look at the index visits, if it may go on later: some hundred microseconds of the index's lock,
+/// for which a put may wait.
+pub(crate) const LOOKS_MAX: usize = 1024;
 
 /// One change, and where its row is. 16 bytes, because the index has one for each row.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

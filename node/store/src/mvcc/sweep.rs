@@ -8,23 +8,23 @@
 //! Oldest first, so that a crash or a snapshot in the middle of a round finds a correct state: of a key's old rows the
 //! newest are left, never a put without the deletion that followed.
 
+mod round;
+
 use crate::error::StoreError;
 use crate::mvcc::index::{IndexCursor, LOOKS_MAX};
-use crate::mvcc::layout::RowLocation;
+use crate::mvcc::layout::{RowLocation, Slot};
 use crate::mvcc::{Index, Mvcc, Sweep, Writer};
 use crate::state::StateStore;
-use bytes::Bytes;
-use std::collections::BTreeSet;
-use std::ops::Bound;
+use round::Round;
 
-/// Rows that one round deletes in a small index: about 5 MiB of memory. A longer history takes
+/// Rows that one round deletes in a small index: about 4 MiB of memory. A longer history takes
 /// several rounds, each of which visits all keys again.
 const ROUND_ROWS: usize = 128 << 10;
-/// In a large index, a round deletes one row for so many keys. The round then takes less than a tenth of the index's memory,
-/// and visits twice so many keys for each row, however many there are.
-const KEYS_PER_ROUND_ROW: u64 = 16;
-/// Rows handed to the engine at once: more than it removes in a batch of whole packs.
-const NAMED_MAX: usize = 4096;
+/// In a large index, a round deletes one row for so many bytes of it. The round then takes less than a tenth of the index's
+/// memory, and visits about ten keys for each row, however many there are.
+const INDEX_BYTES_PER_ROW: u64 = 16 * size_of::<RowLocation>() as u64;
+/// Rows offered to the engine at once: more than it removes in a batch of whole packs.
+const OFFERED_MAX: usize = 4096;
 
 /// A sweep under way.
 pub(super) struct Sweeping {
@@ -42,65 +42,20 @@ impl Sweeping {
 
 enum Phase {
     /// Looks for old rows.
-    Look { cursor: IndexCursor, found: Oldest },
+    Look { cursor: IndexCursor, round: Round },
     /// The engine deletes them.
-    Delete {
-        rows: BTreeSet<RowLocation>,
-        /// The last row that is deleted.
-        deleted: Option<RowLocation>,
-        more: bool,
-    },
+    Delete { round: Round },
     /// The index forgets them.
-    Forget {
-        cursor: IndexCursor,
-        rows: BTreeSet<RowLocation>,
-        more: bool,
-    },
+    Forget { cursor: IndexCursor, round: Round },
 }
 
 impl Phase {
     fn look(index: &Index) -> Self {
-        let rows = usize::try_from(index.sums.keys / KEYS_PER_ROUND_ROW).expect("invariant: keys fit into memory");
+        let rows = usize::try_from(index.sums.memory() / INDEX_BYTES_PER_ROW);
         Self::Look {
             cursor: IndexCursor::default(),
-            found: Oldest::new(rows.max(ROUND_ROWS)),
+            round: Round::new(rows.expect("invariant: the index fits into memory").max(ROUND_ROWS)),
         }
-    }
-}
-
-/// Collects the oldest of the rows that it is given. They are kept in order, because sorting a million of them would be
-/// one long step.
-struct Oldest {
-    rows: BTreeSet<RowLocation>,
-    rows_max: usize,
-    /// The oldest row that was left out.
-    beyond: Option<RowLocation>,
-}
-
-impl Oldest {
-    fn new(rows_max: usize) -> Self {
-        Self {
-            rows: BTreeSet::new(),
-            rows_max,
-            beyond: None,
-        }
-    }
-
-    /// `false` if the row is too new; all later rows of its key are too, then.
-    fn add(&mut self, row: RowLocation) -> bool {
-        if self.beyond.is_some_and(|beyond| row >= beyond) {
-            return false;
-        }
-        self.rows.insert(row);
-        if self.rows.len() > self.rows_max {
-            self.beyond = self.rows.pop_last();
-        }
-        true
-    }
-
-    /// The rows, and whether others were left out.
-    fn into_rows(self) -> (BTreeSet<RowLocation>, bool) {
-        (self.rows, self.beyond.is_some())
     }
 }
 
@@ -137,62 +92,52 @@ impl<S: StateStore> Mvcc<S> {
     /// Does one step, and returns the next phase; `None` if all is done.
     fn sweep_on(&self, writer: &Writer<S>, Sweeping { target, phase }: Sweeping) -> Result<Option<Phase>, StoreError> {
         Ok(Some(match phase {
-            Phase::Look { cursor, mut found } => {
+            Phase::Look { cursor, mut round } => {
                 let cursor = self
                     .read()
                     .index
-                    .old_rows(cursor, target, LOOKS_MAX, |row| found.add(row));
+                    .old_rows(cursor, target, LOOKS_MAX, |row| round.add(row));
                 match cursor {
-                    Some(cursor) => Phase::Look { cursor, found },
+                    Some(cursor) => Phase::Look { cursor, round },
+                    None if round.is_empty() => return self.swept(writer, target),
                     None => {
-                        let (rows, more) = found.into_rows();
-                        if rows.is_empty() {
-                            return self.swept(writer, target);
-                        }
                         // Rows that reach the engine after their deletion would come back. And after a crash there must
                         // not be deleted rows without the compaction.
                         self.write_pending(writer)?;
-                        Phase::Delete {
-                            rows,
-                            deleted: None,
-                            more,
-                        }
+                        Phase::Delete { round }
                     }
                 }
             }
-            Phase::Delete { rows, deleted, more } => {
-                let left = rows.range((deleted.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-                let next: Vec<RowLocation> = left.take(NAMED_MAX).copied().collect();
-                let deleted = next[..self.delete_some(&next)?].last().copied().or(deleted);
-                if deleted.as_ref() != rows.last() {
-                    Phase::Delete { rows, deleted, more }
+            Phase::Delete { mut round } => {
+                let next = round.next_rows(OFFERED_MAX);
+                let deleted = self.delete_some(&next)?;
+                round.delete_up_to(next[deleted - 1]);
+                if deleted < next.len() || !round.next_rows(1).is_empty() {
+                    Phase::Delete { round }
                 } else {
                     let cursor = IndexCursor::default();
-                    Phase::Forget { cursor, rows, more }
+                    Phase::Forget { cursor, round }
                 }
             }
-            Phase::Forget { cursor, rows, more } => {
+            Phase::Forget { cursor, round } => {
                 // More rows may have become old since the search; those are not deleted yet.
-                let last = rows.last().copied();
-                let deleted = |row| Some(row) <= last && rows.contains(&row);
+                let deleted = |row| round.has_deleted(row);
                 let cursor = self.write().index.forget(cursor, target, LOOKS_MAX, deleted);
                 match cursor {
-                    Some(cursor) => Phase::Forget { cursor, rows, more },
-                    None if more => Phase::look(&self.read().index),
-                    None => return self.swept(writer, target),
+                    Some(cursor) => Phase::Forget { cursor, round },
+                    None if round.is_last() => return self.swept(writer, target),
+                    None => Phase::look(&self.read().index),
                 }
             }
         }))
     }
 
-    /// Deletes the first of these rows in one batch, and returns how many.
+    /// Deletes the first of these rows in one batch, and returns how many: at least one.
     fn delete_some(&self, rows: &[RowLocation]) -> Result<usize, StoreError> {
-        let keys: Vec<Bytes> = {
-            let state = self.read();
-            rows.iter().map(|row| state.key_of(*row).into()).collect()
-        };
+        let slots: Vec<Slot> = self.read().sources.iter().map(|source| source.slot).collect();
+        let keys = rows.iter().map(|row| slots[usize::from(row.source)].key_of(*row));
         let mut is_listed = false;
-        let deleted = self.store.remove_some_with(&keys, |deleted| {
+        let deleted = self.store.remove_some_with(keys, |deleted| {
             let list = self.read().list_removals(rows[..deleted].iter().copied());
             is_listed = !list.0.is_empty();
             list
@@ -212,31 +157,5 @@ impl<S: StateStore> Mvcc<S> {
         }
         self.write_pending(writer)?;
         Ok(None)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::mvcc::layout::RowId;
-    use proptest::prelude::*;
-
-    proptest! {
-        #[test]
-        fn a_round_takes_the_oldest_rows_whatever_order_they_are_found_in(
-            mut mains in proptest::collection::btree_set(0_i64..200, 0..60).prop_map(Vec::from_iter).prop_shuffle(),
-            rows_max in 1_usize..20,
-        ) {
-            let place = |main| RowLocation { id: RowId { main, sub: 0 }, source: 0, late: false };
-            let mut oldest = Oldest::new(rows_max);
-            for main in &mains {
-                oldest.add(place(*main));
-            }
-            let (rows, more) = oldest.into_rows();
-            mains.sort_unstable();
-            prop_assert_eq!(more, mains.len() > rows_max);
-            mains.truncate(rows_max);
-            prop_assert_eq!(rows, mains.into_iter().map(place).collect::<BTreeSet<_>>());
-        }
     }
 }

@@ -11,7 +11,8 @@ use super::write::CHANGE_WEIGHT;
 use crate::error::StoreError;
 use crate::pack;
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Bound;
 
 /// Bytes that a removal takes out of sled weigh their number divided by this: sled writes their leaves again, but not each
 /// time. `examples/log_bytes.rs` measures that.
@@ -24,17 +25,39 @@ struct Thinned {
     pack: Bytes,
     /// What it costs to change it.
     weight: usize,
-    gone: BTreeSet<Bytes>,
+    /// Its keys in order, and whether each is removed.
+    rows: Vec<(Bytes, bool)>,
+}
+
+impl Thinned {
+    /// `None` if the pack is damaged.
+    fn new(pack: Bytes, weight: usize) -> Option<Self> {
+        let rows = pack::entries(&pack).map(|entry| Some((pack.slice_ref(entry?.0), false)));
+        let rows = rows.collect::<Option<_>>()?;
+        Some(Self { pack, weight, rows })
+    }
+
+    /// Removes a row, if it has it. Returns what that adds to the batch's weight: only its first removal costs.
+    fn remove(&mut self, key: &[u8]) -> usize {
+        let Ok(at) = self.rows.binary_search_by(|(own, _)| own[..].cmp(key)) else {
+            return 0;
+        };
+        self.rows[at].1 = true;
+        std::mem::take(&mut self.weight)
+    }
 }
 
 /// Rows that a batch removes.
 #[derive(Default)]
 pub(super) struct Removal {
-    packs: BTreeMap<sled::IVec, Thinned>,
-    /// The pack of the last key, and the last key in that pack: the next key often lies there too, and then needs no
-    /// read.
-    last: Option<(sled::IVec, Bytes)>,
+    /// The packs that were read, by the keys that they are stored under.
+    packs: BTreeMap<Vec<u8>, Thinned>,
     weight: usize,
+}
+
+/// The keys under which the pack of a key may be stored; the last of them that has a pack is.
+fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
+    (Bound::Unbounded, Bound::Included(key))
 }
 
 /// How a batch changed packs.
@@ -64,16 +87,16 @@ impl Removal {
         self.weight
     }
 
-    /// Whether a key lies in the pack of the last key.
-    pub(super) fn is_at(&self, key: &[u8]) -> bool {
-        let within = |(first, last): &(sled::IVec, Bytes)| &first[1..] <= key && key <= &last[..];
-        self.last.as_ref().is_some_and(within)
+    /// Whether a key lies in a pack that was read already.
+    pub(super) fn has_pack_of(&self, key: &[u8]) -> bool {
+        let before = self.packs.range::<[u8], _>(up_to(key)).next_back();
+        let last = before.and_then(|(_, thinned)| thinned.rows.last());
+        last.is_some_and(|(last, _)| key <= &last[..])
     }
 
     /// Adds a row, if it exists. Rows of their own are added to the changes at once, those in packs by `finish`.
-    pub(super) fn add(&mut self, database: &Database, key: &Bytes, changes: &mut Changes) -> Result<(), StoreError> {
-        let damaged = |at: &[u8]| database.damaged("a broken pack", at);
-        if !self.is_at(key) {
+    pub(super) fn add(&mut self, database: &Database, key: &[u8], changes: &mut Changes) -> Result<(), StoreError> {
+        if !self.has_pack_of(key) {
             let at = data_key(key);
             let Some((first, row)) = database.holder(&at)? else {
                 return Ok(());
@@ -84,48 +107,33 @@ impl Removal {
                 changes.remove(at);
                 return Ok(());
             }
-            let pack = database.content(&first, &row, Wait::Yes)?.bytes;
-            let mut last = &[][..];
-            for entry in pack::entries(&pack) {
-                last = entry.ok_or_else(|| damaged(&first))?.0;
+            if !self.packs.contains_key(&first[1..]) {
+                let thinned = Thinned::new(database.content(&first, &row, Wait::Yes)?.bytes, weight(decoded));
+                let thinned = thinned.ok_or_else(|| database.damaged("a broken pack", &first))?;
+                self.packs.insert(first[1..].to_vec(), thinned);
             }
-            self.last = Some((first.clone(), Bytes::copy_from_slice(last)));
-            self.packs.entry(first).or_insert_with(|| Thinned {
-                pack,
-                weight: weight(decoded),
-                gone: BTreeSet::new(),
-            });
         }
-        let (first, _) = self.last.as_ref().expect("invariant: the key's pack was just met");
-        let thinned = self
-            .packs
-            .get_mut(first)
-            .expect("invariant: the key's pack is in the map");
-        if pack::find(&thinned.pack, key).ok_or_else(|| damaged(first))?.is_none() {
-            return Ok(());
-        }
-        if thinned.gone.is_empty() {
-            self.weight += thinned.weight;
-        }
-        thinned.gone.insert(key.clone());
+        let before = self.packs.range_mut::<[u8], _>(up_to(key)).next_back();
+        let (_, thinned) = before.expect("invariant: the pack before the key was read");
+        self.weight += thinned.remove(key);
         Ok(())
     }
 
     /// Adds the changed and removed packs to the changes.
     pub(super) fn finish(self, changes: &mut Changes) -> Thinning {
         let mut done = Thinning::default();
-        for (at, Thinned { pack, gone, .. }) in self.packs {
-            if gone.is_empty() {
+        for (first, Thinned { pack, rows, .. }) in self.packs {
+            if !rows.iter().any(|(_, gone)| *gone) {
                 continue;
             }
-            match pack::without(&pack, |key| gone.contains(key)) {
+            match pack::without(&pack, |at| rows[at].1) {
                 Some(left) => {
                     done.rewritten += 1;
-                    changes.set(at.to_vec(), Kind::Pack, left.into());
+                    changes.set(data_key(&first), Kind::Pack, left.into());
                 }
                 None => {
                     done.removed += 1;
-                    changes.remove(at.to_vec());
+                    changes.remove(data_key(&first));
                 }
             }
         }
