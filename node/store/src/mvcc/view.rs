@@ -199,12 +199,12 @@ fn sorts(range: &Range) -> bool {
 /// How many rows a range must fetch: one more than its limit shows whether there are more. Filters and sorting need
 /// all.
 pub(crate) fn rows_wanted(range: &Range) -> usize {
-    match range.limit {
-        _ if range.count_only => 0,
-        Some(limit) if !range.filters() && !sorts(range) => {
-            usize::try_from(limit).unwrap_or(usize::MAX).saturating_add(1)
-        }
-        None | Some(_) => usize::MAX,
+    if range.count_only {
+        0
+    } else if range.filters() || sorts(range) {
+        usize::MAX
+    } else {
+        limit_of(range).saturating_add(1)
     }
 }
 
