@@ -29,6 +29,9 @@ use tokio::sync::mpsc;
 
 /// Items that the event loop applies itself at most: some dozen microseconds, during which its thread serves no client.
 const HERE_ITEMS_MAX: usize = 16;
+/// An entry counts for so many bytes more until a checkpoint. It stays in the log's memory until then, where a small one takes
+/// a multiple of its command. So at most some ten thousand stay, as with etcd's `--snapshot-count`.
+const ENTRY_WEIGHT: usize = 1 << 10;
 
 /// What the event loop and the apply thread share.
 pub(crate) struct Applier {
@@ -56,7 +59,7 @@ pub(crate) struct Applier {
     handed: AtomicUsize,
     /// The thread knows that something waits for the engine.
     told: AtomicBool,
-    /// Bytes applied since the last checkpoint was due.
+    /// Bytes applied since the last checkpoint was due, with [`ENTRY_WEIGHT`].
     bytes: AtomicUsize,
     /// Applied bytes after which a checkpoint is due. A restart replays at most about as much.
     checkpoint_bytes: usize,
@@ -229,7 +232,8 @@ impl Applier {
             commit_duration.observe(took.as_secs_f64());
             recent.commits.add(took);
         });
-        self.bytes.fetch_add(batch.bytes, Ordering::Relaxed);
+        let weight = batch.bytes + batch.items.len() * ENTRY_WEIGHT;
+        self.bytes.fetch_add(weight, Ordering::Relaxed);
         batch.announce(group, store, &self.locks, |event| {
             self.event_loop.push(Job::Event(event));
         });
