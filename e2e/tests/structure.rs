@@ -313,17 +313,18 @@ fn only_the_workspace_of_sql_has_its_libraries() {
 
 /// The top-level modules of `node/src`, lowest first, each with the modules that it may use. All of them must stand above it in this table,
 /// so the modules cannot import each other in a circle.
-const NODE_MODULES: [(&str, &[&str]); 21] = [
+const NODE_MODULES: [(&str, &[&str]); 22] = [
     ("clock", &[]),
     ("config", &[]),
     ("health", &[]),
     ("log_output", &[]),
     ("mailbox", &[]),
+    ("memory_limit", &["config"]),
     ("net", &["config"]),
     ("node_info", &[]),
     ("runtime", &["log_output"]),
     ("telemetry", &["clock", "config", "log_output"]),
-    ("setup", &["clock", "config", "node_info", "telemetry"]),
+    ("setup", &["clock", "config", "memory_limit", "node_info", "telemetry"]),
     ("storage", &["clock", "config", "setup", "telemetry"]),
     (
         "replica",
@@ -332,6 +333,7 @@ const NODE_MODULES: [(&str, &[&str]); 21] = [
             "config",
             "log_output",
             "mailbox",
+            "memory_limit",
             "runtime",
             "setup",
             "storage",
@@ -356,6 +358,7 @@ const NODE_MODULES: [(&str, &[&str]); 21] = [
         &[
             "clock",
             "health",
+            "memory_limit",
             "net",
             "node_info",
             "replica",

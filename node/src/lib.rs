@@ -18,6 +18,7 @@ mod health;
 mod join;
 mod log_output;
 mod mailbox;
+mod memory_limit;
 mod net;
 pub mod node;
 mod node_info;

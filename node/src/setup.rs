@@ -3,6 +3,7 @@
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::config::memory::Budgets;
+use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::telemetry::metrics::Metrics;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 pub(crate) struct Setup {
     pub(crate) config: Arc<Config>,
     pub(crate) budgets: Budgets,
+    pub(crate) memory_limit: Arc<MemoryLimit>,
     pub(crate) clock: Clock,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) node: Arc<NodeInfo>,
@@ -20,8 +22,10 @@ pub(crate) struct Setup {
 impl Setup {
     #[must_use]
     pub(crate) fn new(config: Config, clock: Clock, node: NodeInfo) -> Self {
+        let budgets = config.budgets();
         Self {
-            budgets: config.budgets(),
+            budgets,
+            memory_limit: Arc::new(MemoryLimit::new(budgets)),
             config: Arc::new(config),
             clock,
             metrics: Arc::new(Metrics::new(node.me.to_string())),

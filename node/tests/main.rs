@@ -19,6 +19,7 @@ mod keyspaces;
 mod leases;
 mod loads;
 mod lost_quorum;
+mod memory_limit;
 mod one;
 mod peers;
 mod power_cut;

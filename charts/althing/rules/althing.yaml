@@ -164,7 +164,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.althing_cluster }} refuses puts into keyspace {{ $labels.keyspace }}"
-          description: "The keyspace has reached its quota, or a member's volume is full. Clients get `database space exceeded`; reads, deletions and compactions go on."
+          description: "The keyspace has reached its quota, or a member's volume or memory is full. Clients get `database space exceeded`; reads, deletions and compactions go on."
           runbook_url: RUNBOOKS/AlthingWritesRefused.md
           dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
   - name: althing-backup

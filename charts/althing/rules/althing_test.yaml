@@ -352,7 +352,7 @@ tests:
           - exp_labels: {severity: critical, namespace: n, althing_cluster: c, keyspace: audit}
             exp_annotations:
               summary: "n/c refuses puts into keyspace audit"
-              description: "The keyspace has reached its quota, or a member's volume is full. Clients get `database space exceeded`; reads, deletions and compactions go on."
+              description: "The keyspace has reached its quota, or a member's volume or memory is full. Clients get `database space exceeded`; reads, deletions and compactions go on."
               runbook_url: RUNBOOKS/AlthingWritesRefused.md
               dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=c&var-keyspace=audit
   - name: a burst beyond the limits of a keyspace is nothing, a keyspace that stays beyond them is reported

@@ -231,7 +231,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut attached = BTreeSet::new();
         loop {
             let table = self.served(&mut retry).await?;
-            if grows && table.full {
+            if grows && (table.full || self.platform.short_of_memory()) {
                 return Err(OpError::NoSpace.into());
             }
             let tried = self

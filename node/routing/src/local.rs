@@ -119,18 +119,18 @@ impl<P: Platform> LocalReplicas<P> {
         })
     }
 
-    /// Refuses a transaction that reads so much that other commands would wait long for it. To be asked by the member that
-    /// proposes it.
+    /// Refuses a transaction that reads so much that other commands would wait long for it, and a deletion that this member
+    /// has no memory for. To be asked by the member that proposes it.
     ///
     /// # Errors
-    /// `TooLarge` if it does; `Stopped` if the group has no replica here.
+    /// `TooLarge` if it is such a one; `Stopped` if the group has no replica here.
     pub(crate) async fn weigh(&self, group: GroupId, weighing: Option<Weighing>) -> Result<(), KeyspaceError> {
         let Some(mut weighing) = weighing else {
             return Ok(());
         };
         let store = self.store(group)?;
         loop {
-            match store.weigh(&mut weighing) {
+            match store.weigh(&mut weighing, self.platform.deletion_bytes_max()) {
                 Weighed::Light => return Ok(()),
                 Weighed::Heavy => return Err(KeyspaceError::TooLarge),
                 Weighed::Unknown => make_way().await,

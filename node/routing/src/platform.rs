@@ -374,6 +374,16 @@ pub trait Platform: Env + Rpc + Replicas + Lifecycle + Clone + 'static {
         false
     }
 
+    /// Whether this member's key indexes have filled their memory, so that it proposes no command that needs more.
+    fn short_of_memory(&self) -> bool {
+        false
+    }
+
+    /// Bytes of memory that one deletion may take while this member applies it.
+    fn deletion_bytes_max(&self) -> u64 {
+        u64::MAX
+    }
+
     /// Bytes of the largest command that this member's log takes. A larger one would stop the member.
     fn command_bytes_max(&self) -> usize {
         COMMAND_BYTES_MAX

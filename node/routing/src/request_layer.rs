@@ -1,6 +1,7 @@
 //! Everything that a member routes requests with.
 
 use crate::cross_shard::CrossShard;
+use crate::keyspace::grows;
 use crate::leases::lessors::Lessors;
 use crate::leases::renewals::Renewals;
 use crate::local::{LocalReplicas, executed, refused};
@@ -14,7 +15,7 @@ use crate::watch::Watches;
 use althing_raft::ids::GroupId;
 use althing_shard::{AllocationId, Event};
 use althing_store::codec::decode_command;
-use althing_store::ops::Revision;
+use althing_store::ops::{OpError, Revision};
 use althing_store::{KeyspaceError, Weighing};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -128,8 +129,12 @@ impl<P: Platform> RequestLayer<P> {
     }
 
     async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
-        let weighing = decode_command(command.clone()).ok();
-        let weighing = weighing.and_then(|command| Weighing::of(&command));
+        let decoded = decode_command(command.clone()).ok();
+        // The member that sends it may have no replica of the shard, and room in its own memory.
+        if self.platform.short_of_memory() && decoded.as_ref().is_some_and(grows) {
+            return ShardResponse::Answer(refused(OpError::NoSpace));
+        }
+        let weighing = decoded.and_then(|command| Weighing::of(&command));
         if let Err(refused) = self.local.weigh(group, weighing).await {
             return executed(Err(refused));
         }

@@ -39,6 +39,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
     let (node, volume, slots) = (&member.node, &member.volume, &member.client_slots);
     let readiness = member.health.readiness();
     let metrics = &member.scraper.metrics;
+    let (no_space, no_memory) = (volume.writes_refused(), member.memory_limit.writes_refused());
     NodeStatus {
         name: node.advertised.name.clone(),
         member_id: node.me.to_string(),
@@ -49,14 +50,15 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
         client_urls: node.advertised.client_urls.clone(),
         admin_url: node.admin_url.clone(),
         ready: readiness.ready,
-        not_ready_reason: match volume.writes_refused() {
-            Some(why) => format!("the volume is almost full: writes are refused: {why}"),
-            None if readiness.reason.is_empty() => slots.problem().unwrap_or_default(),
-            None => readiness.reason,
+        not_ready_reason: match (&no_space, &no_memory) {
+            (Some(why), _) => format!("the volume is almost full: writes are refused: {why}"),
+            (None, _) if !readiness.reason.is_empty() => readiness.reason,
+            (None, Some(why)) => format!("writes are refused: {why}"),
+            (None, None) => slots.problem().unwrap_or_default(),
         },
         uptime_seconds: context.clock.uptime().as_secs(),
         process_id: Some(std::process::id()),
-        writes_refused: volume.writes_refused(),
+        writes_refused: no_space.or(no_memory),
         storage: StorageStatus {
             wal_bytes: u64::try_from(metrics.wal_bytes.get()).unwrap_or_default(),
             // The defragmenter measures it every few seconds.

@@ -133,6 +133,12 @@ pub(super) async fn rows(
             "the volume is nearly full; enlarge it and go on",
         ));
     }
+    if let Some(why) = context.member.memory_limit.writes_refused() {
+        return Err(refuse(
+            ProblemReason::Unavailable,
+            format!("the member refuses writes: {why}"),
+        ));
+    }
     let loaded = router(&context, id).load(&batch).await;
     loaded.map_err(|error| refused(&error))?;
     Ok(Json(LoadAnswer {

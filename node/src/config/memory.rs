@@ -9,8 +9,17 @@ pub(super) const LIMIT_MIN: u64 = 128 << 20;
 /// The least cache that can be set. With less than 256 bytes, sled panics when it opens a database, which would be taken for damaged then.
 pub(super) const STORE_CACHE_MIN: u64 = 1 << 20;
 
+/// Half of it is for a member without data, and as much for what sled takes beside its cache.
+const BASE: u64 = 88 << 20;
+/// Of what is left for the key indexes, one part in so many stays free: for deletions, a sweep, a start, and what the allocator keeps.
+const SPARE_SHARE: u64 = 4;
+/// The least that the key indexes get: some ten thousand keys. A small member does not fill all of its queues at once.
+const KEY_INDEXES_MIN: u64 = 8 << 20;
+/// The least that a deletion gets, for the same reason. Deleting must always be possible, because it makes room.
+const DELETION_MIN: u64 = 16 << 20;
+
 /// What the parts of a member may keep in memory, in bytes. All of them together leave room for the program, for clients' connections and for
-/// the key index, which has no bound of its own: it grows with the data.
+/// the key indexes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Budgets {
     /// What the member may take in all.
@@ -52,6 +61,35 @@ impl Budgets {
             shard_commands: of_queue(8, 32..=64),
             watch_changes: of_queue(32, 2..=16),
         }
+    }
+
+    fn queues(self) -> [u64; 5] {
+        let queues = [
+            self.log,
+            self.checkpoint,
+            self.requests,
+            self.shard_commands,
+            self.watch_changes,
+        ];
+        queues.map(|bytes| bytes as u64)
+    }
+
+    /// What is not needed at all times.
+    fn beyond_cache(self) -> u64 {
+        self.total.saturating_sub(BASE).saturating_sub(self.store_cache)
+    }
+
+    /// Bytes of all key indexes from which on puts are refused.
+    #[must_use]
+    pub(crate) fn key_indexes(self) -> u64 {
+        let left = self.beyond_cache().saturating_sub(self.queues().iter().sum());
+        (left - left / SPARE_SHARE).max(KEY_INDEXES_MIN)
+    }
+
+    /// Bytes that one deletion may take beside key indexes of so many bytes.
+    #[must_use]
+    pub(crate) fn deletion(self, key_indexes: u64) -> u64 {
+        self.beyond_cache().saturating_sub(key_indexes).max(DELETION_MIN)
     }
 }
 
@@ -110,20 +148,6 @@ mod tests {
     use super::*;
     use althing_routing::keyspace::COMMAND_BYTES_MAX;
 
-    /// Half of it is for a member without data, and as much for what sled takes beside its cache.
-    const BASE: u64 = 88 << 20;
-
-    fn queues(budgets: Budgets) -> [u64; 5] {
-        let queues = [
-            budgets.log,
-            budgets.checkpoint,
-            budgets.requests,
-            budgets.shard_commands,
-            budgets.watch_changes,
-        ];
-        queues.map(|bytes| bytes as u64)
-    }
-
     #[test]
     fn more_memory_gives_every_part_more_up_to_what_it_can_use() {
         for (total, expected) in [
@@ -135,7 +159,7 @@ mod tests {
             (u64::MAX >> 20, [512, 64, 16, 256, 64, 16]),
         ] {
             let budgets = Budgets::of(total << 20);
-            let parts = [budgets.store_cache].into_iter().chain(queues(budgets));
+            let parts = [budgets.store_cache].into_iter().chain(budgets.queues());
             let parts: Vec<u64> = parts.map(|bytes| bytes >> 20).collect();
             assert_eq!(parts, expected, "{total}");
         }
@@ -149,8 +173,24 @@ mod tests {
                 budgets.requests.min(budgets.shard_commands) > COMMAND_BYTES_MAX,
                 "{total}"
             );
-            let full = budgets.store_cache + queues(budgets).iter().sum::<u64>();
+            let full = budgets.store_cache + budgets.queues().iter().sum::<u64>();
             assert!(BASE + full < total / 5 * 4, "{total}: {full}");
+        }
+    }
+
+    #[test]
+    fn the_key_indexes_get_most_of_what_is_left_and_a_deletion_has_room_beside_them() {
+        for (total, key_indexes, deletion) in [
+            (128, 8, 16),
+            (256, 39, 97),
+            (512, 168, 224),
+            (1_024, 462, 410),
+            (2_048, 1_062, 770),
+            (8_192, 5_382, 2_210),
+        ] {
+            let budgets = Budgets::of(total << 20);
+            let found = [budgets.key_indexes(), budgets.deletion(budgets.key_indexes())];
+            assert_eq!(found.map(|bytes| bytes >> 20), [key_indexes, deletion], "{total}");
         }
     }
 

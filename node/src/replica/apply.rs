@@ -6,6 +6,7 @@
 
 use crate::clock::Clock;
 use crate::mailbox::Mailbox;
+use crate::memory_limit::MemoryLimit;
 use crate::replica::message::{ApplyJob, Job};
 use crate::replica::pending::PendingRequests;
 use crate::replica::shared::Shared;
@@ -49,6 +50,8 @@ pub(crate) struct Applier {
     pub(crate) feeds: Arc<Feeds>,
     /// The keyspaces that take turns.
     pub(super) tenants: Arc<Tenants>,
+    /// Hears from the thread how large the key indexes are.
+    pub(super) memory_limit: Arc<MemoryLimit>,
     /// The thread waits for room on the volume.
     pub(super) starved: Arc<AtomicBool>,
     /// Shows whether the thread makes progress.
@@ -109,6 +112,7 @@ impl Applier {
             locks: Arc::clone(&shared.locks),
             feeds: Arc::clone(&shared.feeds),
             tenants: Arc::clone(&shared.tenants),
+            memory_limit: Arc::clone(&shared.memory_limit),
             starved: Arc::clone(&progress.starved),
             wait: Arc::clone(&progress.wait),
             births,

@@ -119,7 +119,17 @@ impl ApplyThread {
                 clients_write: !idle || write_at.is_some(),
             };
             sweep_at = self.sweep(turn, sweep_at, &mut leaving);
+            // While clients write, that is once in each `WRITE_OUT_DELAY`.
+            if write_at.is_none() {
+                self.measure_indexes();
+            }
         }
+    }
+
+    fn measure_indexes(&self) {
+        let stores = self.applier.groups.all();
+        let bytes = stores.iter().map(|(_, store)| store.rows_size().index);
+        self.applier.memory_limit.set_indexes(bytes.sum());
     }
 
     /// Applies what waits, until nothing is left or, if keyspaces take turns, the time has come. `false` if the node ended while there was no

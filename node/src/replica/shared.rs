@@ -5,6 +5,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::config::memory::Budgets;
 use crate::mailbox::Mailbox;
+use crate::memory_limit::MemoryLimit;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::message::{ApplyJob, Job, WalJob};
 use crate::replica::pending::PendingRequests;
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub(super) config: Arc<Config>,
     /// What may be kept in memory.
     pub(super) budgets: Budgets,
+    pub(super) memory_limit: Arc<MemoryLimit>,
     /// This member.
     pub(super) me: MemberId,
     pub(super) clock: Clock,
@@ -63,6 +65,7 @@ impl Shared {
         Self {
             config,
             budgets: setup.budgets,
+            memory_limit: Arc::clone(&setup.memory_limit),
             me,
             clock,
             metrics: Arc::clone(&setup.metrics),

@@ -60,9 +60,10 @@ impl RoutedKeyspace {
         self.router.table()
     }
 
-    /// Whether what needs space is refused: for want of it on the volume, or because the keyspace holds as much as it may.
+    /// Whether what needs space is refused: for want of it on the volume or in memory, or because the keyspace holds as much as it may.
     fn short_of_space(&self) -> bool {
-        self.member.volume.short_of_space() || self.table().is_ok_and(|table| table.full)
+        let member = &self.member;
+        member.volume.short_of_space() || member.memory_limit.is_reached() || self.table().is_ok_and(|table| table.full)
     }
 
     /// Whether clients have to wait until the keyspace has the user that the settings ask for.

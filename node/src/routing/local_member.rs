@@ -1,6 +1,7 @@
 //! The member that answers, for the calls that are about it and not about keys.
 
 use crate::health::Health;
+use crate::memory_limit::MemoryLimit;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::node_info::NodeInfo;
 use crate::replica::Replicas;
@@ -27,6 +28,7 @@ pub(crate) struct LocalMember {
     pub(crate) status: Arc<GroupStatus>,
     pub(crate) stores: Arc<Groups>,
     pub(crate) volume: Arc<VolumeStatus>,
+    pub(crate) memory_limit: Arc<MemoryLimit>,
     pub(crate) health: Arc<Health>,
     /// The connections of clients.
     pub(crate) client_slots: Arc<ConnectionSlots>,
@@ -84,6 +86,7 @@ impl LocalMember {
             status: Arc::clone(&replicas.status),
             stores: Arc::clone(&replicas.stores),
             volume,
+            memory_limit: Arc::clone(&setup.memory_limit),
             health,
             client_slots,
             defragmenter: Arc::new(defragmenter),

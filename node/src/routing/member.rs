@@ -5,6 +5,7 @@ mod lifecycle;
 pub(crate) use lifecycle::start_born;
 
 use crate::clock::{self, Clock};
+use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::replica;
 use crate::replica::handle::ReplicaHandle;
@@ -89,6 +90,7 @@ struct Inner {
     here: OnceLock<Weak<dyn LocalService>>,
     tracer: Tracer,
     volume: Arc<VolumeStatus>,
+    memory_limit: Arc<MemoryLimit>,
     command_bytes_max: usize,
     /// Where long tasks run. Most others begin on a thread that serves sockets, and stay there.
     runtime: Handle,
@@ -121,6 +123,7 @@ impl Member {
             here: OnceLock::new(),
             tracer,
             volume,
+            memory_limit: Arc::clone(&setup.memory_limit),
             command_bytes_max: largest_command(setup.config.wal_segment_bytes),
             runtime: Handle::current(),
         }))
@@ -412,6 +415,14 @@ impl Platform for Member {
 
     fn out_of_space(&self) -> bool {
         self.0.volume.out_of_space()
+    }
+
+    fn short_of_memory(&self) -> bool {
+        self.0.memory_limit.is_reached()
+    }
+
+    fn deletion_bytes_max(&self) -> u64 {
+        self.0.memory_limit.deletion_bytes_max()
     }
 
     fn command_bytes_max(&self) -> usize {

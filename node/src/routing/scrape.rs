@@ -3,6 +3,7 @@
 //! Clients read it without a login, and it shows all groups of the member. So requests that come together share one page, of whatever keyspace
 //! they are, and the member rests after each.
 
+use crate::memory_limit::MemoryLimit;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::replica::handle::ReplicaHandle;
@@ -41,6 +42,7 @@ pub(crate) struct Scraper {
     stores: Arc<Groups>,
     tenants: Arc<Tenants>,
     volume: Arc<VolumeStatus>,
+    memory_limit: Arc<MemoryLimit>,
     /// Knows when the volume and the quotas will be full.
     recorder: Arc<Recorder>,
     /// The connections of clients.
@@ -79,6 +81,7 @@ impl Scraper {
             stores: Arc::clone(&replicas.stores),
             tenants: Arc::clone(&replicas.tenants),
             volume,
+            memory_limit: Arc::clone(&setup.memory_limit),
             recorder,
             client_slots,
             memory,
@@ -136,7 +139,7 @@ impl Scraper {
         metrics.store_bytes.set(number(total.on_disk));
         metrics.store_bytes_in_use.set(number(total.in_use));
         metrics.store_keys.set(number(total.keys));
-        let short_of_space = self.volume.short_of_space();
+        let short_of_space = self.volume.short_of_space() || self.memory_limit.is_reached();
         // A keyspace that was dropped while it was full is full no more.
         metrics.writes_refused.clear();
         metrics.keyspace_full_in.clear();

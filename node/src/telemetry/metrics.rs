@@ -322,7 +322,7 @@ metrics! { named;
     /// Revision.
     store_revision: Family<Keyspace, Gauge> = Family::default(), "althing_store_revision", "Current revision of a keyspace";
     /// 1 if puts are refused.
-    writes_refused: Family<Keyspace, Gauge> = Family::default(), "althing_writes_refused", "Whether this member refuses puts into a keyspace, because of its quota or of the volume";
+    writes_refused: Family<Keyspace, Gauge> = Family::default(), "althing_writes_refused", "Whether this member refuses puts into a keyspace, because of its quota, of the volume or of the memory limit";
     /// Seconds until the quota is used up.
     keyspace_full_in: Family<Keyspace, FloatGauge> = Family::default(), "althing_keyspace_full_in_seconds", "Forecast of the seconds until a keyspace reaches its quota; infinite if it does not, without a quota, or with too little data yet";
     /// How much of the quota is used.

@@ -38,7 +38,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut retry = self.retry_state();
         loop {
             let table = self.served(&mut retry).await?;
-            if table.full {
+            if table.full || self.platform.short_of_memory() {
                 return Err(OpError::NoSpace.into());
             }
             let granted = self

@@ -1,10 +1,12 @@
 //! How much a command reads beside what it writes. The thread that applies commands does these reads, and all other
 //! commands wait for them. So a member weighs a command before it proposes it.
+//!
+//! It also weighs the memory of deletions. A replica that runs out of it while it applies one would do so at each start.
 
 use crate::mvcc::Mvcc;
-use crate::mvcc::index::IndexCursor;
+use crate::mvcc::index::{Index, IndexCursor};
 use crate::mvcc::view::rows_wanted;
-use crate::ops::{Command, KeyRange, Op, Revision, ShardCommand, Txn};
+use crate::ops::{Command, Delete, KeyRange, Op, Revision, ShardCommand, Txn};
 use crate::state::StateStore;
 
 /// Most keys that one command may read: some ten milliseconds, during which no other command is applied.
@@ -18,6 +20,12 @@ const LOOKS_MAX: usize = 1_000_000;
 const SLICE: usize = 1_000;
 /// Single keys that any command may read without being weighed. Those of Kubernetes read one.
 const SINGLE_MAX: usize = 8;
+/// Memory that a deleted key takes until the engine has its row, beside some copies of the key. 573 bytes were measured with keys
+/// of 32 bytes, and 1,177 with keys of 232.
+const DELETED_KEY_BYTES: u64 = 512;
+const DELETED_KEY_COPIES: u64 = 3;
+/// Copies of a previous value that the client has asked for: as it is read, and in the encoded answer.
+const PREVIOUS_COPIES: u64 = 2;
 
 /// Keys that a command reads.
 #[derive(Debug)]
@@ -38,6 +46,8 @@ pub struct Weighing {
     rows: u64,
     bytes: u64,
     looks: usize,
+    /// Deletions of more than one key.
+    deletions: Vec<Delete>,
 }
 
 /// What [`Mvcc::weigh`] has found.
@@ -45,14 +55,20 @@ pub struct Weighing {
 pub enum Weighed {
     /// The command may be proposed.
     Light,
-    /// It reads too much.
+    /// It reads too much, or deletes too much.
     Heavy,
     /// There is more to look at: weigh again, after other tasks.
     Unknown,
 }
 
 /// Visits all keys that a transaction reads in any branch: the keys, the revision, and how many rows it wants of them.
-fn each_read(txn: &Txn, deletes: &mut bool, visit: &mut impl FnMut(&KeyRange, i64, usize)) {
+/// Collects its deletions of ranges.
+fn each_read(
+    txn: &Txn,
+    deletes: &mut bool,
+    deletions: &mut Vec<Delete>,
+    visit: &mut impl FnMut(&KeyRange, i64, usize),
+) {
     for compare in &txn.compares {
         visit(&compare.keys, i64::MAX, usize::MAX);
     }
@@ -66,52 +82,76 @@ fn each_read(txn: &Txn, deletes: &mut bool, visit: &mut impl FnMut(&KeyRange, i6
                     rows_wanted(range),
                 );
             }
-            // One deletion may be as large as it likes, as it may be outside of a transaction. Others may look at the same
+            // One deletion may take as long as it likes, as it may outside of a transaction. Others may look at the same
             // keys again.
             Op::Delete(delete) => {
+                deletions.extend(of_range(delete).cloned());
                 if std::mem::replace(deletes, true) {
                     visit(&delete.keys, i64::MAX, 0);
                 }
             }
             Op::Put(_) | Op::Lease(_) => {}
-            Op::Txn(inner) => each_read(inner, deletes, visit),
+            Op::Txn(inner) => each_read(inner, deletes, deletions, visit),
         }
     }
 }
 
+/// The deletion, unless it is of a single key.
+fn of_range(delete: &Delete) -> Option<&Delete> {
+    (!matches!(delete.keys, KeyRange::Single(_))).then_some(delete)
+}
+
+/// About the memory that a deletion takes. Its keys and values are taken to be as long as the others.
+fn deletion_bytes(index: &Index, delete: &Delete) -> u64 {
+    let sums = &index.sums;
+    let previous = if delete.prev_kv {
+        sums.bytes / sums.rows.max(1)
+    } else {
+        0
+    };
+    let each = DELETED_KEY_BYTES + DELETED_KEY_COPIES * sums.mean_key_bytes() + PREVIOUS_COPIES * previous;
+    index.count(&delete.keys, i64::MAX) as u64 * each
+}
+
 impl Weighing {
-    /// For a command; `None` if it certainly reads little.
+    /// For a command; `None` if it certainly reads and deletes little.
     #[must_use]
     pub fn of(command: &Command) -> Option<Self> {
         match command {
             Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => Self::of_txn(txn),
-            Command::Put(_) | Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => None,
+            Command::Delete(delete) => of_range(delete).map(|delete| Self::new(Vec::new(), vec![delete.clone()])),
+            Command::Put(_) | Command::Compact(_) | Command::Shard(_) => None,
         }
     }
 
     /// As `of`, for a transaction.
     #[must_use]
     pub fn of_txn(txn: &Txn) -> Option<Self> {
-        let (mut single, mut ranges) = (0, 0);
-        each_read(txn, &mut false, &mut |keys, _, _| match keys {
+        let (mut single, mut ranges, mut deletions) = (0, 0, Vec::new());
+        each_read(txn, &mut false, &mut deletions, &mut |keys, _, _| match keys {
             KeyRange::Single(_) => single += 1,
             KeyRange::Between(..) | KeyRange::From(_) | KeyRange::Part { .. } => ranges += 1,
         });
-        if ranges == 0 && single <= SINGLE_MAX {
+        if ranges == 0 && single <= SINGLE_MAX && deletions.is_empty() {
             return None;
         }
         let mut reads = Vec::with_capacity(single + ranges);
-        each_read(txn, &mut false, &mut |keys, at, rows| {
+        each_read(txn, &mut false, &mut Vec::new(), &mut |keys, at, rows| {
             let keys = keys.clone();
             reads.push(Read { keys, at, rows });
         });
-        Some(Self {
+        Some(Self::new(reads, deletions))
+    }
+
+    fn new(reads: Vec<Read>, deletions: Vec<Delete>) -> Self {
+        Self {
             reads,
             cursor: IndexCursor::default(),
             rows: 0,
             bytes: 0,
             looks: 0,
-        })
+            deletions,
+        }
     }
 
     fn is_heavy(&self) -> bool {
@@ -120,9 +160,9 @@ impl Weighing {
 }
 
 impl<S: StateStore> Mvcc<S> {
-    /// Looks at some more of what a command reads.
+    /// Looks at some more of what a command reads. Its deletions may take `deletion_bytes_max` of memory.
     #[must_use]
-    pub fn weigh(&self, weighing: &mut Weighing) -> Weighed {
+    pub fn weigh(&self, weighing: &mut Weighing, deletion_bytes_max: u64) -> Weighed {
         let state = self.read();
         let mut left = SLICE;
         while let Some(read) = weighing.reads.last_mut() {
@@ -156,7 +196,13 @@ impl<S: StateStore> Mvcc<S> {
                 return Weighed::Heavy;
             }
         }
-        Weighed::Light
+        let deletions = weighing.deletions.iter();
+        let bytes: u64 = deletions.map(|delete| deletion_bytes(&state.index, delete)).sum();
+        if bytes > deletion_bytes_max {
+            Weighed::Heavy
+        } else {
+            Weighed::Light
+        }
     }
 }
 
@@ -165,7 +211,7 @@ mod tests {
     use super::*;
     use crate::mem::MemStore;
     use crate::mvcc::ApplyItem;
-    use crate::ops::{Compare, CompareOp, CompareTarget, Delete, Put, Range};
+    use crate::ops::{Compare, CompareOp, CompareTarget, Put, Range};
     use althing_raft::ids::GroupId;
     use bytes::Bytes;
 
@@ -205,7 +251,7 @@ mod tests {
             return (Weighed::Light, 0);
         };
         for slices in 1.. {
-            let weight = mvcc.weigh(&mut weighing);
+            let weight = mvcc.weigh(&mut weighing, u64::MAX);
             if weight != Weighed::Unknown {
                 return (weight, slices);
             }
@@ -244,6 +290,28 @@ mod tests {
             ..Txn::default()
         };
         assert_eq!(weigh(&mvcc, vec![Op::Txn(compares)]).0, Weighed::Heavy);
+    }
+
+    #[test]
+    fn a_deletion_is_heavy_if_its_keys_and_the_values_that_it_returns_need_more_memory_than_there_is() {
+        let mvcc = store(600, 1_000);
+        let first = |keys: u32| KeyRange::Between(Bytes::new(), Bytes::copy_from_slice(&keys.to_be_bytes()));
+        for (keys, prev_kv, expected) in [
+            (all(), false, Weighed::Heavy),
+            (first(300), false, Weighed::Light),
+            (first(300), true, Weighed::Heavy),
+            (first(50), true, Weighed::Light),
+        ] {
+            let delete = Delete { keys, prev_kv };
+            let in_txn = Txn {
+                failure: vec![Op::Delete(delete.clone())],
+                ..Txn::default()
+            };
+            for command in [Command::Delete(delete), Command::Txn(in_txn)] {
+                let mut weighing = Weighing::of(&command).unwrap();
+                assert_eq!(mvcc.weigh(&mut weighing, 256 << 10), expected, "{command:?}");
+            }
+        }
     }
 
     #[test]

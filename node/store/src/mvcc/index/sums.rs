@@ -55,6 +55,10 @@ impl Sums {
         self.keys * KEY_MEMORY + self.key_bytes + self.rows.saturating_sub(self.keys) * CHANGE_MEMORY
     }
 
+    pub(crate) fn mean_key_bytes(&self) -> u64 {
+        self.key_bytes / self.keys.max(1)
+    }
+
     pub(super) fn add_key(&mut self, key: &[u8], history: &History) {
         self.enter(key);
         self.live_keys += u64::from(history.exists());

@@ -1,0 +1,88 @@
+//! Keeps the data within the member's memory. All keys are in the key indexes, so these have a budget as caches and queues have.
+//!
+//! A member that the kernel ends for its memory needs as much again at each start, and so do the other replicas. A member that
+//! refuses puts still serves reads, deletions and compactions, which make room.
+
+use crate::config::memory::Budgets;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// Share of their budget that the indexes must free before refused writes are taken again, as a divisor. Without it, a full
+/// member would take and refuse writes in turns.
+const AGAIN_SHARE: u64 = 16;
+
+/// What the key indexes take of their budget.
+pub(crate) struct MemoryLimit {
+    budgets: Budgets,
+    /// Bytes of all key indexes.
+    indexes: AtomicU64,
+    is_reached: AtomicBool,
+}
+
+impl MemoryLimit {
+    /// Of a member without keys.
+    #[must_use]
+    pub(crate) fn new(budgets: Budgets) -> Self {
+        Self {
+            budgets,
+            indexes: AtomicU64::new(0),
+            is_reached: AtomicBool::new(false),
+        }
+    }
+
+    /// Notes the bytes that all key indexes take now. Only one thread calls it.
+    pub(crate) fn set_indexes(&self, bytes: u64) {
+        self.indexes.store(bytes, Ordering::Relaxed);
+        let (budget, was_reached) = (self.budgets.key_indexes(), self.is_reached());
+        let is_reached = bytes >= budget - if was_reached { budget / AGAIN_SHARE } else { 0 };
+        if is_reached != was_reached {
+            self.is_reached.store(is_reached, Ordering::Relaxed);
+            match self.writes_refused() {
+                Some(why) => tracing::warn!("this member refuses writes: {why}"),
+                None => tracing::info!("the key index has room again, and this member takes writes"),
+            }
+        }
+    }
+
+    /// Whether commands that add keys or revisions are refused.
+    #[must_use]
+    pub(crate) fn is_reached(&self) -> bool {
+        self.is_reached.load(Ordering::Relaxed)
+    }
+
+    /// Why they are refused, with the way out; none if they are taken. The operator writes it into the cluster's status, so it has
+    /// no figure that changes.
+    #[must_use]
+    pub(crate) fn writes_refused(&self) -> Option<String> {
+        self.is_reached().then(|| {
+            format!(
+                "its key index has filled the {} MiB that it gets of {} MiB of memory; compact, or delete keys and compact, or \
+                 raise the member's memory limit",
+                self.budgets.key_indexes() >> 20,
+                self.budgets.total >> 20
+            )
+        })
+    }
+
+    /// Bytes that one deletion may take while it is applied.
+    #[must_use]
+    pub(crate) fn deletion_bytes_max(&self) -> u64 {
+        self.budgets.deletion(self.indexes.load(Ordering::Relaxed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_writes_are_taken_again_when_the_indexes_have_freed_a_sixteenth_of_their_budget() {
+        let limit = MemoryLimit::new(Budgets::of(512 << 20));
+        let refused = [167, 168, 158, 157, 167, 168].map(|mib| {
+            limit.set_indexes(mib << 20);
+            limit.is_reached()
+        });
+        assert_eq!(refused, [false, true, true, false, false, true]);
+        let why = limit.writes_refused().unwrap();
+        assert!(why.contains("the 168 MiB that it gets of 512 MiB"), "{why}");
+    }
+}
