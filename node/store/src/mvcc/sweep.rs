@@ -20,9 +20,9 @@ use round::Round;
 /// Rows that one round deletes in a small index: about 4 MiB of memory. A longer history takes
 /// several rounds, each of which visits all keys again.
 const ROUND_ROWS: usize = 128 << 10;
-/// In a large index, a round deletes one row for so many bytes of it. The round then takes less than a tenth of the index's
-/// memory, and visits about ten keys for each row, however many there are.
-const INDEX_BYTES_PER_ROW: u64 = 16 * size_of::<RowLocation>() as u64;
+/// In a large index, a round deletes one row for so many keys. The round then takes about a tenth of the index's memory,
+/// and visits twice so many keys for each row, however many there are.
+const KEYS_PER_ROUND_ROW: u64 = 4;
 /// Rows offered to the engine at once: more than it removes in a batch of whole packs.
 const OFFERED_MAX: usize = 4096;
 
@@ -51,10 +51,10 @@ enum Phase {
 
 impl Phase {
     fn look(index: &Index) -> Self {
-        let rows = usize::try_from(index.sums.memory() / INDEX_BYTES_PER_ROW);
+        let rows = usize::try_from(index.sums.keys / KEYS_PER_ROUND_ROW);
         Self::Look {
             cursor: IndexCursor::default(),
-            round: Round::new(rows.expect("invariant: the index fits into memory").max(ROUND_ROWS)),
+            round: Round::new(rows.expect("invariant: keys fit into memory").max(ROUND_ROWS)),
         }
     }
 }
@@ -111,7 +111,7 @@ impl<S: StateStore> Mvcc<S> {
             Phase::Delete { mut round } => {
                 let next = round.next_rows(OFFERED_MAX);
                 let deleted = self.delete_some(&next)?;
-                round.delete_up_to(next[deleted - 1]);
+                round.note_deleted_up_to(next[deleted - 1]);
                 if deleted < next.len() || !round.next_rows(1).is_empty() {
                     Phase::Delete { round }
                 } else {

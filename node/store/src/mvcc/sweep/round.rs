@@ -88,7 +88,7 @@ impl Round {
     }
 
     /// Notes that the rows of [`Round::next_rows`] are deleted, up to and including this one.
-    pub(super) fn delete_up_to(&mut self, row: RowLocation) {
+    pub(super) fn note_deleted_up_to(&mut self, row: RowLocation) {
         self.deleted = Some(row);
     }
 
@@ -125,7 +125,7 @@ mod tests {
                 let next = &next[..next.len().min(batch)];
                 let Some(last) = next.last() else { break };
                 prop_assert!(!round.has_deleted(next[0]));
-                round.delete_up_to(*last);
+                round.note_deleted_up_to(*last);
                 deleted.extend_from_slice(next);
             }
             prop_assert!((rows_wanted.min(found.len())..rows_wanted + PAGE_ROWS).contains(&deleted.len()));
