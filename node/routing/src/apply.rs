@@ -207,8 +207,8 @@ impl Batch {
     }
 }
 
-/// Whether a committed item may take long: it does not name each key that it touches. Where keyspaces take turns, such an
-/// item has one of its own.
+/// Whether a committed item may take long: it does not name each key that it touches. Such an item ends its
+/// batch.
 #[must_use]
 pub fn may_take_long(item: &Item) -> bool {
     match &item.work {

@@ -141,7 +141,7 @@ impl ApplyThread {
             bytes,
             committed,
             share,
-        }) = backlog.next(until.is_some())
+        }) = backlog.next()
         {
             let store = self.applier.store(group);
             let waiting = (bytes + store.pending_bytes()) as u64;

@@ -66,12 +66,12 @@ impl Backlog {
         pending.handed.push_back((items.into_iter(), committed));
     }
 
-    /// The next batch. To be followed by [`Backlog::took`]. `turns`: whether keyspaces take turns; then an entry that may take long is the
-    /// last one of its batch.
-    pub(super) fn next(&mut self, turns: bool) -> Option<Ready> {
+    /// The next batch. To be followed by [`Backlog::took`]. An entry that may take long is the last one of its batch: other
+    /// keyspaces may wait for their turn, and the memory has room for only one large deletion at a time.
+    pub(super) fn next(&mut self) -> Option<Ready> {
         let (_, group) = self.line.pop(|_| true)?;
         let pending = self.groups.get_mut(&group)?;
-        let ready = pending.batch(group, turns)?;
+        let ready = pending.batch(group)?;
         if pending.handed.is_empty() {
             self.groups.remove(&group);
         } else {
@@ -88,7 +88,7 @@ impl Backlog {
 }
 
 impl Pending {
-    fn batch(&mut self, group: GroupId, turns: bool) -> Option<Ready> {
+    fn batch(&mut self, group: GroupId) -> Option<Ready> {
         let (_, committed) = self.handed.front()?;
         let mut ready = Ready {
             group,
@@ -108,7 +108,7 @@ impl Pending {
             if full && !ready.items.is_empty() {
                 break;
             }
-            long = turns && may_take_long(next);
+            long = may_take_long(next);
             ready.bytes = bytes;
             ready.committed = *committed;
             ready.items.extend(items.next());
@@ -152,7 +152,7 @@ mod tests {
 
     /// The group of the next batch, and the indexes in it. Each entry takes a microsecond.
     fn next(backlog: &mut Backlog) -> Option<(GroupId, Range<u64>)> {
-        let ready = backlog.next(true)?;
+        let ready = backlog.next()?;
         backlog.took(ready.share, Duration::from_micros(ready.items.len() as u64));
         let indexes: Vec<u64> = ready.items.iter().map(|item| item.position.index.0).collect();
         assert!(indexes.windows(2).all(|pair| pair[0] + 1 == pair[1]), "{indexes:?}");
@@ -198,7 +198,7 @@ mod tests {
         }
         let (slow, quick) = (GroupId(1), GroupId(2));
         backlog.add(slow, share(1), deletions, now);
-        let ready = backlog.next(true).unwrap();
+        let ready = backlog.next().unwrap();
         assert_eq!((ready.group, ready.items.len()), (slow, 2));
         backlog.add(quick, share(2), items(1..4_500, 1), now);
         backlog.took(ready.share, Duration::from_millis(3));
