@@ -417,6 +417,34 @@ mod tests {
     }
 
     #[test]
+    fn keys_that_only_a_write_and_another_compaction_can_free_do_not_count_against_a_limit() {
+        let mvcc = Mvcc::open(MemStore::default(), GroupId::FIRST_SHARD).unwrap();
+        let run = |command| drop(mvcc.apply(&[ApplyItem::unstamped(command)], next(&mvcc)).unwrap());
+        let put = |key: &'static str| {
+            run(Command::Put(Put {
+                key: key.into(),
+                value: Some(Bytes::new()),
+                lease: Some(0),
+                prev_kv: false,
+            }));
+        };
+        let compact = || {
+            run(Command::Compact(mvcc.current_revision()));
+            while mvcc.compact_step().unwrap() == Sweep::More {}
+        };
+        put("a");
+        let one_key = mvcc.limited_index_bytes();
+        let (keys, prev_kv) = (KeyRange::From(Bytes::new()), false);
+        run(Command::Delete(crate::ops::Delete { keys, prev_kv }));
+        compact();
+        assert_eq!((mvcc.rows_size().index, mvcc.limited_index_bytes()), (one_key, 0));
+        put("b");
+        assert_eq!(mvcc.limited_index_bytes(), 2 * one_key);
+        compact();
+        assert_eq!(mvcc.limited_index_bytes(), one_key);
+    }
+
+    #[test]
     fn a_thread_that_must_not_wait_gets_none_and_nothing_is_applied() {
         let mvcc = Mvcc::open(MemStore::default(), GroupId::FIRST_SHARD).unwrap();
         let (before, meta) = (mvcc.applied(), next(&mvcc));

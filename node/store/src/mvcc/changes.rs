@@ -14,6 +14,7 @@ mod search;
 
 use crate::error::StoreError;
 use crate::mvcc::holds::Holds;
+use crate::mvcc::index::LOOKS_MAX;
 use crate::mvcc::layout::{Row, RowId, RowLocation, Slot};
 use crate::mvcc::read::Found;
 use crate::mvcc::row_sources::Source;
@@ -29,8 +30,6 @@ use std::sync::RwLockReadGuard;
 /// How often a reader begins anew. Each time the shard was split, merged or replaced meanwhile, which takes far longer
 /// than a read, so a second time is rare already.
 const TRIES_MAX: usize = 4;
-/// Keys and changes that the index lists at a time for one reader: some ten microseconds of the state's lock.
-const LOOKS_MAX: usize = 1024;
 /// Scans for one reader, so that a filter which lets little through does not keep its thread for long.
 const SCANS_MAX: usize = 16;
 /// Most that one scan reads of a slot.

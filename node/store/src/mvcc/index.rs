@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use sums::Sums;
 
-/// Keys and changes that one look at the index visits, if it may go on later: some hundred microseconds of the index's lock,
+/// Keys and changes that one look at the index visits, if it may go on later: about a hundred microseconds of the index's lock,
 /// for which a put may wait.
 pub(crate) const LOOKS_MAX: usize = 1024;
 
@@ -286,7 +286,7 @@ impl Index {
         keys: &KeyRange,
         cursor: IndexCursor,
         looks_max: usize,
-        mut visit: impl FnMut(&History),
+        mut visit: impl FnMut(&[u8], &History),
     ) -> Option<IndexCursor> {
         let (start, end) = bounds(keys)?;
         let IndexCursor { bucket: first, after } = cursor;
@@ -303,7 +303,7 @@ impl Index {
             let after = after.as_deref().filter(|_| bucket == first);
             let start = after.map_or(start, Bound::Excluded);
             for (key, history) in keys.range((start, end)) {
-                visit(history);
+                visit(key, history);
                 looks += 1;
                 if looks >= looks_max {
                     return Some(IndexCursor::behind(bucket, key));

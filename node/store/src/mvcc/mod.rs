@@ -547,6 +547,18 @@ impl<S: StateStore> Mvcc<S> {
         }
     }
 
+    /// The bytes of the key index that count against a limit. A compaction keeps the keys that were deleted at its own revision,
+    /// so only a write and a later compaction free them. Until that write they do not count, or it could be refused for ever.
+    #[must_use]
+    pub fn limited_index_bytes(&self) -> u64 {
+        let state = self.read();
+        if state.record.swept >= state.record.current {
+            state.index.sums.memory_of_live_keys()
+        } else {
+            state.index.sums.memory()
+        }
+    }
+
     /// Makes the applied state durable and returns its position: the WAL may drop entries up to there. Runs on any
     /// thread beside the writer.
     ///

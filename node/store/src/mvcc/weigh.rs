@@ -4,7 +4,7 @@
 //! It also weighs the memory of deletions. A replica that runs out of it while it applies one would do so at each start.
 
 use crate::mvcc::Mvcc;
-use crate::mvcc::index::{Index, IndexCursor};
+use crate::mvcc::index::IndexCursor;
 use crate::mvcc::view::rows_wanted;
 use crate::ops::{Command, Delete, KeyRange, Op, Revision, ShardCommand, Txn};
 use crate::state::StateStore;
@@ -33,8 +33,16 @@ struct Read {
     keys: KeyRange,
     /// As of this revision.
     at: i64,
-    /// So many of them; the others are only counted.
-    rows: usize,
+    purpose: Purpose,
+}
+
+/// What a command does with the keys that it reads.
+#[derive(Clone, Copy, Debug)]
+enum Purpose {
+    /// It fetches so many of them; the others are only counted.
+    Fetch(usize),
+    /// One deletion may take as long as it likes. Later ones of the same transaction may look at the same keys again.
+    Delete { prev_kv: bool, is_first: bool },
 }
 
 /// What a command reads, as far as it is known yet.
@@ -46,8 +54,8 @@ pub struct Weighing {
     rows: u64,
     bytes: u64,
     looks: usize,
-    /// Deletions of more than one key.
-    deletions: Vec<Delete>,
+    /// Memory that its deletions take.
+    deletion_bytes: u64,
 }
 
 /// What [`Mvcc::weigh`] has found.
@@ -61,16 +69,10 @@ pub enum Weighed {
     Unknown,
 }
 
-/// Visits all keys that a transaction reads in any branch: the keys, the revision, and how many rows it wants of them.
-/// Collects its deletions of ranges.
-fn each_read(
-    txn: &Txn,
-    deletes: &mut bool,
-    deletions: &mut Vec<Delete>,
-    visit: &mut impl FnMut(&KeyRange, i64, usize),
-) {
+/// Visits all keys that a transaction reads in any branch: the keys, the revision, and what it does with them.
+fn each_read(txn: &Txn, has_deleted: &mut bool, visit: &mut impl FnMut(&KeyRange, i64, Purpose)) {
     for compare in &txn.compares {
-        visit(&compare.keys, i64::MAX, usize::MAX);
+        visit(&compare.keys, i64::MAX, Purpose::Fetch(usize::MAX));
     }
     for op in txn.success.iter().chain(&txn.failure) {
         match op {
@@ -79,38 +81,24 @@ fn each_read(
                 visit(
                     &range.keys,
                     named.map_or(i64::MAX, |Revision(asked)| asked),
-                    rows_wanted(range),
+                    Purpose::Fetch(rows_wanted(range)),
                 );
             }
-            // One deletion may take as long as it likes, as it may outside of a transaction. Others may look at the same
-            // keys again.
             Op::Delete(delete) => {
-                deletions.extend(of_range(delete).cloned());
-                if std::mem::replace(deletes, true) {
-                    visit(&delete.keys, i64::MAX, 0);
+                if let Some(purpose) = purpose_of(delete, !std::mem::replace(has_deleted, true)) {
+                    visit(&delete.keys, i64::MAX, purpose);
                 }
             }
             Op::Put(_) | Op::Lease(_) => {}
-            Op::Txn(inner) => each_read(inner, deletes, deletions, visit),
+            Op::Txn(inner) => each_read(inner, has_deleted, visit),
         }
     }
 }
 
-/// The deletion, unless it is of a single key.
-fn of_range(delete: &Delete) -> Option<&Delete> {
-    (!matches!(delete.keys, KeyRange::Single(_))).then_some(delete)
-}
-
-/// About the memory that a deletion takes. Its keys and values are taken to be as long as the others.
-fn deletion_bytes(index: &Index, delete: &Delete) -> u64 {
-    let sums = &index.sums;
-    let previous = if delete.prev_kv {
-        sums.bytes / sums.rows.max(1)
-    } else {
-        0
-    };
-    let each = DELETED_KEY_BYTES + DELETED_KEY_COPIES * sums.mean_key_bytes() + PREVIOUS_COPIES * previous;
-    index.count(&delete.keys, i64::MAX) as u64 * each
+/// `None` for a command's first deletion if it is of a single key: that needs no weighing.
+fn purpose_of(Delete { keys, prev_kv }: &Delete, is_first: bool) -> Option<Purpose> {
+    let (prev_kv, is_single) = (*prev_kv, matches!(keys, KeyRange::Single(_)));
+    (!(is_first && is_single)).then_some(Purpose::Delete { prev_kv, is_first })
 }
 
 impl Weighing {
@@ -119,7 +107,10 @@ impl Weighing {
     pub fn of(command: &Command) -> Option<Self> {
         match command {
             Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => Self::of_txn(txn),
-            Command::Delete(delete) => of_range(delete).map(|delete| Self::new(Vec::new(), vec![delete.clone()])),
+            Command::Delete(delete) => purpose_of(delete, true).map(|purpose| {
+                let (keys, at) = (delete.keys.clone(), i64::MAX);
+                Self::new(vec![Read { keys, at, purpose }])
+            }),
             Command::Put(_) | Command::Compact(_) | Command::Shard(_) => None,
         }
     }
@@ -127,30 +118,30 @@ impl Weighing {
     /// As `of`, for a transaction.
     #[must_use]
     pub fn of_txn(txn: &Txn) -> Option<Self> {
-        let (mut single, mut ranges, mut deletions) = (0, 0, Vec::new());
-        each_read(txn, &mut false, &mut deletions, &mut |keys, _, _| match keys {
+        let (mut single, mut ranges) = (0, 0);
+        each_read(txn, &mut false, &mut |keys, _, _| match keys {
             KeyRange::Single(_) => single += 1,
             KeyRange::Between(..) | KeyRange::From(_) | KeyRange::Part { .. } => ranges += 1,
         });
-        if ranges == 0 && single <= SINGLE_MAX && deletions.is_empty() {
+        if ranges == 0 && single <= SINGLE_MAX {
             return None;
         }
         let mut reads = Vec::with_capacity(single + ranges);
-        each_read(txn, &mut false, &mut Vec::new(), &mut |keys, at, rows| {
+        each_read(txn, &mut false, &mut |keys, at, purpose| {
             let keys = keys.clone();
-            reads.push(Read { keys, at, rows });
+            reads.push(Read { keys, at, purpose });
         });
-        Some(Self::new(reads, deletions))
+        Some(Self::new(reads))
     }
 
-    fn new(reads: Vec<Read>, deletions: Vec<Delete>) -> Self {
+    fn new(reads: Vec<Read>) -> Self {
         Self {
             reads,
             cursor: IndexCursor::default(),
             rows: 0,
             bytes: 0,
             looks: 0,
-            deletions,
+            deletion_bytes: 0,
         }
     }
 
@@ -170,39 +161,42 @@ impl<S: StateStore> Mvcc<S> {
                 return Weighed::Unknown;
             }
             let cursor = std::mem::take(&mut weighing.cursor);
-            let (mut looked, mut rows, mut bytes) = (1, 0, 0);
-            let next = state.index.look_through(&read.keys, cursor, left, |history| {
+            let mut looked = 1;
+            let next = state.index.look_through(&read.keys, cursor, left, |key, history| {
                 looked += 1;
-                let change = history.at(read.at).filter(|change| !change.removal());
-                if let Some(change) = change.filter(|_| read.rows > 0) {
-                    read.rows -= 1;
-                    rows += 1;
-                    bytes += change.bytes();
+                let Some(change) = history.at(read.at).filter(|change| !change.removal()) else {
+                    return;
+                };
+                match &mut read.purpose {
+                    Purpose::Fetch(0) => {}
+                    Purpose::Fetch(rows) => {
+                        *rows -= 1;
+                        weighing.rows += 1;
+                        weighing.bytes += change.bytes();
+                    }
+                    Purpose::Delete { prev_kv, .. } => {
+                        let previous = if *prev_kv { PREVIOUS_COPIES * change.bytes() } else { 0 };
+                        weighing.deletion_bytes += DELETED_KEY_BYTES + DELETED_KEY_COPIES * key.len() as u64 + previous;
+                    }
                 }
             });
             // Empty slots count, too.
             let looked = if next.is_some() { left } else { left.min(looked) };
             left -= looked;
+            if !matches!(read.purpose, Purpose::Delete { is_first: true, .. }) {
+                weighing.looks += looked;
+            }
             match next {
                 Some(cursor) => weighing.cursor = cursor,
                 None => {
                     weighing.reads.pop();
                 }
             }
-            weighing.looks += looked;
-            weighing.rows += rows;
-            weighing.bytes += bytes;
-            if weighing.is_heavy() {
+            if weighing.is_heavy() || weighing.deletion_bytes > deletion_bytes_max {
                 return Weighed::Heavy;
             }
         }
-        let deletions = weighing.deletions.iter();
-        let bytes: u64 = deletions.map(|delete| deletion_bytes(&state.index, delete)).sum();
-        if bytes > deletion_bytes_max {
-            Weighed::Heavy
-        } else {
-            Weighed::Light
-        }
+        Weighed::Light
     }
 }
 
@@ -294,13 +288,24 @@ mod tests {
 
     #[test]
     fn a_deletion_is_heavy_if_its_keys_and_the_values_that_it_returns_need_more_memory_than_there_is() {
+        // One key is far larger than the mean.
         let mvcc = store(600, 1_000);
+        let large = Put {
+            key: Bytes::from_static(b"large"),
+            value: Some(vec![7; 200 << 10].into()),
+            lease: Some(0),
+            prev_kv: false,
+        };
+        apply(&mvcc, &[ApplyItem::unstamped(Command::Put(large))]);
+        let last = || KeyRange::From(Bytes::from_static(b"l"));
         let first = |keys: u32| KeyRange::Between(Bytes::new(), Bytes::copy_from_slice(&keys.to_be_bytes()));
         for (keys, prev_kv, expected) in [
             (all(), false, Weighed::Heavy),
             (first(300), false, Weighed::Light),
             (first(300), true, Weighed::Heavy),
             (first(50), true, Weighed::Light),
+            (last(), false, Weighed::Light),
+            (last(), true, Weighed::Heavy),
         ] {
             let delete = Delete { keys, prev_kv };
             let in_txn = Txn {

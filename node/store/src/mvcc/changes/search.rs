@@ -79,7 +79,7 @@ impl<S: StateStore> Mvcc<S> {
         for _ in 0..PIECES_MAX {
             let next = state
                 .index
-                .look_through(keys, cursor, LOOKS_MAX, |history| first.add(history));
+                .look_through(keys, cursor, LOOKS_MAX, |_, history| first.add(history));
             let Some(next) = next else {
                 let rows = state.found(first.places.into_sorted_vec());
                 drop(state);

@@ -55,8 +55,10 @@ impl Sums {
         self.keys * KEY_MEMORY + self.key_bytes + self.rows.saturating_sub(self.keys) * CHANGE_MEMORY
     }
 
-    pub(crate) fn mean_key_bytes(&self) -> u64 {
-        self.key_bytes / self.keys.max(1)
+    /// As `memory`, without the keys that are deleted. Their length is taken to be that of the others.
+    pub(crate) fn memory_of_live_keys(&self) -> u64 {
+        let each = KEY_MEMORY + self.key_bytes / self.keys.max(1);
+        self.memory() - (self.keys - self.live_keys) * each
     }
 
     pub(super) fn add_key(&mut self, key: &[u8], history: &History) {
