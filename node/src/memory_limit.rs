@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// Share of their budget that the indexes must free before refused writes are taken again, as a divisor. Without it, a full
 /// member would take and refuse writes in turns.
 const AGAIN_SHARE: u64 = 16;
+/// Retained history is shortened when less than this share of the budget is free, as a divisor: before writes are refused.
+const CROWDED_SHARE: u64 = 8;
 
 /// What the key indexes take of their budget.
 pub(crate) struct MemoryLimit {
@@ -49,14 +51,21 @@ impl MemoryLimit {
         self.is_reached.load(Ordering::Relaxed)
     }
 
-    /// Why they are refused, with the way out; none if they are taken. The operator writes it into the cluster's status, so it has
+    /// Whether the indexes have no room for what the member can do without.
+    #[must_use]
+    pub(crate) fn is_crowded(&self) -> bool {
+        let budget = self.budgets.key_indexes();
+        self.indexes.load(Ordering::Relaxed) >= budget - budget / CROWDED_SHARE
+    }
+
+    /// Why writes are refused, with the way out; none if they are taken. The operator writes it into the cluster's status, so it has
     /// no figure that changes.
     #[must_use]
     pub(crate) fn writes_refused(&self) -> Option<String> {
         self.is_reached().then(|| {
             format!(
-                "its key index has filled the {} MiB that it gets of {} MiB of memory; compact, or delete keys and compact, or \
-                 raise the member's memory limit",
+                "its key index has used up its budget ({} MiB of a memory limit of {} MiB); compact, or delete keys and compact, \
+                 or raise the limit",
                 self.budgets.key_indexes() >> 20,
                 self.budgets.total >> 20
             )
@@ -83,6 +92,16 @@ mod tests {
         });
         assert_eq!(refused, [false, true, true, false, false, true]);
         let why = limit.writes_refused().unwrap();
-        assert!(why.contains("the 168 MiB that it gets of 512 MiB"), "{why}");
+        assert!(why.contains("168 MiB of a memory limit of 512 MiB"), "{why}");
+    }
+
+    #[test]
+    fn retained_history_gives_way_before_writes_are_refused() {
+        let limit = MemoryLimit::new(Budgets::of(512 << 20));
+        let states = [146, 147].map(|mib| {
+            limit.set_indexes(mib << 20);
+            (limit.is_crowded(), limit.is_reached())
+        });
+        assert_eq!(states, [(false, false), (true, false)]);
     }
 }

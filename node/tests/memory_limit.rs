@@ -49,7 +49,7 @@ async fn says_that_it_is_full(node: &Node) {
         node.status().await.writes_refused.ok_or("it takes them".to_owned())
     });
     let why = why.await;
-    assert!(why.contains("key index has filled the 8 MiB"), "{why}");
+    assert!(why.contains("key index has used up its budget (8 MiB"), "{why}");
     let alarms = MaintenanceClient::new(node.channel())
         .alarm(AlarmRequest::default())
         .await;
@@ -76,6 +76,13 @@ async fn a_member_refuses_puts_and_huge_deletions_before_its_memory_is_full_and_
     node.ready().await;
     says_that_it_is_full(&node).await;
     assert_eq!(node.get(&key(7)).await.unwrap().as_deref(), Some("v"), "reads go on");
+
+    let agree = TxnRequest {
+        success: vec![put("compact_rev_key", "7")],
+        ..TxnRequest::default()
+    };
+    let agreed = node.kv().await.txn(agree).await;
+    agreed.expect("Kubernetes writes this before each compaction");
 
     let refused = delete_before(&node, taken).await.unwrap_err();
     assert_eq!(refused.message(), "etcdserver: request is too large");

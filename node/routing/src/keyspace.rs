@@ -32,7 +32,10 @@ use althing_shard::route::{
     Compaction, Mismatch, Parts, Plan, ReadConsistency, ReadPlan, Request, RouteError, look, plan,
 };
 use althing_shard::txn::Failure;
-use althing_store::ops::{Command, LeaseOp, Op, OpError, OpResult, Range, RangeResult, Revision, RevisionSource, Txn};
+use althing_store::load::LoadBatch;
+use althing_store::ops::{
+    Command, LeaseOp, Op, OpError, OpResult, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn,
+};
 use althing_store::{CommandResult, KeyspaceError, Weighing};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,21 +62,38 @@ pub struct KeyspaceRouter<P> {
     answered: headers::Answered,
 }
 
+/// The key by which kube-apiservers agree on a compaction. They compact only after they have put a revision there.
+const COMPACTION_KEY: &[u8] = b"compact_rev_key";
+
+/// Whether a transaction may grant a lease, or put a key that `counts`. As in etcd, a lease needs space.
+fn adds(txn: &Txn, counts: fn(&[u8]) -> bool) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|op| match op {
+        Op::Put(put) => counts(&put.key),
+        Op::Txn(inner) => adds(inner, counts),
+        Op::Lease(op) => matches!(op, LeaseOp::Grant { .. }),
+        Op::Range(_) | Op::Delete(_) => false,
+    })
+}
+
 /// Whether a command may need space: deletions and compaction are how space is made.
 #[must_use]
 pub fn grows(command: &Command) -> bool {
-    fn puts(ops: &[Op]) -> bool {
-        ops.iter().any(|op| match op {
-            Op::Put(_) => true,
-            Op::Txn(inner) => puts(&inner.success) || puts(&inner.failure),
-            // As in etcd, a lease needs space.
-            Op::Lease(op) => matches!(op, LeaseOp::Grant { .. }),
-            Op::Range(_) | Op::Delete(_) => false,
-        })
-    }
     match command {
         Command::Put(_) => true,
-        Command::Txn(txn) => puts(&txn.success) || puts(&txn.failure),
+        Command::Txn(txn) => adds(txn, |_| true),
+        Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => false,
+    }
+}
+
+/// Whether a member that is short of memory refuses a command. The put that precedes a compaction of Kubernetes passes, or such
+/// a cluster would stay full. So does the end of a cross-shard transaction.
+pub(crate) fn needs_memory(command: &Command) -> bool {
+    match command {
+        Command::Put(_) => true,
+        Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => {
+            adds(txn, |key| key != COMPACTION_KEY)
+        }
+        Command::Shard(ShardCommand::Load { batch }) => *batch != LoadBatch::default(),
         Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => false,
     }
 }
@@ -231,7 +251,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut attached = BTreeSet::new();
         loop {
             let table = self.served(&mut retry).await?;
-            if grows && (table.full || self.platform.short_of_memory()) {
+            if (grows && table.full) || (self.platform.short_of_memory() && needs_memory(&command)) {
                 return Err(OpError::NoSpace.into());
             }
             let tried = self

@@ -123,7 +123,7 @@ impl<P: Platform> LocalReplicas<P> {
     /// has no memory for. To be asked by the member that proposes it.
     ///
     /// # Errors
-    /// `TooLarge` if it is such a one; `Stopped` if the group has no replica here.
+    /// `TooLarge` if it is refused; `Stopped` if the group has no replica here.
     pub(crate) async fn weigh(&self, group: GroupId, weighing: Option<Weighing>) -> Result<(), KeyspaceError> {
         let Some(mut weighing) = weighing else {
             return Ok(());

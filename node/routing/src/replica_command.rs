@@ -194,7 +194,7 @@ pub struct ViewDto {
     pub info: MemberInfo,
     /// Where it runs.
     pub labels: BTreeMap<String, String>,
-    /// Whether its volume has no room for what it can do without.
+    /// Whether its volume or its memory has no room for what it can do without.
     #[serde(default)]
     pub is_crowded: bool,
     /// All its groups, each with a number that changes whenever what is told of it does.

@@ -1,7 +1,7 @@
 //! Everything that a member routes requests with.
 
 use crate::cross_shard::CrossShard;
-use crate::keyspace::grows;
+use crate::keyspace::needs_memory;
 use crate::leases::lessors::Lessors;
 use crate::leases::renewals::Renewals;
 use crate::local::{LocalReplicas, executed, refused};
@@ -131,7 +131,7 @@ impl<P: Platform> RequestLayer<P> {
     async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
         let decoded = decode_command(command.clone()).ok();
         // The member that sends it may have no replica of the shard, and room in its own memory.
-        if self.platform.short_of_memory() && decoded.as_ref().is_some_and(grows) {
+        if self.platform.short_of_memory() && decoded.as_ref().is_some_and(needs_memory) {
             return ShardResponse::Answer(refused(OpError::NoSpace));
         }
         let weighing = decoded.and_then(|command| Weighing::of(&command));

@@ -128,7 +128,7 @@ impl ApplyThread {
 
     fn measure_indexes(&self) {
         let stores = self.applier.groups.all();
-        let bytes = stores.iter().map(|(_, store)| store.rows_size().index);
+        let bytes = stores.iter().map(|(_, store)| store.limited_index_bytes());
         self.applier.memory_limit.set_indexes(bytes.sum());
     }
 

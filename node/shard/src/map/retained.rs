@@ -33,7 +33,7 @@ pub struct RetainedHistory {
     /// Revisions with their times, oldest first. History before the first one is given up. Without writes there are none, so
     /// the first may be much older than the history is to be.
     pub marks: Vec<Mark>,
-    /// When history was last given up because a member's volume had little room, in seconds since 1970.
+    /// When history was last given up because a member had little room, in seconds since 1970.
     pub shortened: u64,
 }
 

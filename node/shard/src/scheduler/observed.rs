@@ -55,7 +55,7 @@ pub struct MemberView {
     /// Whether it is a learner of the meta group, by the scheduler's own replica of that group. A learner gets no
     /// replicas, so that no quorum depends on it before its promotion.
     pub is_learner: bool,
-    /// Whether its volume has no room for what it can do without, such as retained history.
+    /// Whether its volume or its memory has no room for what it can do without, such as retained history.
     pub is_crowded: bool,
     /// When it last answered, by the scheduler's clock.
     pub heard: Option<Now>,

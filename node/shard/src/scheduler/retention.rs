@@ -53,7 +53,7 @@ impl PlanBuilder<'_> {
         }
         let name = &record.name;
         self.because(if next.shortened > past.shortened {
-            format!("keyspace {name} retains less history, because a volume has little room")
+            format!("keyspace {name} retains less history, because a member has little room on its volume or in memory")
         } else {
             format!("keyspace {name} notes its revision")
         });
@@ -64,7 +64,7 @@ impl PlanBuilder<'_> {
         self.put_keyspace(id, Some(record));
     }
 
-    /// Whether a member with a shard of the keyspace has little room on its volume. What a member said before it fell silent
+    /// Whether a member with a shard of the keyspace has little room. What a member said before it fell silent
     /// does not count: while it is down it deletes nothing.
     fn is_crowded(&self, id: KeyspaceId) -> bool {
         let members = self.view.members();
@@ -111,7 +111,7 @@ struct Look {
     newest: Option<i64>,
     /// Before this revision some shard has no history.
     begins: i64,
-    /// Whether a volume has little room.
+    /// Whether a member has little room on its volume or in memory.
     is_crowded: bool,
 }
 

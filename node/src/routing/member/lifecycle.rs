@@ -22,7 +22,7 @@ impl Lifecycle for Member {
             name: node.advertised.name.clone(),
             info: node.advertised.clone(),
             labels: node.labels.clone(),
-            is_crowded: self.0.volume.was_crowded(),
+            is_crowded: self.0.volume.was_crowded() || self.0.memory_limit.is_crowded(),
             ..ViewDto::default()
         }
     }
