@@ -9,7 +9,7 @@ use crate::series::Series;
 use althing_admin::history::EventKind;
 
 /// All of them but for the cluster's own work.
-pub(crate) const CAUSES: [fn(&Facts<'_>) -> Option<Finding>; 15] = [
+pub(crate) const CAUSES: [fn(&Facts<'_>) -> Option<Finding>; 16] = [
     lost_member,
     restart,
     pause,
@@ -17,6 +17,7 @@ pub(crate) const CAUSES: [fn(&Facts<'_>) -> Option<Finding>; 15] = [
     refused_writes,
     filling_volume,
     full_keyspace,
+    full_index,
     network,
     clock,
     memory,
@@ -158,12 +159,15 @@ fn slow_disk(facts: &Facts<'_>) -> Option<Finding> {
     Some(finding(Cause::SlowDisk, score, title, evidence, events, next))
 }
 
+/// The members at which a flag was set. Events do not tell: it may have been set before.
+fn flagged<'a>(facts: &'a Facts<'_>, flag: Series) -> Vec<&'a str> {
+    let members = facts.members.iter();
+    let flagged = members.filter(|member| Facts::peak(member, flag).is_some_and(|peak| peak > 0.0));
+    flagged.map(|member| member.name).collect()
+}
+
 fn refused_writes(facts: &Facts<'_>) -> Option<Finding> {
-    let refusing = facts.members.iter().filter(|member| {
-        // Also without an event: it may have begun before.
-        Facts::peak(member, Series::Refusing).is_some_and(|refusing| refusing > 0.0)
-    });
-    let names: Vec<&str> = refusing.map(|member| member.name).collect();
+    let names = flagged(facts, Series::Refusing);
     if names.is_empty() {
         return None;
     }
@@ -196,14 +200,28 @@ fn filling_volume(facts: &Facts<'_>) -> Option<Finding> {
 }
 
 fn full_keyspace(facts: &Facts<'_>) -> Option<Finding> {
-    let mut full = facts.members.iter();
-    if !full.any(|member| Facts::peak(member, Series::FullKeyspaces).is_some_and(|full| full > 0.0)) {
+    if flagged(facts, Series::FullKeyspaces).is_empty() {
         return None;
     }
     let events = facts.events(&[EventKind::WritesRefused, EventKind::WritesAccepted]);
     let title = "a keyspace is at its quota, and refuses puts".to_owned();
     let next = "`althing get layouts` shows which one it is, docs/runbooks/AlthingWritesRefused.md what to do";
     Some(finding(Cause::LimitedKeyspace, 94.0, title, Vec::new(), events, next))
+}
+
+fn full_index(facts: &Facts<'_>) -> Option<Finding> {
+    let names = flagged(facts, Series::FullIndex);
+    if names.is_empty() {
+        return None;
+    }
+    let events = facts.events(&[EventKind::WritesRefused, EventKind::WritesAccepted]);
+    let title = is_or_are(
+        &names,
+        "refuses puts, because its key index is full",
+        "refuse puts, because their key indexes are full",
+    );
+    let next = "docs/runbooks/AlthingWritesRefused.md";
+    Some(finding(Cause::Memory, 98.0, title, Vec::new(), events, next))
 }
 
 fn network(facts: &Facts<'_>) -> Option<Finding> {

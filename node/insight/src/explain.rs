@@ -280,6 +280,11 @@ mod tests {
                 "a refuses writes that need space",
             ),
             (
+                vec![Scene("a", &[(Series::FullIndex, 1.0)], &[(WritesRefused, "")])],
+                vec![Cause::Memory],
+                "a refuses puts, because its key index is full",
+            ),
+            (
                 vec![Scene(
                     "a",
                     &[

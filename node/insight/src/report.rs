@@ -74,7 +74,7 @@ pub enum Cause {
     Network,
     /// Clocks jumped or differ.
     Clock,
-    /// A process takes more and more memory.
+    /// A process takes more and more memory, or its key index is full.
     Memory,
     /// Clients read much at once.
     ListStorm,

@@ -133,6 +133,7 @@ series! {
     FreeShare: "freeShare", "free part of the volume", Share, Last, Less, 0.01;
     Refusing: "refusing", "whether writes are refused because the volume is full", Flag, Max, More, 0.1;
     FullKeyspaces: "fullKeyspaces", "keyspaces at their quota", Count, Max, More, 0.1;
+    FullIndex: "fullIndex", "whether writes are refused because the key index is full", Flag, Max, More, 0.1;
     // The process.
     Cores: "cores", "processor", Cores, Mean, More, 0.05;
     Busy: "busyShare", "used time of the busiest thread or of all processors", Share, Mean, More, 0.1;

@@ -5,6 +5,7 @@
 
 use crate::clock::{Clock, wall_millis};
 use crate::health::Health;
+use crate::memory_limit::MemoryLimit;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::routing::{Scheduler, ShardMapCache};
@@ -46,6 +47,7 @@ pub(crate) struct Recorder {
     stores: Arc<Groups>,
     tenants: Arc<Tenants>,
     volume: Arc<VolumeStatus>,
+    memory_limit: Arc<MemoryLimit>,
     health: Arc<Health>,
     /// The connections of clients.
     client_slots: Arc<ConnectionSlots>,
@@ -107,6 +109,7 @@ impl Recorder {
             stores: Arc::clone(&replicas.stores),
             tenants: Arc::clone(&replicas.tenants),
             volume,
+            memory_limit: Arc::clone(&setup.memory_limit),
             health,
             client_slots,
             processors: available_parallelism().map_or(1.0, |processors| processors.get() as f64),
@@ -300,6 +303,9 @@ impl Recorder {
             let [free, size] = [space.free, space.size].map(|bytes| bytes >> 20);
             return Some(format!("{free} MiB of {size} MiB are free on its volume"));
         }
+        if let Some(why) = self.memory_limit.writes_refused() {
+            return Some(why);
+        }
         let (full, _) = shard_map.tables().find(|(_, table)| table.full)?;
         let name = shard_map.state.keyspaces.get(&full).map(|record| record.name.as_str());
         Some(format!("keyspace {} is at its quota", name.unwrap_or_default()))
@@ -345,6 +351,7 @@ impl Recorder {
         sample.set(Series::Refusing, f64::from(u8::from(self.volume.was_short_of_space())));
         let full = shard_map.tables().filter(|(_, table)| table.full).count();
         sample.set(Series::FullKeyspaces, full as f64);
+        sample.set(Series::FullIndex, f64::from(u8::from(self.memory_limit.is_reached())));
         sample.set(Series::MemoryBytes, usage.memory.map(|bytes| bytes as f64));
 
         sample.set(Series::Connections, self.client_slots.taken() as f64);
