@@ -117,7 +117,7 @@ pub struct RunArgs {
     /// revisions. 0: clients compact. The same at all members [default: 0]
     #[arg(long, env = "ALTHING_AUTO_COMPACTION_RETENTION", value_name = "TIME|COUNT")]
     pub auto_compaction_retention: Option<String>,
-    /// Bytes of memory by which the member sizes its caches and queues. It refuses puts when its keys have filled the rest
+    /// Bytes of memory by which the member sizes its caches and queues. It refuses puts when its key index has used up its budget
     /// [default: what its container, its control group or the machine has]
     #[arg(long, env = "ALTHING_MEMORY_LIMIT_BYTES", value_name = "BYTES")]
     pub memory_limit_bytes: Option<String>,

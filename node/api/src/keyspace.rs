@@ -35,7 +35,7 @@ pub struct Header {
 /// A condition that etcd has an alarm for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Alarm {
-    /// The member is short of disk space, or the keyspace has used up its quota: writes are refused.
+    /// The member is short of disk space or memory, or the keyspace has used up its quota: writes are refused.
     NoSpace,
     /// The member's state does not match its log.
     Corrupt,

@@ -9,11 +9,11 @@ pub(super) const LIMIT_MIN: u64 = 128 << 20;
 /// The least cache that can be set. With less than 256 bytes, sled panics when it opens a database, which would be taken for damaged then.
 pub(super) const STORE_CACHE_MIN: u64 = 1 << 20;
 
-/// Half of it is for a member without data, and as much for what sled takes beside its cache.
+/// What a member needs in any case: half of it without any data, and half for what sled takes beside its cache.
 const BASE: u64 = 88 << 20;
 /// Of what is left for the key indexes, one part in so many stays free: for deletions, a sweep, a start, and what the allocator keeps.
 const SPARE_SHARE: u64 = 4;
-/// The least that the key indexes get: some ten thousand keys. A small member does not fill all of its queues at once.
+/// The least that the key indexes get: about 60,000 keys. A small member does not fill all of its queues at once.
 const KEY_INDEXES_MIN: u64 = 8 << 20;
 /// The least that a deletion gets, for the same reason. Deleting must always be possible, because it makes room.
 const DELETION_MIN: u64 = 16 << 20;
@@ -74,7 +74,7 @@ impl Budgets {
         queues.map(|bytes| bytes as u64)
     }
 
-    /// What is not needed at all times.
+    /// The limit without [`BASE`] and the store's cache.
     fn beyond_cache(self) -> u64 {
         self.total.saturating_sub(BASE).saturating_sub(self.store_cache)
     }

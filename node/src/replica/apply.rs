@@ -30,8 +30,8 @@ use tokio::sync::mpsc;
 
 /// Items that the event loop applies itself at most: some dozen microseconds, during which its thread serves no client.
 const HERE_ITEMS_MAX: usize = 16;
-/// An entry counts for so many bytes more until a checkpoint. It stays in the log's memory until then, where a small one takes
-/// a multiple of its command. So at most some ten thousand stay, as with etcd's `--snapshot-count`.
+/// Each entry counts so many bytes more towards a checkpoint, for what it takes in the log's memory until then. So a checkpoint
+/// is due after 16,384 entries at most. etcd's `--snapshot-count` is 10,000.
 const ENTRY_WEIGHT: usize = 1 << 10;
 
 /// What the event loop and the apply thread share.

@@ -664,7 +664,7 @@ pub enum OpError {
     /// A lease with this id exists.
     #[error("lease already exists")]
     LeaseExists,
-    /// The member is short of disk space and refuses writes until some is freed.
+    /// The member is short of disk space or memory, and refuses writes until some is freed.
     #[error("database space exceeded")]
     NoSpace,
     /// Some of the keys belong to another shard: the sender's shard map was stale. Look the route up again.

@@ -145,7 +145,7 @@ fn health() -> Row {
             stat(
                 "Full keyspaces",
                 Unit::Count,
-                "Keyspaces that refuse puts: they are at their quota, or have a member with a full volume.",
+                "Keyspaces that refuse puts: they are at their quota, or have a member whose volume or key index is full.",
                 "count(max by (keyspace) (althing_writes_refused{CLUSTER}) == 1) or vector(0)",
                 NONE_IS_NEEDED,
             )
