@@ -55,6 +55,7 @@ impl ApplyThread {
         let mut leaving = Vec::new();
         let mut sweep_at = Some(self.applier.clock.instant());
         let mut write_at: Option<Instant> = None;
+        let mut applied_at: Option<Instant> = None;
         let mut backlog = Backlog::default();
         let mut handed = 0;
         loop {
@@ -113,10 +114,11 @@ impl ApplyThread {
                 // If it is busy it will see what is new by itself.
                 let _ = self.checkpointer.try_send(());
             }
+            applied_at = if idle { applied_at } else { Some(began) };
             let turn = Turn {
                 began,
                 idle,
-                clients_write: !idle || write_at.is_some(),
+                clients_write: sweep_pace::clients_write(applied_at.map(|at| began.duration_since(at))),
             };
             sweep_at = self.sweep(turn, sweep_at, &mut leaving);
             // While clients write, that is once in each `WRITE_OUT_DELAY`.

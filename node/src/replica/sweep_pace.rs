@@ -16,6 +16,15 @@ const REST_TIMES: u64 = 4;
 /// Longest rest: a step that has waited long for the disk must not hold up the next ones for seconds.
 const REST_MAX: Duration = Duration::from_millis(200);
 
+/// Clients count as writing for so long after the thread has heard of an entry. Of those that the event loop applies, it hears
+/// only once in 50 ms. Without this time, it would not rest between two puts, and the second one would find the processors busy.
+const WRITING_FOR: Duration = Duration::from_millis(250);
+
+/// Whether the thread must rest between its steps, so long after it has heard of an entry; `None` if it never has.
+pub(super) fn clients_write(since_entry: Option<Duration>) -> bool {
+    since_entry.is_some_and(|since| since < WRITING_FOR)
+}
+
 /// What the groups have that delete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct History {
@@ -59,6 +68,12 @@ pub(super) fn rest(deleting: Duration, History { live, old }: History) -> Durati
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clients_still_write_in_the_gaps_between_their_puts() {
+        let since = [None, Some(0), Some(54), Some(1_000)].map(|ms| ms.map(Duration::from_millis));
+        assert_eq!(since.map(clients_write), [false, true, true, false]);
+    }
 
     #[test]
     fn retained_history_is_no_reason_to_hurry() {
