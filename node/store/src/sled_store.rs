@@ -15,7 +15,8 @@
 //! 3. One tree, and one batch per apply, which includes the applied record. Nothing spans trees.
 //! 4. If `open` fails or panics, the directory moves into quarantine and the store starts empty: the WAL and snapshots
 //!    rebuild it. Panics of all other calls are caught too; after one, every call fails. If a call finds damage, the next
-//!    `open` reads all rows (`verify.rs`).
+//!    `open` reads all rows (`verify.rs`). Half a snapshot of sled is no damage, although sled takes it for that: it names
+//!    the file `.generating`, and skips only `.in___motion`. `open` removes such a file of an interrupted start.
 //! 5. No value ever becomes a blob file: one above [`INLINE_BYTES_MAX`] lies in a file of our own, see `value_log.rs`.
 //! 6. One thread writes at a time; others only read. No sled transactions, merge operators or subscriptions.
 //! 7. The cache is sized by the caller. sled exceeds that size by far if pages are read only once or twice; `cache.rs`

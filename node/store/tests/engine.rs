@@ -225,6 +225,24 @@ fn a_damaged_store_goes_into_quarantine_and_an_empty_one_takes_its_place() {
     );
 }
 
+#[test]
+fn half_a_snapshot_of_an_interrupted_start_is_no_damage() {
+    for half in [&[][..], &[0; 100], b"the first bytes of a snapshot"] {
+        let dir = tempfile::tempdir().unwrap();
+        // The first start has no snapshot before this one, and the second one has.
+        for key in ["a", "b"] {
+            let (store, _) = sled(dir.path());
+            store.apply(batch(&[(key, b"1")], &[])).unwrap();
+            store.checkpoint().unwrap();
+            drop(store);
+            std::fs::write(dir.path().join("sled/snap.00000000FFFFFFFF.generating"), half).unwrap();
+            let (store, opened) = sled(dir.path());
+            assert_eq!(opened, Opened::Existing);
+            assert_eq!(store.get(key.as_bytes()).unwrap().unwrap(), &b"1"[..]);
+        }
+    }
+}
+
 /// A closed store with one value in its value log, and the path of that file.
 fn with_a_large_value() -> (tempfile::TempDir, std::path::PathBuf) {
     let dir = tempfile::tempdir().unwrap();

@@ -9,10 +9,11 @@
     reason = "most checks are about one or two kinds of operations"
 )]
 
+mod follower;
 mod trace;
 
 use crate::support::random::Random;
-use crate::support::{CLUSTER, Node, logs, shard};
+use crate::support::{CLUSTER, Node};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest, RangeRequest};
@@ -30,6 +31,8 @@ use trace::{Disk, Event, Mood, Op, parse, whole_bytes};
 const IMAGES: usize = 30;
 /// Number of images in a test of one kind of moment.
 const FOCUSED_IMAGES: usize = 12;
+/// Number of images of a start. sled creates its snapshot, writes three times, syncs and renames it; then the directory is synced.
+const START_IMAGES: usize = 7;
 const IMAGES_VARIABLE: &str = "ALTHING_POWER_CUT_IMAGES";
 /// Number of concurrent clients: several puts share a sync, and several syncs are under way at a cut.
 const CLIENTS: u64 = 32;
@@ -56,6 +59,8 @@ struct Recording {
     acks: Vec<Ack>,
     /// Length of the trace when the bootstrap was acknowledged.
     born: usize,
+    /// The part of the trace in which the killed node started again.
+    start: std::ops::Range<usize>,
     /// The part of the trace in which old revisions were deleted.
     compaction: std::ops::Range<usize>,
     /// The part of the trace in which the state store was defragmented.
@@ -191,6 +196,7 @@ async fn record(shim: &Path, lie: &str, rounds: u64) -> Recording {
     file.set_len(whole as u64).unwrap();
     node.run();
     node.ready().await;
+    let start = whole..length();
     load(&node, &trace_path, half..rounds, &acks).await;
     let begun = length();
     let revision = node.put("last", "1").await.unwrap();
@@ -221,6 +227,7 @@ async fn record(shim: &Path, lie: &str, rounds: u64) -> Recording {
         events,
         acks,
         born,
+        start,
         compaction,
         defragmentation,
     }
@@ -234,12 +241,15 @@ fn is_recycling(event: &Event) -> bool {
     }
 }
 
+fn is_state(path: &Path) -> bool {
+    path.components().any(|part| part.as_os_str() == "state")
+}
+
 /// Whether the event makes the state store's marker name another file, or deletes one of the two files.
 fn is_swap(event: &Event) -> bool {
-    let state = |path: &Path| path.components().any(|part| part.as_os_str() == "state");
     match &event.op {
-        Op::Rename { to, .. } => state(to),
-        Op::Unlink { path, .. } => state(path),
+        Op::Rename { to, .. } => is_state(to),
+        Op::Unlink { path, .. } => is_state(path),
         _ => false,
     }
 }
@@ -257,6 +267,8 @@ enum Focus {
     Defragmentation,
     /// While most of what the state store has written is not synced yet.
     Exposed,
+    /// While a start writes the state store's own snapshot: after each operation from the creation of that file on.
+    Start,
 }
 
 /// Chooses the moments at which to cut, each with its kind.
@@ -284,6 +296,8 @@ fn moments(recording: &Recording, focus: Focus, count: usize, random: &mut Rando
         .copied()
         .filter(|at| is_swap(&events[*at]))
         .collect();
+    let creates = |at: &usize| matches!(&events[*at].op, Op::Create { path, .. } if is_state(path));
+    let created = within(&recording.start).into_iter().find(creates);
     let mut moments: Vec<_> = (0..count)
         .map(|number| {
             let anywhere = |random: &mut Random| first + random.index(events.len() - first);
@@ -295,6 +309,7 @@ fn moments(recording: &Recording, focus: Focus, count: usize, random: &mut Rando
                 at.saturating_sub(3).min(events.len() - 1)
             };
             match (focus, number % 5) {
+                (Focus::Start, _) => (created.expect("sled writes a snapshot") + 1 + number, "start"),
                 (Focus::Exposed, _) => (near(&exposed, random), "exposed"),
                 (Focus::Recycling, _) | (Focus::Mixed, 0) => (near(&recycling, random), "recycling"),
                 (Focus::Compaction, _) | (Focus::Mixed, 1) => (near(&compaction, random), "compaction"),
@@ -359,7 +374,9 @@ async fn examine(node: &mut Node, expected: &Expected, seed: u64) -> Result<(), 
     }
     // The log could hide the damage by rebuilding the state.
     if node.data_dir().join("state/quarantine-1").exists() {
-        return Err("the state store was damaged".to_owned());
+        let log = std::fs::read_to_string(node.log_path()).unwrap_or_default();
+        let why = log.lines().find(|line| line.contains("rebuilt from the log"));
+        return Err(format!("the state store was damaged: {}", why.unwrap_or_default()));
     }
     let mut kv = node.kv().await;
     let list = RangeRequest {
@@ -423,7 +440,7 @@ async fn replay(recording: Arc<Recording>, focus: Focus, count: usize, seed: u64
         *kinds.entry(kind).or_default() += 1;
         let cut = recording.events[at].at;
         let mood = match random.below(5) {
-            _ if focus == Focus::Exposed => Mood::Last,
+            _ if matches!(focus, Focus::Exposed | Focus::Start) => Mood::Last,
             0 | 1 => Mood::None,
             2 | 3 => Mood::Half,
             _ => Mood::All,
@@ -531,6 +548,11 @@ async fn a_restart_after_a_cut_before_a_sync_of_the_state_loses_nothing() {
     cuts(Focus::Exposed, FOCUSED_IMAGES, 5).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_after_a_cut_during_a_start_loses_nothing() {
+    cuts(Focus::Start, START_IMAGES, 6).await;
+}
+
 /// The long form. The seed is the time, so that each run examines other images.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: cargo xtask power-cut --images 300"]
@@ -574,115 +596,4 @@ async fn a_disk_that_drops_the_syncs_of_the_logs_directory_is_found_out() {
         return;
     };
     assert!(losses >= 3, "only {losses} of 12 images lost something");
-}
-
-/// An acknowledgement of the follower. When its trace had this length, everything up to this index was committed, which
-/// takes both of the two voters.
-struct Promise {
-    at: usize,
-    index: u64,
-}
-
-/// A member that joins late gets a snapshot. Its power is cut while it receives and installs the snapshot, and after
-/// that.
-async fn follower_cuts(images: usize, seed: u64) {
-    let dir = scratch();
-    let Some(shim) = shim(dir.path()) else { return };
-    let mut leader = Node::prepare("a-0", scratch(), &FLAGS);
-    leader.run();
-    leader.bootstrap().await;
-    let begun = shard(&leader.status().await, 1).last_index;
-    let unused = dir.path().join("no trace");
-    std::fs::write(&unused, b"").unwrap();
-    load(&leader, &unused, 0..400, &Arc::default()).await;
-    leader.compacts_past(begun + 1).await;
-
-    let trace_path = dir.path().join("trace");
-    let mut follower = Node::prepare("a-1", scratch(), &FLAGS);
-    let root = follower.data_dir();
-    follower.with_env(recorded(&shim, &root, &trace_path, ""));
-    follower.run();
-    leader.add(&follower).await;
-    let joined = std::fs::metadata(&trace_path).unwrap().len() as usize;
-    let mut promises = Vec::new();
-    for number in 0..200 {
-        leader.put(&format!("late/{number}"), "v").await.unwrap();
-        let index = shard(&leader.status().await, 1).commit_index;
-        let at = std::fs::metadata(&trace_path).unwrap().len() as usize;
-        promises.push(Promise { at, index });
-    }
-    // The scenario needs one.
-    logs::has(&follower.log_path(), "installed a snapshot").await;
-    follower.kill();
-    leader.kill();
-
-    let trace = std::fs::read(&trace_path).unwrap();
-    let events = parse(&trace, &root);
-    let end = events.partition_point(|event| event.at < joined);
-    let mut random = Random(seed);
-    // Three quarters of the cuts happen while it joins.
-    let mut moments: Vec<_> = (0..images)
-        .map(|number| {
-            let range = if number % 4 == 3 { end..events.len() } else { 0..end };
-            range.start + random.index(range.len())
-        })
-        .collect();
-    moments.sort_unstable();
-    let mut disk = Disk::default();
-    let mut next = 0;
-    let mut losses = Vec::new();
-    for (number, at) in moments.into_iter().enumerate() {
-        while next < at {
-            disk.step(&events[next], &trace);
-            next += 1;
-        }
-        let cut = events[at].at;
-        let mood = if random.below(2) == 0 { Mood::None } else { Mood::Half };
-        let mut image = Node::prepare("a-1", scratch(), &FLAGS);
-        image.in_place_of(&follower);
-        disk.materialise(&trace, &image.data_dir(), mood, &mut random);
-        let promised = promises.iter().rev().find(|promise| promise.at <= cut);
-        let held = althing_wal::inspect::inspect(&image.data_dir().join("wal")).unwrap();
-        let last = held.recovered.groups.values().map(|group| group.last().index.0).max();
-        let mut fate = match promised {
-            Some(promise) if last.is_none_or(|last| last < promise.index) => Err(format!(
-                "its log ends at {last:?} and {} was acknowledged",
-                promise.index
-            )),
-            Some(_) | None => Ok(()),
-        };
-        // The leader has no power either, so the follower must start from its own state.
-        image.run();
-        let until = Instant::now() + START_LIMIT;
-        while fate.is_ok() && image.admin().status().await.is_err() {
-            if image.has_ended() {
-                let log = std::fs::read_to_string(image.log_path()).unwrap_or_default();
-                fate = Err(format!("it does not start: {}", log.lines().last().unwrap_or_default()));
-            } else if Instant::now() > until {
-                fate = Err("it does not answer".to_owned());
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        if let Err(what) = fate {
-            losses.push(format!("image {number} of seed {seed}: cut at {cut}, {mood:?}: {what}"));
-        }
-        eprint!(
-            "\r  {} of {images} images of a joining follower, {} losses ",
-            number + 1,
-            losses.len()
-        );
-    }
-    eprintln!();
-    assert!(losses.is_empty(), "{}", losses.join("\n"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_follower_cut_while_it_takes_in_a_snapshot_comes_back_with_all_it_acknowledged() {
-    follower_cuts(8, 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes: cargo xtask power-cut"]
-async fn a_follower_survives_many_power_cuts() {
-    follower_cuts(60, 7).await;
 }

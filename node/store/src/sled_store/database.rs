@@ -21,6 +21,9 @@ use std::time::Duration;
 const CLOSING_TRIES: u32 = 75;
 const CLOSING_PAUSE: Duration = Duration::from_millis(20);
 
+/// The end of the name of a snapshot that sled is writing.
+const UNFINISHED: &str = "generating";
+
 pub(super) struct Database {
     pub(super) db: sled::Db,
     pub(super) values: ValueLog,
@@ -36,11 +39,42 @@ pub(super) struct Database {
     pub(super) leftover: Leftover,
 }
 
+/// Rule 4. An unfinished snapshot that sled can read must stay: its rename may have been lost, and sled may have erased
+/// the torn end of its log since.
+fn open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreError> {
+    match open_sled_when_closed(path, options) {
+        Err(error) if error.is_damage() && remove_unfinished_snapshot(path)? => open_sled_when_closed(path, options),
+        opened => opened,
+    }
+}
+
+/// Removes the newest one, which is the one that sled reads. `false` if there is none.
+fn remove_unfinished_snapshot(dir: &Path) -> Result<bool, StoreError> {
+    if !dir.is_dir() {
+        return Ok(false);
+    }
+    let is_unfinished = |name: &OsString| Path::new(name).extension().is_some_and(|end| end == UNFINISHED);
+    let Some(name) = names(dir)?.into_iter().rfind(is_unfinished) else {
+        return Ok(false);
+    };
+    let path = dir.join(name);
+    fs::remove_file(&path).map_err(io_error("remove", &path))?;
+    sync_dir(dir)?;
+    Ok(true)
+}
+
+fn names(dir: &Path) -> Result<BTreeSet<OsString>, StoreError> {
+    let items = fs::read_dir(dir).map_err(io_error("list", dir))?;
+    items
+        .map(|item| item.map(|item| item.file_name()).map_err(io_error("list", dir)))
+        .collect()
+}
+
 #[expect(
     clippy::disallowed_methods,
     reason = "an engine is opened once, before anything is served"
 )]
-fn open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreError> {
+fn open_sled_when_closed(path: &Path, options: SledOptions) -> Result<sled::Db, StoreError> {
     for _ in 0..CLOSING_TRIES {
         match try_open_sled(path, options) {
             Err(error) if error.is_still_closing() => std::thread::sleep(CLOSING_PAUSE),
@@ -115,11 +149,7 @@ impl Database {
     }
 
     pub(super) fn blobs(&self) -> Result<BTreeSet<OsString>, StoreError> {
-        let dir = self.path.join("blobs");
-        let names = fs::read_dir(&dir).map_err(io_error("list", &dir))?;
-        names
-            .map(|item| item.map(|item| item.file_name()).map_err(io_error("list", &dir)))
-            .collect()
+        names(&self.path.join("blobs"))
     }
 
     /// The value log is durable already.
