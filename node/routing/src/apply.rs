@@ -212,6 +212,7 @@ impl Batch {
 #[must_use]
 pub fn may_take_long(item: &Item) -> bool {
     match &item.work {
+        EntryWork::Command { command, .. } if codec::is_put(command) => false,
         EntryWork::Command { command, .. } => decode_command(command.clone()).is_ok_and(|command| !is_small(&command)),
         EntryWork::Noop | EntryWork::Reads { .. } | EntryWork::Configure { .. } => false,
     }

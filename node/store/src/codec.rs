@@ -107,6 +107,12 @@ pub fn needs_stamp(command: &Bytes) -> bool {
     matches!(command[..], [COMMAND_VERSION, 0..=3, ..])
 }
 
+/// Whether an encoded command is a put. Reads only its tag.
+#[must_use]
+pub fn is_put(command: &Bytes) -> bool {
+    matches!(command[..], [COMMAND_VERSION, 0, ..])
+}
+
 /// Whether an encoded command prepares a cross-shard transaction. Reads only its tags.
 #[must_use]
 pub fn prepares(command: &Bytes) -> bool {

@@ -264,6 +264,7 @@ fn tags_tell_what_takes_a_stamp_and_what_ends_a_batch() {
         Command::Compact(Revision(3)),
     ] {
         assert!(codec::needs_stamp(&encoded(&command)) && !codec::ends_batch(&encoded(&command)));
+        assert_eq!(codec::is_put(&encoded(&command)), matches!(command, Command::Put(_)));
     }
     let seal = Command::Shard(ShardCommand::Seal { operation: 1 });
     let unseal = Command::Shard(ShardCommand::Unseal { operation: 1 });
