@@ -93,12 +93,13 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
     let listed = listed.map_err(failed("listing keys"))?;
     step.done();
 
+    let rate = f64::from(options.rate);
     let puts = Puts {
         key: &|put| data.key(put).into(),
         value_bytes: data.value_bytes(),
         most: usize::MAX,
         under_way: PUTS_UNDER_WAY,
-        rate: Some(f64::from(options.rate)),
+        rate: Some(rate),
     };
     let step = Step::begin(format!("{name}: deleting half of the history, with puts"));
     let length = Duration::from_secs_f64(options.seconds);
@@ -110,7 +111,7 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
     step.note("deleting");
     let (begun, mut compaction) = (clock.now(), None);
     let meanwhile = runtime.block_on(load::put(&connections, clock, &puts, async {
-        compaction = Some(requests::compact(&addresses, clock, data, listed.revision, length).await);
+        compaction = Some(requests::compact(&addresses, clock, data, listed.revision, rate, length).await);
     }));
     let meanwhile = meanwhile.map_err(failed("putting"))?;
     let compaction = compaction.expect("invariant: clients put until the compaction has ended");

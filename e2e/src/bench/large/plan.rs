@@ -49,10 +49,17 @@ impl Data {
         self.keys_of(PAGE_BYTES, PAGE_KEYS_MAX)
     }
 
-    /// Althing deletes in rounds that look at all keys, and gets smaller only at the end of each. This is four times as long as a
-    /// round took with 20 million keys on two cores.
+    /// Althing deletes in rounds that look at all keys, and gets smaller only at the end of each. This is about four times as long
+    /// as a round takes on two cores.
     pub fn round_max(self) -> Duration {
-        Duration::from_micros(20 * self.keys as u64)
+        Duration::from_micros(100 * self.keys as u64)
+    }
+
+    /// Whether a member has lost the old half of its history, by its bytes in use before and now. Clients have added so many
+    /// `puts` meanwhile. It may lack half of a round, an eighth of the old rows: the last round has begun to free them then.
+    pub fn is_halved(self, before: i64, now: i64, puts: f64) -> bool {
+        let stays = (1.125 + puts / self.keys as f64) / 2.0;
+        now as f64 <= stays * before as f64
     }
 
     /// The key that is written as this one, from 0. After all keys the first one comes again.
@@ -60,12 +67,6 @@ impl Data {
         let keys = self.keys as u64;
         format!("althing/bench/large/{:012}", written as u64 % keys * STEP % keys)
     }
-}
-
-/// Whether a member has lost most of the old half of its history, by its bytes in use. Less than half goes, because clients put
-/// meanwhile, and etcd counts whole pages.
-pub fn is_halved(before: i64, now: i64) -> bool {
-    10 * now <= 7 * before
 }
 
 #[cfg(test)]
@@ -86,8 +87,17 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_has_not_ended_after_its_first_rounds() {
-        assert_eq!([100, 94, 55].map(|now| is_halved(100, now)), [false, false, true]);
+    fn a_compaction_has_not_ended_before_its_last_round() {
+        let data = Data { keys: 1_000, bytes: 0 };
+        for (now, puts, ended) in [
+            (2_000, 0.0, false),
+            (1_250, 0.0, false),
+            (1_000, 0.0, true),
+            (1_750, 500.0, false),
+            (1_500, 500.0, true),
+        ] {
+            assert_eq!(data.is_halved(2_000, now, puts), ended, "{now} {puts}");
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::super::load::{Clock, Connections, EVERYTHING, connect};
-use super::plan::{Data, is_halved};
+use super::plan::Data;
 use crate::progress::Step;
 
 /// Transactions under way at once: enough for the members to write them together.
@@ -24,7 +24,7 @@ const UNDER_WAY: usize = 32;
 /// Time limit for a list: enough to know its speed. etcd counts all keys for each page, so it would need hours for many millions.
 const LIST_LIMIT: Duration = Duration::from_secs(90);
 /// Time limit for a compaction. Hundreds of millions of revisions take long.
-const COMPACTION_LIMIT: Duration = Duration::from_secs(3_600);
+const COMPACTION_LIMIT: Duration = Duration::from_secs(4 * 3_600);
 /// Time between two looks at the members' sizes, and between two tries to reach a member that starts.
 const LOOK: Duration = Duration::from_millis(200);
 /// Time limit for a start: ten times the goal.
@@ -114,12 +114,13 @@ pub(super) async fn list(address: &str, clock: Clock, data: Data, step: &Step) -
 }
 
 /// Has the history before a revision deleted. Returns how long it took until no member got smaller any more, for as long
-/// as `settled`. While most of the old half is still there, it waits longer.
+/// as `settled`. While a part of the old half is still there, it waits longer. Clients add `rate` rows per second.
 pub(super) async fn compact(
     addresses: &[String],
     clock: Clock,
     data: Data,
     revision: i64,
+    rate: f64,
     settled: Duration,
 ) -> Result<Duration, Status> {
     let mut members = Vec::new();
@@ -146,7 +147,10 @@ pub(super) async fn compact(
             }
         }
         let now = clock.now();
-        let are_halved = members.iter().all(|(_, before, least)| is_halved(*before, *least));
+        let puts = rate * (smaller.unwrap_or(begun) - begun).as_secs_f64();
+        let are_halved = members
+            .iter()
+            .all(|(_, before, least)| data.is_halved(*before, *least, puts));
         let quiet = if are_halved {
             settled
         } else {
