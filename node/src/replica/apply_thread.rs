@@ -10,7 +10,7 @@ use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL};
 use crate::storage::groups::{SnapshotImports, Store};
 use althing_raft::ids::GroupId;
 use althing_shard::Event;
-use althing_store::{IndexSaving, Sweep};
+use althing_store::{IndexSaving, StepLength, Sweep};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
@@ -265,20 +265,22 @@ impl ApplyThread {
         } else {
             IndexSaving::Never
         };
-        let step = |store: &Arc<Store>| match self.applier.soon(|| store.compact_step_with(saving)) {
+        let rests = turn.clients_write && has_room;
+        let first = if rests { StepLength::Short } else { StepLength::Long };
+        let step = |store: &Arc<Store>, length| match self.applier.soon(|| store.compact_step_with(saving, length)) {
             Ok(swept) => swept,
             Err(error) => die("old revisions cannot be deleted", &error),
         };
         let mut paused = false;
         let mut busy = Vec::new();
         for (_, store) in self.applier.groups.all() {
-            match step(&store) {
+            match step(&store, first) {
                 Sweep::Done => {}
                 Sweep::More => busy.push(store),
                 Sweep::Paused => paused = true,
             }
         }
-        leaving.retain(|store| match step(store) {
+        leaving.retain(|store| match step(store, first) {
             Sweep::Done => false,
             Sweep::More => {
                 busy.push(Arc::clone(store));
@@ -295,7 +297,7 @@ impl ApplyThread {
             let allowance = sweep_pace::allowance(now.duration_since(turn.began), history);
             while !busy.is_empty() && self.applier.clock.instant() < now + allowance {
                 busy.retain(|store| {
-                    let swept = step(store);
+                    let swept = step(store, StepLength::Long);
                     paused |= swept == Sweep::Paused;
                     swept == Sweep::More
                 });
@@ -303,7 +305,7 @@ impl ApplyThread {
         }
         if busy.is_empty() {
             paused.then_some(now + SWEEP_PAUSE)
-        } else if turn.clients_write && has_room {
+        } else if rests {
             let ended = self.applier.clock.instant();
             Some(ended + sweep_pace::rest(ended.duration_since(now), history))
         } else {

@@ -10,9 +10,9 @@ const ROWS_EASY: u64 = 100_000;
 /// A large row counts as one more for every so many bytes. Otherwise 100,000 old rows of a MiB would be no hurry.
 const ROW_BYTES: u64 = 1 << 10;
 
-/// While clients write, the thread rests so many times as long as it has deleted. Without a rest, the p99 of puts was five
+/// While clients write, the thread rests so many times as long as it has deleted. With four, the p99 of puts was nearly three
 /// times as long during a compaction (`cargo xtask bench large`).
-const REST_TIMES: u64 = 4;
+const REST_TIMES: u64 = 12;
 /// Longest rest: a step that has waited long for the disk must not hold up the next ones for seconds.
 const REST_MAX: Duration = Duration::from_millis(200);
 
@@ -98,7 +98,10 @@ mod tests {
                 revisions: (1 << 30) / row_bytes,
                 ..StoreSize::default()
             };
-            assert!(rest(deleting, History::default().and(size)) < deleting, "{row_bytes}");
+            assert!(
+                rest(deleting, History::default().and(size)) < 2 * deleting,
+                "{row_bytes}"
+            );
         }
     }
 
@@ -106,9 +109,9 @@ mod tests {
     fn the_rest_gets_shorter_when_old_rows_pile_up() {
         let ms = Duration::from_millis;
         for (deleting, live, old, rests) in [
-            (ms(2), 0, 0, ms(8)),
-            (ms(2), 20_000_000, 20_000_000, ms(8)),
-            (ms(2), 100_000, 1_600_000, ms(1)),
+            (ms(2), 0, 0, ms(24)),
+            (ms(2), 20_000_000, 20_000_000, ms(24)),
+            (ms(2), 100_000, 1_600_000, ms(3)),
             (ms(900), 0, 0, REST_MAX),
         ] {
             assert_eq!(

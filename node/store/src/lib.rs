@@ -45,4 +45,4 @@ pub use mvcc::{
 pub use sled_store::{
     BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, SledOptions, SledStore, Work,
 };
-pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore};
+pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};

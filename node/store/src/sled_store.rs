@@ -44,7 +44,7 @@ mod write;
 pub use defrag::Defragmented;
 
 use crate::error::StoreError;
-use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore};
+use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};
 use broken::Broken;
 use bytes::Bytes;
 use database::Database;
@@ -73,9 +73,13 @@ const FLUSH_BYTES: usize = 8 * BATCH_BYTES;
 /// Damaged stores kept for inspection; older ones are deleted so that they do not fill the volume.
 pub const QUARANTINES_MAX: usize = 2;
 
-/// Weight at which a batch of [`StateStore::remove_some`] ends, at the next pack. A batch of puts waits for it, some
-/// milliseconds.
-const REMOVAL_BYTES: usize = BATCH_BYTES * 3 / 8;
+/// Weight at which a batch of [`StateStore::remove_some_with`] ends, at the next pack.
+fn removal_bytes(length: StepLength) -> usize {
+    match length {
+        StepLength::Short => BATCH_BYTES / 8,
+        StepLength::Long => BATCH_BYTES * 3 / 8,
+    }
+}
 
 const MARKER: &str = "FORMAT";
 /// Content of the marker for a store in [`SLED_DIR`]; the name of a directory that a defragmentation created follows
@@ -485,13 +489,14 @@ impl StateStore for SledStore {
     fn remove_some_with(
         &self,
         keys: impl Iterator<Item: AsRef<[u8]>>,
+        length: StepLength,
         also: impl FnOnce(usize) -> Batch,
     ) -> Result<usize, StoreError> {
         self.write(|database, changes, removal| {
             let mut removed = 0;
             for key in keys {
                 // Never ends between two rows of one pack, which would be written twice.
-                if removal.weight() >= REMOVAL_BYTES && !removal.has_pack_of(key.as_ref()) {
+                if removal.weight() >= removal_bytes(length) && !removal.has_pack_of(key.as_ref()) {
                     break;
                 }
                 removal.add(database, key.as_ref(), changes)?;

@@ -73,6 +73,15 @@ impl KeySpan {
     }
 }
 
+/// How much one step of a deletion does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StepLength {
+    /// About a millisecond of work, because a client's write may wait for its end.
+    Short,
+    /// Some milliseconds. It takes fewer syncs for the same rows.
+    Long,
+}
+
 /// Which end of a span a scan starts at.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Order {
@@ -162,7 +171,7 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// # Errors
     /// If the engine fails.
     fn remove_some(&self, keys: &[Bytes]) -> Result<usize, StoreError> {
-        self.remove_some_with(keys.iter(), |_| Batch::default())
+        self.remove_some_with(keys.iter(), StepLength::Long, |_| Batch::default())
     }
 
     /// As `remove_some`, and it takes hardly more keys from the iterator than it removes. `also` gets the number of removed keys,
@@ -173,6 +182,7 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     fn remove_some_with(
         &self,
         keys: impl Iterator<Item: AsRef<[u8]>>,
+        _length: StepLength,
         also: impl FnOnce(usize) -> Batch,
     ) -> Result<usize, StoreError> {
         let delete = |key: &[u8]| BatchOp::Delete(Bytes::copy_from_slice(key));

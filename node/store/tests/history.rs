@@ -2,7 +2,9 @@
 
 use crate::common::*;
 use althing_store::ops::Command;
-use althing_store::{ApplyItem, BATCH_BYTES, Mvcc, SledOptions, SledStore, StateStore, Work};
+use althing_store::{
+    ApplyItem, BATCH_BYTES, IndexSaving, Mvcc, SledOptions, SledStore, StateStore, StepLength, Sweep, Work,
+};
 
 const KEYS: u64 = 1_000;
 const ROUNDS: u64 = 20;
@@ -56,6 +58,25 @@ fn old_rows_go_by_whole_packs_and_in_few_batches() {
     let written = rows * (VALUE_BYTES as u64 + 70);
     assert!(work.batches <= 3 * written / BATCH_BYTES as u64, "{work:?}");
     assert!(work.syncs <= 1 + work.batches / 8, "{work:?}");
+}
+
+#[test]
+fn short_steps_delete_the_same_rows_in_more_batches() {
+    let [short, long] = [StepLength::Short, StepLength::Long].map(|length| {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, _) = SledStore::open(dir.path(), SledOptions { cache_bytes: 8 << 20 }).unwrap();
+        let keys = Keys {
+            mvcc: Mvcc::open(store.clone(), G).unwrap(),
+        };
+        (0..3).for_each(|round| overwrite(&keys, round));
+        keys.compact(keys.revision()).unwrap();
+        let before = store.work();
+        while keys.mvcc.compact_step_with(IndexSaving::Never, length).unwrap() == Sweep::More {}
+        assert_eq!(keys.mvcc.size().unwrap().revisions, KEYS);
+        since(before, store.work())
+    });
+    assert_eq!(short.packs_removed, long.packs_removed);
+    assert!(short.batches >= 2 * long.batches, "{short:?} and {long:?}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::common::world::Journal;
 use crate::common::*;
 use althing_raft::ids::GroupId;
 use althing_store::ops::{Command, Partitioning, Put, RevisionSource, ShardCommand, ShardRange};
-use althing_store::{ApplyItem, IndexSaving, MemStore, Mvcc, SledOptions, SledStore, StateStore, Sweep};
+use althing_store::{ApplyItem, IndexSaving, MemStore, Mvcc, SledOptions, SledStore, StateStore, StepLength, Sweep};
 use proptest::prelude::*;
 
 fn open<S: StateStore>(store: &S) -> Keys<S> {
@@ -14,7 +14,7 @@ fn open<S: StateStore>(store: &S) -> Keys<S> {
 }
 
 fn save<S: StateStore>(mvcc: &Mvcc<S>) {
-    while mvcc.compact_step_with(IndexSaving::Often).unwrap() == Sweep::More {}
+    while mvcc.compact_step_with(IndexSaving::Often, StepLength::Short).unwrap() == Sweep::More {}
 }
 
 fn saved_rows(store: &impl StateStore) -> usize {
@@ -79,12 +79,22 @@ fn the_index_before_and_one_that_was_not_finished_are_deleted() {
             keys.put("key-19", "again");
         }
         while saved_rows(&store) < one + 2 {
-            assert_eq!(keys.mvcc.compact_step_with(IndexSaving::Often).unwrap(), Sweep::More);
+            assert_eq!(
+                keys.mvcc
+                    .compact_step_with(IndexSaving::Often, StepLength::Short)
+                    .unwrap(),
+                Sweep::More
+            );
         }
         if restarts {
             keys = open(&store);
         }
-        while keys.mvcc.compact_step_with(IndexSaving::Never).unwrap() == Sweep::More {}
+        while keys
+            .mvcc
+            .compact_step_with(IndexSaving::Never, StepLength::Short)
+            .unwrap()
+            == Sweep::More
+        {}
         assert_eq!(saved_rows(&store), one);
     }
     keys.compact(keys.revision()).unwrap();
@@ -211,7 +221,7 @@ proptest! {
                 }
                 Step::Compact(back) => drop(keys.compact(keys.revision() - back)),
                 Step::Tidy(steps) => for _ in 0..steps {
-                    let _ = keys.mvcc.compact_step_with(IndexSaving::Often).unwrap();
+                    let _ = keys.mvcc.compact_step_with(IndexSaving::Often, StepLength::Short).unwrap();
                 },
                 Step::Restart => keys = open(&store),
             }

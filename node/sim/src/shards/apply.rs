@@ -124,7 +124,7 @@ impl World {
         };
         let Applied { results, split_off } = batch.apply(&store, |other| process.groups.get(&other).cloned())?;
         store.write_out()?;
-        let _ = store.compact_step_with(althing_store::IndexSaving::Often)?;
+        let _ = store.compact_step_with(althing_store::IndexSaving::Often, althing_store::StepLength::Short)?;
         let position = batch.meta.position;
         self.trace.note(
             self.now,

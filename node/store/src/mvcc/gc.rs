@@ -9,7 +9,7 @@ use crate::mvcc::slot_refs::{SlotRecord, parts_in_use};
 use crate::mvcc::sweep::Sweeping;
 use crate::mvcc::{IndexSaving, Mvcc, State, Sweep, Writer, decode_stored, successor};
 use crate::ops::Partitioning;
-use crate::state::{Batch, CLEAR_PAGE, KeySpan, StateStore};
+use crate::state::{Batch, CLEAR_PAGE, KeySpan, StateStore, StepLength};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -208,14 +208,14 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// If the engine fails.
     pub fn compact_step(&self) -> Result<Sweep, StoreError> {
-        self.compact_step_with(IndexSaving::WhenDue)
+        self.compact_step_with(IndexSaving::WhenDue, StepLength::Long)
     }
 
-    /// As `compact_step`, with another rule for saving the key index.
+    /// As `compact_step`, with another rule for saving the key index, and another length of a step through compacted history.
     ///
     /// # Errors
     /// If the engine fails.
-    pub fn compact_step_with(&self, saving: IndexSaving) -> Result<Sweep, StoreError> {
+    pub fn compact_step_with(&self, saving: IndexSaving, length: StepLength) -> Result<Sweep, StoreError> {
         let mut writer = self.writer();
         if writer.is_pinned() {
             return Ok(Sweep::Paused);
@@ -237,7 +237,7 @@ impl<S: StateStore> Mvcc<S> {
         if self.keep_saved_index(&mut writer, saving)? {
             return Ok(Sweep::More);
         }
-        let swept = self.sweep(&mut writer)?;
+        let swept = self.sweep(&mut writer, length)?;
         // So savings and rounds of the sweep take turns, however much clients write.
         let sweep = writer.sweep.as_ref();
         if sweep.map_or(writer.count.is_none(), Sweeping::is_between_rounds) && self.begin_saving(&mut writer, saving) {

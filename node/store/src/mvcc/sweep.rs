@@ -14,7 +14,7 @@ use crate::error::StoreError;
 use crate::mvcc::index::{IndexCursor, LOOKS_MAX};
 use crate::mvcc::layout::{RowLocation, Slot};
 use crate::mvcc::{Index, Mvcc, Sweep, Writer};
-use crate::state::StateStore;
+use crate::state::{StateStore, StepLength};
 use round::Round;
 
 /// Rows that one round deletes in a small index: about 4 MiB of memory. A longer history takes
@@ -61,7 +61,7 @@ impl Phase {
 
 impl<S: StateStore> Mvcc<S> {
     /// Does one step of deleting history.
-    pub(super) fn sweep(&self, writer: &mut Writer<S>) -> Result<Sweep, StoreError> {
+    pub(super) fn sweep(&self, writer: &mut Writer<S>, length: StepLength) -> Result<Sweep, StoreError> {
         let kept_from = self.read().record.kept_from();
         // The compaction may have been taken back since (`Exec::admit`).
         let sweeping = match writer.sweep.take().filter(|sweeping| sweeping.target <= kept_from) {
@@ -84,19 +84,28 @@ impl<S: StateStore> Mvcc<S> {
             }
         };
         let target = sweeping.target;
-        let next = self.sweep_on(writer, sweeping)?;
+        let next = self.sweep_on(writer, sweeping, length)?;
         writer.sweep = next.map(|phase| Sweeping { target, phase });
         Ok(Sweep::More)
     }
 
     /// Does one step, and returns the next phase; `None` if all is done.
-    fn sweep_on(&self, writer: &Writer<S>, Sweeping { target, phase }: Sweeping) -> Result<Option<Phase>, StoreError> {
+    fn sweep_on(
+        &self,
+        writer: &Writer<S>,
+        Sweeping { target, phase }: Sweeping,
+        length: StepLength,
+    ) -> Result<Option<Phase>, StoreError> {
+        let looks_max = match length {
+            StepLength::Short => LOOKS_MAX / 2,
+            StepLength::Long => LOOKS_MAX,
+        };
         Ok(Some(match phase {
             Phase::Look { cursor, mut round } => {
                 let cursor = self
                     .read()
                     .index
-                    .old_rows(cursor, target, LOOKS_MAX, |row| round.add(row));
+                    .old_rows(cursor, target, looks_max, |row| round.add(row));
                 match cursor {
                     Some(cursor) => Phase::Look { cursor, round },
                     None if round.is_empty() => return self.swept(writer, target),
@@ -110,7 +119,7 @@ impl<S: StateStore> Mvcc<S> {
             }
             Phase::Delete { mut round } => {
                 let next = round.next_rows(OFFERED_MAX);
-                let deleted = self.delete_some(&next)?;
+                let deleted = self.delete_some(&next, length)?;
                 round.note_deleted_up_to(next[deleted - 1]);
                 if deleted < next.len() || !round.next_rows(1).is_empty() {
                     Phase::Delete { round }
@@ -122,7 +131,7 @@ impl<S: StateStore> Mvcc<S> {
             Phase::Forget { cursor, round } => {
                 // More rows may have become old since the search; those are not deleted yet.
                 let deleted = |row| round.has_deleted(row);
-                let cursor = self.write().index.forget(cursor, target, LOOKS_MAX, deleted);
+                let cursor = self.write().index.forget(cursor, target, looks_max, deleted);
                 match cursor {
                     Some(cursor) => Phase::Forget { cursor, round },
                     None if round.is_last() => return self.swept(writer, target),
@@ -133,11 +142,11 @@ impl<S: StateStore> Mvcc<S> {
     }
 
     /// Deletes the first of these rows in one batch, and returns how many: at least one.
-    fn delete_some(&self, rows: &[RowLocation]) -> Result<usize, StoreError> {
+    fn delete_some(&self, rows: &[RowLocation], length: StepLength) -> Result<usize, StoreError> {
         let slots: Vec<Slot> = self.read().sources.iter().map(|source| source.slot).collect();
         let keys = rows.iter().map(|row| slots[usize::from(row.source)].key_of(*row));
         let mut is_listed = false;
-        let deleted = self.store.remove_some_with(keys, |deleted| {
+        let deleted = self.store.remove_some_with(keys, length, |deleted| {
             let list = self.read().list_removals(rows[..deleted].iter().copied());
             is_listed = !list.0.is_empty();
             list

@@ -12,7 +12,9 @@ use althing_store::ops::{
     Command, Decision, KeyRange, Op, OpError, OpResult, Partitioning, Range, Revision, RevisionSource, ShardCommand,
     ShardRange, ShardResult, Span, Txn, TxnId, Verdict,
 };
-use althing_store::{ApplyItem, CHILD_BIRTH, IndexSaving, Locks, Mvcc, StateStore, StoreError, Sweep, groups, tidy};
+use althing_store::{
+    ApplyItem, CHILD_BIRTH, IndexSaving, Locks, Mvcc, StateStore, StepLength, StoreError, Sweep, groups, tidy,
+};
 use bytes::Bytes;
 pub use journal::Journal;
 pub use parts::clip;
@@ -597,7 +599,12 @@ pub fn run<S: StateStore>(
             Step::Sweep(steps) => {
                 for keys in world.groups.values() {
                     for _ in 0..steps {
-                        if keys.mvcc.compact_step_with(IndexSaving::Often).unwrap() != Sweep::More {
+                        if keys
+                            .mvcc
+                            .compact_step_with(IndexSaving::Often, StepLength::Short)
+                            .unwrap()
+                            != Sweep::More
+                        {
                             break;
                         }
                     }

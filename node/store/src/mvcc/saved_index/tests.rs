@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ops::{Command, Put};
-use crate::{ApplyItem, MemStore, Sweep};
+use crate::{ApplyItem, MemStore, StepLength, Sweep};
 
 const GROUP: GroupId = GroupId::FIRST_SHARD;
 
@@ -26,13 +26,13 @@ fn a_row_that_is_not_newer_than_the_saved_index_makes_it_void_whenever_it_comes(
         // The saved index then claims the next revision too.
         mvcc.write().record.history_from = 3;
         for _ in 0..steps {
-            let _ = mvcc.compact_step_with(IndexSaving::Often).unwrap();
+            let _ = mvcc.compact_step_with(IndexSaving::Often, StepLength::Short).unwrap();
         }
         put(&mvcc, "b");
         loop {
             let opened = Mvcc::open(mvcc.engine().fork(), GROUP).unwrap();
             assert_eq!(opened.rows_size().keys, 2, "after {steps} steps");
-            if mvcc.compact_step_with(IndexSaving::Often).unwrap() == Sweep::Done {
+            if mvcc.compact_step_with(IndexSaving::Often, StepLength::Short).unwrap() == Sweep::Done {
                 break;
             }
         }
