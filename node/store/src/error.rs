@@ -154,8 +154,9 @@ impl StoreError {
                 source: sled::Error::Io(source),
                 ..
             } => {
-                !self.is_still_closing()
-                    && (source.raw_os_error().is_none() || source.kind() == io::ErrorKind::NotFound)
+                // Not by the error's number: sled drops that when it passes on the error of a write in the background.
+                use io::ErrorKind::{InvalidData, NotFound, Other, UnexpectedEof};
+                !self.is_still_closing() && matches!(source.kind(), InvalidData | NotFound | Other | UnexpectedEof)
             }
             Self::Engine { .. }
             | Self::Damaged { .. }
@@ -196,6 +197,35 @@ impl StoreError {
             | Self::Bootstrapped { .. }
             | Self::Neighbour { .. }
             | Self::Snapshot { .. } => false,
+        }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_or_failing_disk_is_no_damage_although_sled_has_copied_the_error() {
+        use rustix::io::Errno;
+        for (error, is_damage, is_no_space) in [
+            (Errno::NOSPC.into(), false, true),
+            (Errno::DQUOT.into(), false, false),
+            (Errno::IO.into(), false, false),
+            (Errno::ROFS.into(), false, false),
+            (Errno::NOENT.into(), true, false),
+            (io::Error::from(io::ErrorKind::UnexpectedEof), true, false),
+        ] {
+            let original = sled::Error::Io(error);
+            for source in [original.clone(), original] {
+                let (action, path) = ("flush", PathBuf::new());
+                let error = StoreError::Engine { action, path, source };
+                assert_eq!(
+                    (error.is_damage(), error.is_no_space()),
+                    (is_damage, is_no_space),
+                    "{error}"
+                );
+            }
         }
     }
 }
