@@ -247,9 +247,18 @@ impl ApplyThread {
         }
     }
 
+    /// Whether something waits for the deletion of history: the key indexes need the memory, a keyspace refuses puts until then,
+    /// or a defragmentation is to begin.
+    fn sweep_is_urgent(&self, stores: &[(GroupId, Arc<Store>)]) -> bool {
+        let applier = &self.applier;
+        let frees_quota =
+            |(group, store): &(GroupId, Arc<Store>)| applier.tenants.is_full(*group) && store.is_sweeping();
+        applier.memory_limit.is_crowded() || applier.groups.sweeps_are_hurried() || stores.iter().any(frees_quota)
+    }
+
     /// Deletes some of what is not needed any more: a step of each group, and then as many as the time allows that this
     /// turn took for other things ([`sweep_pace::allowance`]). Says when to go on ([`sweep_pace::rest`]); `None`: not before
-    /// something is applied. A member that is short of space does not rest.
+    /// something is applied. A member does not rest if it is short of space, or [`Self::sweep_is_urgent`].
     fn sweep(&self, turn: Turn, due: Option<Instant>, leaving: &mut Vec<Arc<Store>>) -> Option<Instant> {
         let now = self.applier.clock.instant();
         if due.is_some_and(|due| due > now) {
@@ -265,7 +274,8 @@ impl ApplyThread {
         } else {
             IndexSaving::Never
         };
-        let rests = turn.clients_write && has_room;
+        let stores = self.applier.groups.all();
+        let rests = turn.clients_write && has_room && !self.sweep_is_urgent(&stores);
         let first = if rests { StepLength::Short } else { StepLength::Long };
         let step = |store: &Arc<Store>, length| match self.applier.soon(|| store.compact_step_with(saving, length)) {
             Ok(swept) => swept,
@@ -273,7 +283,7 @@ impl ApplyThread {
         };
         let mut paused = false;
         let mut busy = Vec::new();
-        for (_, store) in self.applier.groups.all() {
+        for (_, store) in stores {
             match step(&store, first) {
                 Sweep::Done => {}
                 Sweep::More => busy.push(store),

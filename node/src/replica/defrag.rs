@@ -212,6 +212,7 @@ impl Defragmenter {
 
     async fn wait_for_sweeps(&self) {
         let until = self.clock.instant() + SWEEP_TIMEOUT;
+        let _hurry = self.stores.hurry_sweeps();
         let sweeping = || self.stores.all().iter().any(|(_, store)| store.is_sweeping());
         while sweeping() && self.clock.instant() < until {
             tokio::time::sleep(SWEEP_INTERVAL).await;

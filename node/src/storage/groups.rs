@@ -13,11 +13,33 @@ pub(crate) type SnapshotImports = althing_routing::snapshot_imports::SnapshotImp
 
 /// The state machines of a node.
 #[derive(Default)]
-pub(crate) struct Groups(RwLock<BTreeMap<GroupId, Arc<Store>>>);
+pub(crate) struct Groups {
+    stores: RwLock<BTreeMap<GroupId, Arc<Store>>>,
+    /// Each [`SweepHurry`] has a clone of it.
+    hurries: Arc<()>,
+}
+
+/// While it exists, the member deletes compacted history without a rest.
+#[must_use]
+pub(crate) struct SweepHurry {
+    _counted: Arc<()>,
+}
 
 impl Groups {
+    /// For a task that waits until compacted history is deleted.
+    pub(crate) fn hurry_sweeps(&self) -> SweepHurry {
+        SweepHurry {
+            _counted: Arc::clone(&self.hurries),
+        }
+    }
+
+    #[must_use]
+    pub(crate) fn sweeps_are_hurried(&self) -> bool {
+        Arc::strong_count(&self.hurries) > 1
+    }
+
     pub(crate) fn insert(&self, group: GroupId, store: Arc<Store>) {
-        self.0
+        self.stores
             .write()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(group, store);
@@ -25,7 +47,7 @@ impl Groups {
 
     #[must_use]
     pub(crate) fn get(&self, group: GroupId) -> Option<Arc<Store>> {
-        self.0
+        self.stores
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .get(&group)
@@ -33,12 +55,15 @@ impl Groups {
     }
 
     pub(crate) fn remove(&self, group: GroupId) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.stores
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&group);
     }
 
     #[must_use]
     pub(crate) fn all(&self) -> Vec<(GroupId, Arc<Store>)> {
-        self.0
+        self.stores
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .iter()
