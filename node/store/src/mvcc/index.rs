@@ -176,6 +176,8 @@ pub(crate) struct Index {
     buckets: BTreeMap<u32, Bucket>,
     /// Over all buckets.
     pub(crate) sums: Sums,
+    /// No change that has come or was renamed since [`Self::begin_round`] is older. 0 before the first round.
+    oldest_added: i64,
 }
 
 /// Where a look at the keys continues.
@@ -323,6 +325,8 @@ impl Index {
 
     /// Lets `put_in` add changes to the history of a key, and keeps the sums.
     fn add<T>(&mut self, key: &[u8], changes: &[Change], put_in: impl FnOnce(&mut History) -> T) -> T {
+        let revisions = changes.iter().map(|change| change.main);
+        self.oldest_added = revisions.fold(self.oldest_added, i64::min);
         let bucket = self.buckets.entry(self.bucket_of(key)).or_default();
         bucket.keys.update(key, |history| {
             let (is_new, existed) = (history.changes.is_empty(), history.exists());
@@ -357,6 +361,17 @@ impl Index {
         })
     }
 
+    /// Call it before a round of the sweep looks for [`Self::old_rows`].
+    pub(crate) fn begin_round(&mut self) {
+        self.oldest_added = i64::MAX;
+    }
+
+    /// Whether [`Self::old_rows`] may visit a change now that it did not visit earlier in this round. That is rare: it takes a
+    /// late row, or a restore.
+    pub(crate) fn has_more_old_rows(&self, compacted: i64) -> bool {
+        self.oldest_added <= compacted
+    }
+
     /// Visits the changes that no read at or after `compacted` can see, each key's oldest first. If `visit` returns
     /// `false`, the rest of that key is skipped. Visits about `looks_max` keys and changes from a cursor on, and
     /// returns where to continue (`None` at the end).
@@ -389,7 +404,7 @@ impl Index {
         for (number, bucket) in self.buckets.range(first..) {
             let after = after.as_deref().filter(|_| *number == first);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-            for (key, history) in bucket.keys.range((start, Bound::Unbounded)) {
+            for (key, history) in bucket.keys.with_changes_from(start) {
                 looks += 1 + visit(key, history);
                 if looks >= looks_max {
                     return Some(IndexCursor::behind(*number, key));
@@ -493,6 +508,7 @@ impl Index {
             partitioning: self.partitioning,
             buckets,
             sums,
+            oldest_added: 0,
         }
     }
 
@@ -503,6 +519,7 @@ impl Index {
             by_source.by_ref().for_each(|(rows, number)| *sums.of(*number) += rows);
         };
         sums(&mut self.sums);
+        self.oldest_added = 0;
         for bucket in self.buckets.values_mut() {
             sums(&mut bucket.sums);
             bucket.keys.prune(Bound::Unbounded, |_, history| {
@@ -517,6 +534,7 @@ impl Index {
 
     /// Adds the keys of other indexes with the same partitioning. A key that several have gets the changes of all.
     pub(crate) fn append(&mut self, others: impl IntoIterator<Item = Self>) {
+        self.oldest_added = 0;
         let mut maps: BTreeMap<u32, Vec<KeyMap>> = BTreeMap::new();
         for other in others {
             assert_eq!(

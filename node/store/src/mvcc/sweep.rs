@@ -50,7 +50,8 @@ enum Phase {
 }
 
 impl Phase {
-    fn look(index: &Index) -> Self {
+    fn look(index: &mut Index) -> Self {
+        index.begin_round();
         let rows = usize::try_from(index.sums.keys / KEYS_PER_ROUND_ROW);
         Self::Look {
             cursor: IndexCursor::default(),
@@ -79,7 +80,7 @@ impl<S: StateStore> Mvcc<S> {
                 state.record.history_from = state.record.history_from.max(target);
                 Sweeping {
                     target,
-                    phase: Phase::look(&state.index),
+                    phase: Phase::look(&mut state.index),
                 }
             }
         };
@@ -128,17 +129,25 @@ impl<S: StateStore> Mvcc<S> {
                     Phase::Forget { cursor, round }
                 }
             }
-            Phase::Forget { cursor, round } => {
-                // More rows may have become old since the search; those are not deleted yet.
-                let deleted = |row| round.has_deleted(row);
-                let cursor = self.write().index.forget(cursor, target, looks_max, deleted);
-                match cursor {
-                    Some(cursor) => Phase::Forget { cursor, round },
-                    None if round.is_last() => return self.swept(writer, target),
-                    None => Phase::look(&self.read().index),
-                }
-            }
+            Phase::Forget { cursor, round } => match self.forget_some(cursor, &round, target, looks_max) {
+                Some(cursor) => Phase::Forget { cursor, round },
+                None if round.is_last() => return self.swept(writer, target),
+                None => Phase::look(&mut self.write().index),
+            },
         }))
+    }
+
+    /// One step of [`Index::forget`].
+    fn forget_some(&self, cursor: IndexCursor, round: &Round, target: i64, looks_max: usize) -> Option<IndexCursor> {
+        let index = &mut self.write().index;
+        // Rows that have become old since the search are not deleted yet. Without such rows, the round need not look each one
+        // up, which would take half of the time.
+        let looks_up = index.has_more_old_rows(target);
+        index.forget(cursor, target, looks_max, |row| {
+            let is_deleted = round.has_passed(row) && (!looks_up || round.has_deleted(row));
+            debug_assert_eq!(is_deleted, round.has_deleted(row), "the round has found all old rows");
+            is_deleted
+        })
     }
 
     /// Deletes the first of these rows in one batch, and returns how many: at least one.

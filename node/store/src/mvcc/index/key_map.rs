@@ -68,6 +68,14 @@ impl Page {
         std::hint::black_box(keys.chain(heads).fold(0, |all, read| all ^ read));
     }
 
+    /// The same for the changes of some keys. Each key with several has them in an allocation of its own.
+    fn prefetch_changes(&self, positions: Range<usize>) {
+        let oldest = self.histories[positions]
+            .iter()
+            .filter_map(|history| history.changes.first());
+        std::hint::black_box(oldest.fold(0, |all, change| all ^ change.main));
+    }
+
     /// Number of keys before `key`.
     fn before(&self, key: &[u8]) -> usize {
         self.search(key).unwrap_or_else(|at| at)
@@ -276,6 +284,14 @@ impl KeyMap {
         }
     }
 
+    /// As [`Self::range`] to the end, and quicker for a caller that reads the changes of many keys.
+    pub(super) fn with_changes_from(&self, start: Bound<&[u8]>) -> impl Iterator<Item = (&[u8], &History)> {
+        self.parts((start, Bound::Unbounded)).flat_map(|(page, positions)| {
+            page.prefetch_changes(positions.clone());
+            positions.map(|at| (page.key(at), &page.histories[at]))
+        })
+    }
+
     /// Number of the keys within bounds that exist at a revision.
     pub(super) fn count(&self, bounds: Bounds<'_>, revision: i64) -> usize {
         let parts = self.parts(bounds);
@@ -294,7 +310,9 @@ impl KeyMap {
         let (mut smaller, mut stopped, mut start) = (Vec::new(), None, start);
         for (bound, page) in self.pages.range_mut::<[u8], _>((first, Bound::Unbounded)) {
             let mut thinned = false;
-            for at in page.first_from(std::mem::replace(&mut start, Bound::Unbounded))..page.len() {
+            let positions = page.first_from(std::mem::replace(&mut start, Bound::Unbounded))..page.len();
+            page.prefetch_changes(positions.clone());
+            for at in positions {
                 let key = page.start(at)..page.ends[at] as usize;
                 stopped = visit(&page.bytes[key], &mut page.histories[at]).break_value();
                 thinned |= page.histories[at].changes.is_empty();

@@ -92,10 +92,15 @@ impl Round {
         self.deleted = Some(row);
     }
 
+    /// Whether it has deleted this row, if it was given it.
+    pub(super) fn has_passed(&self, row: RowLocation) -> bool {
+        Some(row) <= self.deleted
+    }
+
     /// Whether this round has deleted a row.
     pub(super) fn has_deleted(&self, row: RowLocation) -> bool {
         let has = |(_, page): (_, &Vec<RowLocation>)| page.binary_search(&row).is_ok();
-        Some(row) <= self.deleted && self.pages.range(..=row).next_back().is_some_and(has)
+        self.has_passed(row) && self.pages.range(..=row).next_back().is_some_and(has)
     }
 }
 
