@@ -18,6 +18,9 @@ const PAGE_BYTES_MAX: usize = 16 << 10;
 const FEW_KEYS: usize = 8;
 /// Keys for which a full page makes room. Doubling would leave a quarter of the index's memory unused.
 const GROWTH: usize = 8;
+/// A merge inserts the other keys into a map that is so many times as large, as a saved index is beside the newer rows. Inserting a
+/// key costs about as much as copying three.
+const LARGE_TIMES: usize = 4;
 
 /// Neighbouring keys, in order. Never empty while it is in a map.
 #[derive(Debug, Default)]
@@ -366,7 +369,7 @@ impl KeyMap {
     }
 
     /// The keys of all maps. For a key that several have, `join` adds the history from a later map to that of the earlier ones.
-    pub(super) fn merged(maps: Vec<Self>, join: impl FnMut(&[u8], &mut History, History)) -> Self {
+    pub(super) fn merged(maps: Vec<Self>, mut join: impl FnMut(&[u8], &mut History, History)) -> Self {
         let mut mingled: Vec<Self> = Vec::new();
         for mut map in maps {
             match mingled.last_mut() {
@@ -384,7 +387,30 @@ impl KeyMap {
         if mingled.len() <= 1 {
             return mingled.pop().unwrap_or_default();
         }
-        Self::interleaved(mingled.into_iter().map(Drain::of).collect(), join)
+        let later_pages: usize = mingled[1..].iter().map(|map| map.pages.len()).sum();
+        let large = (mingled[0].pages.len() >= LARGE_TIMES * later_pages).then(|| mingled.remove(0));
+        let others = Self::interleaved(mingled.into_iter().map(Drain::of).collect(), &mut join);
+        match large {
+            Some(large) => large.with(others, join),
+            None => others,
+        }
+    }
+
+    /// As `merged`, for a few later keys: its own keys stay where they are.
+    fn with(mut self, later: Self, mut join: impl FnMut(&[u8], &mut History, History)) -> Self {
+        let mut later = Drain::of(later);
+        while later.key().is_some() {
+            later.take(|key, history| {
+                self.update(key, |own| {
+                    if own.changes.is_empty() {
+                        *own = history;
+                    } else {
+                        join(key, own, history);
+                    }
+                });
+            });
+        }
+        self
     }
 
     /// As `merged`, key by key. Each key is copied once, however many maps there are.

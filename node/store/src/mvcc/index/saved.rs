@@ -103,14 +103,22 @@ impl Chunk {
 /// Rows that were deleted since an index was saved.
 #[derive(Default)]
 pub(crate) struct Removed {
-    /// Each without its size, which leaves 16 bytes.
+    /// A bit for each row, see [`word_and_bit`]. The sweep deletes neighbours, so millions of rows take few words, which stay in the
+    /// processor's cache.
     #[expect(
         clippy::disallowed_types,
-        reason = "it is never iterated, and a tree would take five times as long"
+        reason = "its order does not matter, and a tree would take five times as long"
     )]
-    rows: std::collections::HashSet<Change>,
+    words: std::collections::HashMap<Change, u64>,
     /// The newest revision among them.
     newest: i64,
+}
+
+/// Rows share a word if only the last six bits of their revisions differ. A [`Change`] without a size names it in 16 bytes.
+fn word_and_bit(mut place: RowLocation) -> (Change, u64) {
+    let bit = 1 << (place.id.main & 63);
+    place.id.main >>= 6;
+    (Change::new(place, 0, false), bit)
 }
 
 impl Removed {
@@ -119,7 +127,8 @@ impl Removed {
         let mut earlier = 0;
         while !rest.is_empty() {
             let place = take_location(earlier, &mut rest)?;
-            self.rows.insert(Change::new(place, 0, false));
+            let (word, bit) = word_and_bit(place);
+            *self.words.entry(word).or_default() |= bit;
             earlier = place.id.main;
             self.newest = self.newest.max(earlier);
         }
@@ -127,11 +136,12 @@ impl Removed {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.rows.len()
+        self.words.values().map(|word| word.count_ones() as usize).sum()
     }
 
     fn has(&self, place: RowLocation) -> bool {
-        place.id.main <= self.newest && self.rows.contains(&Change::new(place, 0, false))
+        let (word, bit) = word_and_bit(place);
+        place.id.main <= self.newest && self.words.get(&word).is_some_and(|word| word & bit != 0)
     }
 }
 
@@ -240,7 +250,7 @@ impl Restorer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::collection::vec;
+    use proptest::collection::{btree_map, vec};
     use proptest::prelude::*;
 
     proptest! {
@@ -249,6 +259,20 @@ mod tests {
             let mut removed = Removed::default();
             let _ = removed.read(&bytes);
             let _ = Restorer::new(Partitioning::Range, removed, vec![Some(0), None]).read(&bytes, |_, _, _| {});
+        }
+
+        #[test]
+        fn exactly_the_listed_rows_are_removed(
+            rows in btree_map((1_i64..200, 0_u32..2, 0_u8..2, any::<bool>()), any::<bool>(), 0..300),
+        ) {
+            let place = |&(main, sub, source, late): &_| RowLocation { id: RowId { main, sub }, source, late };
+            let listed = || rows.iter().filter(|(_, is_listed)| **is_listed).map(|(row, _)| place(row));
+            let mut removed = Removed::default();
+            removed.read(&encode_removals(listed())).unwrap();
+            prop_assert_eq!(removed.len(), listed().count());
+            for (row, is_listed) in &rows {
+                prop_assert_eq!(removed.has(place(row)), *is_listed);
+            }
         }
     }
 

@@ -34,6 +34,8 @@ fn step() -> impl Strategy<Value = Step> {
         (key(), 1_usize..400).prop_map(|(from, keys)| Step::Prune(from, keys)),
         (key(), writes(), any::<bool>()).prop_map(|(at, writes, turned)| Step::SplitAndMerge(at, writes, turned)),
         writes().prop_map(Step::Merge),
+        // So few that they are inserted.
+        writes().prop_map(|writes| Step::Merge(writes.into_iter().take(20).collect())),
     ]
 }
 
