@@ -123,11 +123,12 @@ fn readers_see_whole_revisions_over_sled() {
     );
 }
 
-/// An engine whose next read waits until the test has met it twice.
+/// An engine whose next read or batch waits until the test has met it twice.
 #[derive(Clone, Default)]
 struct Stopping {
     rows: MemStore,
     next: Arc<AtomicBool>,
+    next_batch: Arc<AtomicBool>,
     meeting: Arc<Meeting>,
 }
 
@@ -139,12 +140,26 @@ impl Default for Meeting {
     }
 }
 
-impl StateStore for Stopping {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        if self.next.swap(false, Ordering::AcqRel) {
+impl Stopping {
+    fn stop_if(&self, is_next: &AtomicBool) {
+        if is_next.swap(false, Ordering::AcqRel) {
             self.meeting.0.wait();
             self.meeting.0.wait();
         }
+    }
+}
+
+/// Applies a put as the event loop does. `false` if it would have to wait.
+fn try_put(keys: &Keys<Stopping>, key: &str, value: &str) -> bool {
+    let mut next = keys.mvcc.applied();
+    next.position.index = next.position.index.next();
+    let command = ApplyItem::unstamped(Command::Put(put(key, value)));
+    keys.mvcc.try_apply_behind(&[command], next).unwrap().is_some()
+}
+
+impl StateStore for Stopping {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        self.stop_if(&self.next);
         self.rows.get(key)
     }
 
@@ -153,6 +168,7 @@ impl StateStore for Stopping {
     }
 
     fn apply(&self, batch: Batch) -> Result<(), StoreError> {
+        self.stop_if(&self.next_batch);
         self.rows.apply(batch)
     }
 
@@ -196,15 +212,48 @@ fn writers_go_on_while_a_range_or_a_transaction_fetches_its_rows() {
             store.next.store(true, Ordering::Release);
             let found = scope.spawn(read);
             store.meeting.0.wait();
-            let mut next = keys.mvcc.applied();
-            next.position.index = next.position.index.next();
-            let command = ApplyItem::unstamped(Command::Put(put("c", "meanwhile")));
-            let applied = keys.mvcc.try_apply_behind(&[command], next).unwrap();
+            let is_applied = try_put(&keys, "c", "meanwhile");
             store.meeting.0.wait();
-            assert!(applied.is_some(), "the reader holds the state's lock while it fetches");
+            assert!(is_applied, "the reader holds the state's lock while it fetches");
             let found = found.join().unwrap();
             assert_eq!(found[0].value, "before");
         });
         keys.delete(single("c"));
+    }
+}
+
+#[test]
+fn a_put_is_applied_while_the_sweep_waits_for_the_engine_but_not_while_rows_are_written() {
+    let store = Stopping::default();
+    let keys = Keys {
+        mvcc: Mvcc::open(store.clone(), G).unwrap(),
+    };
+    keys.put("a", "1");
+    keys.compact(keys.put("a", "2")).unwrap();
+    let put_during_batch = |work: &(dyn Fn() + Sync), value| {
+        store.next_batch.store(true, Ordering::Release);
+        std::thread::scope(|scope| {
+            scope.spawn(work);
+            store.meeting.0.wait();
+            let is_applied = try_put(&keys, "a", value);
+            store.meeting.0.wait();
+            is_applied
+        })
+    };
+    let deletes = || {
+        while store.next_batch.load(Ordering::Acquire) {
+            assert_eq!(keys.mvcc.compact_step().unwrap(), Sweep::More);
+        }
+    };
+    assert!(put_during_batch(&deletes, "3"));
+    assert!(!put_during_batch(&|| keys.mvcc.write_out().unwrap(), "4"));
+
+    keys.sweep();
+    let reopened = Keys {
+        mvcc: Mvcc::open(store.clone(), G).unwrap(),
+    };
+    for keys in [&keys, &reopened] {
+        assert_eq!(show(&keys.range(&Range::of(all())).unwrap().kvs), ["a=3@2/4/3"]);
+        assert_eq!(keys.mvcc.size().unwrap().revisions, 2);
     }
 }

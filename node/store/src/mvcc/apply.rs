@@ -231,19 +231,26 @@ impl<S: StateStore> Mvcc<S> {
         items: &[ApplyItem],
         applied: SnapshotMeta,
     ) -> Result<Option<Vec<Option<CommandResult>>>, StoreError> {
-        let Some(writer) = free(self.writer.try_lock()) else {
-            return Ok(None);
-        };
+        let tried = self.try_as_writer(|closing| self.try_apply(items, applied, closing));
+        tried.unwrap_or(Ok(None))
+    }
+
+    fn try_apply(
+        &self,
+        items: &[ApplyItem],
+        applied: SnapshotMeta,
+        closing: bool,
+    ) -> Result<Option<Vec<Option<CommandResult>>>, StoreError> {
         let Some(state) = free(self.state.try_read()) else {
             return Ok(None);
         };
-        let (news, results) = self.run(&state, items, applied, &|_| true, writer.closing)?;
+        let (news, results) = self.run(&state, items, applied, &|_| true, closing)?;
         // A split or merge takes too long for this thread.
         if news.reshape.is_some() {
             return Ok(None);
         }
         drop(state);
-        // Other threads can only have read meanwhile, because this one holds the writer's lock.
+        // Other threads can only have read meanwhile, because this one holds or has borrowed the writer's lock.
         let Some(mut state) = free(self.state.try_write()) else {
             return Ok(None);
         };

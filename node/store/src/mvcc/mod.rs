@@ -16,6 +16,7 @@ mod install;
 pub(crate) mod layout;
 mod lease_exec;
 pub(crate) mod leases;
+mod lending;
 mod load_exec;
 mod open;
 mod read;
@@ -55,6 +56,7 @@ pub(crate) use index::Index;
 use layout::{AppliedRecord, Row, RowLocation, Slot};
 pub use leases::LeaseView;
 use leases::Leases;
+use lending::Lent;
 use retained::{Count, RetainedBytes};
 use row_sources::Source;
 pub use saved_index::IndexSaving;
@@ -383,6 +385,7 @@ pub struct Mvcc<S> {
     group: GroupId,
     state: RwLock<State>,
     writer: Mutex<Writer<S>>,
+    lent: Lent,
     /// Readers that keep the sweep from deleting history.
     holds: Holds,
 }

@@ -6,6 +6,7 @@ use crate::mvcc::holds::Holds;
 use crate::mvcc::index::Loader;
 use crate::mvcc::layout::{AppliedRecord, LeaseTable, RowLocation, Slot, slot_key};
 use crate::mvcc::leases::{LeaseRecord, lease_id};
+use crate::mvcc::lending::Lent;
 use crate::mvcc::row_sources::Source;
 use crate::mvcc::saved_index::{Loaded, scan_cost};
 use crate::mvcc::slot_refs::{SlotRecord, clear_unused, put_sources, referred_to};
@@ -74,6 +75,7 @@ impl<S: StateStore> Mvcc<S> {
             group,
             state: RwLock::new(state),
             writer: Mutex::new(writer),
+            lent: Lent::default(),
             holds: Holds::default(),
         })
     }

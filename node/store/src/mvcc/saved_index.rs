@@ -329,7 +329,7 @@ impl<S: StateStore> Mvcc<S> {
         }
         let unused = self.read().unused_saved_indexes();
         for span in &unused {
-            if !self.store.clear_some(span)? {
+            if !self.lending_writer(writer, || self.store.clear_some(span))? {
                 return Ok(true);
             }
         }
@@ -388,7 +388,7 @@ impl<S: StateStore> Mvcc<S> {
         );
         header.chunks += 1;
         if cursor.is_some() {
-            self.store.apply(batch)?;
+            self.lending_writer(writer, || self.store.apply(batch))?;
             return Ok(Some(saving));
         }
         // After a crash, the engine must have all rows that the chunks have seen.

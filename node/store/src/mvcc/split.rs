@@ -8,6 +8,7 @@ use crate::error::StoreError;
 use crate::mvcc::apply::News;
 use crate::mvcc::gc::Leftover;
 use crate::mvcc::layout::{AppliedRecord, Slot};
+use crate::mvcc::lending::Lent;
 use crate::mvcc::row_sources::{SOURCES_MAX, Source};
 use crate::mvcc::shard::Shard;
 use crate::mvcc::slot_refs::{birthplace, put_sources};
@@ -206,6 +207,7 @@ impl<S: StateStore> Mvcc<S> {
                     group: child,
                     state: RwLock::new(newborn),
                     writer: Mutex::new(its),
+                    lent: Lent::default(),
                     holds: self.holds.copy(),
                 }));
             }

@@ -120,7 +120,7 @@ impl<S: StateStore> Mvcc<S> {
             }
             Phase::Delete { mut round } => {
                 let next = round.next_rows(OFFERED_MAX);
-                let deleted = self.delete_some(&next, length)?;
+                let deleted = self.delete_some(writer, &next, length)?;
                 round.note_deleted_up_to(next[deleted - 1]);
                 if deleted < next.len() || !round.next_rows(1).is_empty() {
                     Phase::Delete { round }
@@ -151,15 +151,16 @@ impl<S: StateStore> Mvcc<S> {
     }
 
     /// Deletes the first of these rows in one batch, and returns how many: at least one.
-    fn delete_some(&self, rows: &[RowLocation], length: StepLength) -> Result<usize, StoreError> {
+    fn delete_some(&self, writer: &Writer<S>, rows: &[RowLocation], length: StepLength) -> Result<usize, StoreError> {
         let slots: Vec<Slot> = self.read().sources.iter().map(|source| source.slot).collect();
         let keys = rows.iter().map(|row| slots[usize::from(row.source)].key_of(*row));
         let mut is_listed = false;
-        let deleted = self.store.remove_some_with(keys, length, |deleted| {
+        let list = |deleted: usize| {
             let list = self.read().list_removals(rows[..deleted].iter().copied());
             is_listed = !list.0.is_empty();
             list
-        })?;
+        };
+        let deleted = self.lending_writer(writer, || self.store.remove_some_with(keys, length, list))?;
         if is_listed {
             self.write().count_removals(deleted);
         }
