@@ -131,10 +131,13 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
     let restart_rss_mib = mib(usage::peak(cluster.pids()[member])?);
     step.done();
 
-    let latency = |puts: &[Put], end: Duration| {
-        let counted = puts.iter().filter(|put| put.at <= end);
-        Latency::of(counted.map(|put| put.took))
-    };
+    let latency = |puts: &[Put]| Latency::of(puts.iter().map(|put| put.took));
+    // Clients went on while the command waited for the sign that it had ended.
+    let (mut meanwhile, after): (Vec<Put>, Vec<Put>) =
+        meanwhile.into_iter().partition(|put| put.at <= begun + compaction);
+    meanwhile.sort_by_key(|put| put.at);
+    let minute = |put: &Put| put.at.saturating_sub(begun).as_secs() / 60;
+    let minutes = meanwhile.chunk_by(|one, next| minute(one) == minute(next));
     Ok(Line {
         system: name,
         write_seconds,
@@ -142,9 +145,10 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
         listed_keys: listed.keys,
         list_seconds: listed.took.as_secs_f64(),
         page: Latency::of(listed.pages),
-        puts_before: latency(&before, Duration::MAX),
-        // Those that follow waited only for the sign that it had ended.
-        puts_meanwhile: latency(&meanwhile, begun + compaction),
+        puts_before: latency(&before),
+        puts_meanwhile: latency(&meanwhile),
+        p99_ms_by_minute: minutes.map(|puts| latency(puts).p99_ms).collect(),
+        puts_after: latency(&after),
         compaction_seconds: compaction.as_secs_f64(),
         compacted,
         restart_seconds,

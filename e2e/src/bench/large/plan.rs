@@ -49,7 +49,7 @@ impl Data {
         self.keys_of(PAGE_BYTES, PAGE_KEYS_MAX)
     }
 
-    /// Althing deletes in rounds that look at all keys, and gets smaller only at the end of each. This is about four times as long
+    /// Althing deletes in rounds that look at all keys, and gets smaller only at the end of each. This is over twice as long
     /// as a round takes on two cores.
     pub fn round_max(self) -> Duration {
         Duration::from_micros(100 * self.keys as u64)

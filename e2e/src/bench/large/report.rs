@@ -66,6 +66,10 @@ pub struct Line {
     pub puts_before: Latency,
     /// Puts during the compaction.
     pub puts_meanwhile: Latency,
+    /// Their p99 in each minute, in milliseconds. A few bad minutes of a shared host can decide the p99 of a long compaction.
+    pub p99_ms_by_minute: Vec<f64>,
+    /// Puts after the compaction, for as long as before it.
+    pub puts_after: Latency,
     /// Time until the old half of the history was deleted, in seconds.
     pub compaction_seconds: f64,
     /// What the members use then.
@@ -151,6 +155,9 @@ impl Report {
             format!("{:.1}", line.puts_meanwhile.p99_ms)
         });
         row("  ratio", &|line| times(line.slower()));
+        row("  p99 of puts after it, ms", &|line| {
+            format!("{:.1}", line.puts_after.p99_ms)
+        });
         row("  RSS, MiB per member", &|line| list(&line.compacted.rss_mib, 0));
         row("  disk, MiB per member", &|line| list(&line.compacted.disk_mib, 0));
         row("restart of a killed member, s", &|line| {
@@ -183,6 +190,8 @@ pub(super) mod tests {
             page: latency(3.0),
             puts_before: latency(2.0),
             puts_meanwhile: latency(p99_ms),
+            p99_ms_by_minute: vec![p99_ms],
+            puts_after: latency(2.0),
             compaction_seconds: 20.0,
             compacted: Used::default(),
             restart_seconds,
