@@ -223,7 +223,7 @@ fn writers_go_on_while_a_range_or_a_transaction_fetches_its_rows() {
 }
 
 #[test]
-fn a_put_is_applied_while_the_sweep_waits_for_the_engine_but_not_while_rows_are_written() {
+fn a_put_is_applied_while_the_sweep_waits_for_the_state_store_but_not_while_rows_are_written() {
     let store = Stopping::default();
     let keys = Keys {
         mvcc: Mvcc::open(store.clone(), G).unwrap(),
@@ -245,7 +245,9 @@ fn a_put_is_applied_while_the_sweep_waits_for_the_engine_but_not_while_rows_are_
             assert_eq!(keys.mvcc.compact_step().unwrap(), Sweep::More);
         }
     };
+    keys.mvcc.let_log_go().unwrap();
     assert!(put_during_batch(&deletes, "3"));
+    assert!(!keys.mvcc.needs_log(), "a closing replica stays so");
     assert!(!put_during_batch(&|| keys.mvcc.write_out().unwrap(), "4"));
 
     keys.sweep();

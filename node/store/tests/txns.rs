@@ -530,7 +530,7 @@ fn a_reopened_or_copied_shard_knows_what_is_prepared_decided_and_late() {
 
 #[test]
 fn the_index_keeps_a_row_that_a_late_one_makes_old_in_the_middle_of_a_sweep() {
-    for steps in 0..4 {
+    for (steps, compacted) in (0..4).flat_map(|steps| [(steps, 20), (steps, 30)]) {
         let store = MemStore::default();
         let keys = sequenced(store.clone());
         for (key, stamp) in [("a", 10), ("b", 11), ("b", 12)] {
@@ -538,7 +538,7 @@ fn the_index_keeps_a_row_that_a_late_one_makes_old_in_the_middle_of_a_sweep() {
         }
         prepare(&keys, 1, puts("a", "2")).unwrap();
         put_at(&keys, "c", "1", 30).unwrap();
-        keys.compact(30).unwrap();
+        keys.compact(compacted).unwrap();
         for _ in 0..steps {
             let _ = keys.mvcc.compact_step().unwrap();
         }
@@ -546,7 +546,7 @@ fn the_index_keeps_a_row_that_a_late_one_makes_old_in_the_middle_of_a_sweep() {
         keys.sweep();
         let reopened = Mvcc::open(store.fork(), G).unwrap();
         let rows = |mvcc: &Mvcc<MemStore>| mvcc.size().unwrap().revisions;
-        assert_eq!(rows(&keys.mvcc), rows(&reopened), "after {steps} steps");
+        assert_eq!(rows(&keys.mvcc), rows(&reopened), "{steps} steps up to {compacted}");
     }
 }
 

@@ -68,7 +68,7 @@ pub struct Line {
     pub puts_meanwhile: Latency,
     /// Their p99 in each minute, in milliseconds. A few bad minutes of a shared host can decide the p99 of a long compaction.
     pub p99_ms_by_minute: Vec<f64>,
-    /// Puts after the compaction, for as long as before it.
+    /// Puts after the compaction, for at least as long as before it.
     pub puts_after: Latency,
     /// Time until the old half of the history was deleted, in seconds.
     pub compaction_seconds: f64,

@@ -222,7 +222,7 @@ impl<S: StateStore> Mvcc<S> {
     }
 
     /// As `apply_behind`, for a thread that must not wait: `None`, with nothing applied, if another thread holds the
-    /// locks or the batch ends with a split or merge.
+    /// locks and has not lent them, or the batch ends with a split or merge.
     ///
     /// # Errors
     /// As `apply_behind`.

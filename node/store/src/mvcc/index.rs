@@ -176,7 +176,7 @@ pub(crate) struct Index {
     buckets: BTreeMap<u32, Bucket>,
     /// Over all buckets.
     pub(crate) sums: Sums,
-    /// No change that has come or was renamed since [`Self::begin_round`] is older. 0 before the first round.
+    /// The oldest revision that was added since [`Self::begin_round`]; 0 if that is unknown.
     oldest_added: i64,
 }
 
@@ -404,7 +404,7 @@ impl Index {
         for (number, bucket) in self.buckets.range(first..) {
             let after = after.as_deref().filter(|_| *number == first);
             let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-            for (key, history) in bucket.keys.with_changes_from(start) {
+            for (key, history) in bucket.keys.prefetched_from(start) {
                 looks += 1 + visit(key, history);
                 if looks >= looks_max {
                     return Some(IndexCursor::behind(*number, key));

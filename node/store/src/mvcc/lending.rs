@@ -1,7 +1,8 @@
-//! Lets the event loop apply entries while the sweep waits for the engine.
+//! Lets the event loop apply entries while a step of [`Mvcc::compact_step`] waits for the state store.
 //!
-//! A step of the sweep holds the writer's lock for some milliseconds, most of them in one call of the engine. A put would wait for
-//! that. So the step lends its lock to [`Mvcc::try_apply_behind`] during the call. Splits, snapshots and writes to the engine still wait.
+//! A step that deletes rows or saves the index holds the writer's lock for some milliseconds, most of them in one call of the state
+//! store. A put would wait for that. So the step lends its lock to [`Mvcc::try_apply_behind`] during the call. Splits, snapshots and
+//! [`Mvcc::write_out`] still wait.
 
 use crate::mvcc::apply::free;
 use crate::mvcc::{Mvcc, Writer};

@@ -18,8 +18,8 @@ const PAGE_BYTES_MAX: usize = 16 << 10;
 const FEW_KEYS: usize = 8;
 /// Keys for which a full page makes room. Doubling would leave a quarter of the index's memory unused.
 const GROWTH: usize = 8;
-/// A merge inserts the other keys into a map that is so many times as large, as a saved index is beside the newer rows. Inserting a
-/// key costs about as much as copying three.
+/// A merge inserts into the first map if that has so many times the pages of the others, as a saved index has. Inserting a key costs
+/// more than copying one.
 const LARGE_TIMES: usize = 4;
 
 /// Neighbouring keys, in order. Never empty while it is in a map.
@@ -288,7 +288,7 @@ impl KeyMap {
     }
 
     /// As [`Self::range`] to the end, and quicker for a caller that reads the changes of many keys.
-    pub(super) fn with_changes_from(&self, start: Bound<&[u8]>) -> impl Iterator<Item = (&[u8], &History)> {
+    pub(super) fn prefetched_from(&self, start: Bound<&[u8]>) -> impl Iterator<Item = (&[u8], &History)> {
         self.parts((start, Bound::Unbounded)).flat_map(|(page, positions)| {
             page.prefetch_changes(positions.clone());
             positions.map(|at| (page.key(at), &page.histories[at]))
@@ -391,13 +391,13 @@ impl KeyMap {
         let large = (mingled[0].pages.len() >= LARGE_TIMES * later_pages).then(|| mingled.remove(0));
         let others = Self::interleaved(mingled.into_iter().map(Drain::of).collect(), &mut join);
         match large {
-            Some(large) => large.with(others, join),
+            Some(large) => large.insert_all(others, join),
             None => others,
         }
     }
 
     /// As `merged`, for a few later keys: its own keys stay where they are.
-    fn with(mut self, later: Self, mut join: impl FnMut(&[u8], &mut History, History)) -> Self {
+    fn insert_all(mut self, later: Self, mut join: impl FnMut(&[u8], &mut History, History)) -> Self {
         let mut later = Drain::of(later);
         while later.key().is_some() {
             later.take(|key, history| {

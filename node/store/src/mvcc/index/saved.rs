@@ -103,8 +103,8 @@ impl Chunk {
 /// Rows that were deleted since an index was saved.
 #[derive(Default)]
 pub(crate) struct Removed {
-    /// A bit for each row, see [`word_and_bit`]. The sweep deletes neighbours, so millions of rows take few words, which stay in the
-    /// processor's cache.
+    /// A bit for each row, see [`word_and_bit`]. Rows of neighbouring revisions take few words, which stay in the processor's
+    /// cache. The rows of one huge revision take a word each, 24 bytes with its name.
     #[expect(
         clippy::disallowed_types,
         reason = "its order does not matter, and a tree would take five times as long"

@@ -92,7 +92,7 @@ impl Round {
         self.deleted = Some(row);
     }
 
-    /// Whether it has deleted this row, if it was given it.
+    /// Whether the deletion has reached this row. The round may not have the row.
     pub(super) fn has_passed(&self, row: RowLocation) -> bool {
         Some(row) <= self.deleted
     }

@@ -16,8 +16,8 @@ enum Step {
     Prune(Vec<u8>, usize),
     /// Splits at a key, writes the upper part's keys if they fall there, and merges the parts in one order or the other.
     SplitAndMerge(Vec<u8>, Vec<(Vec<u8>, bool)>, bool),
-    /// Writes into a second map, and merges it.
-    Merge(Vec<(Vec<u8>, bool)>),
+    /// Writes into further maps, and merges them.
+    Merge(Vec<Vec<(Vec<u8>, bool)>>),
 }
 
 /// Few enough for keys to recur, and enough for many pages. Some are so long that two fill a page.
@@ -28,14 +28,15 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
 }
 
 fn step() -> impl Strategy<Value = Step> {
-    let writes = || proptest::collection::vec((key(), proptest::bool::weighted(0.4)), 0..200);
+    let some_writes = |most| proptest::collection::vec((key(), proptest::bool::weighted(0.4)), 0..most);
+    let writes = || some_writes(200);
     prop_oneof![
         writes().prop_map(Step::Write),
         (key(), 1_usize..400).prop_map(|(from, keys)| Step::Prune(from, keys)),
         (key(), writes(), any::<bool>()).prop_map(|(at, writes, turned)| Step::SplitAndMerge(at, writes, turned)),
-        writes().prop_map(Step::Merge),
+        writes().prop_map(|writes| Step::Merge(vec![writes])),
         // So few that they are inserted.
-        writes().prop_map(|writes| Step::Merge(writes.into_iter().take(20).collect())),
+        proptest::collection::vec(some_writes(20), 1..3).prop_map(Step::Merge),
     ]
 }
 
@@ -98,10 +99,14 @@ fn run(steps: Vec<Step>) -> (KeyMap, Model, i64) {
                     unreachable!("the parts have no key in common")
                 });
             }
-            Step::Merge(writes) => {
-                let mut other = KeyMap::default();
-                write(&mut other, &mut model, &mut revision, writes);
-                map = KeyMap::merged(vec![map, other], |_, history, later| history.join(later));
+            Step::Merge(others) => {
+                let mut maps = vec![map];
+                for writes in others {
+                    let mut other = KeyMap::default();
+                    write(&mut other, &mut model, &mut revision, writes);
+                    maps.push(other);
+                }
+                map = KeyMap::merged(maps, |_, history, later| history.join(later));
             }
         }
     }
