@@ -102,7 +102,8 @@ fn all_keys_are_listed_and_a_killed_member_comes_back() {
     .unwrap();
     let line = &report.lines[0];
     assert_eq!(line.listed_keys, 1_000);
-    assert!(line.puts_before.count > 0 && line.restart_seconds > 0.0, "{line:?}");
+    assert!(line.puts.all.before.count > 0 && line.restart_seconds > 0.0, "{line:?}");
+    assert!(!line.puts.minutes.before.is_empty(), "{line:?}");
 }
 
 #[test]

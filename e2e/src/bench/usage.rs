@@ -1,4 +1,4 @@
-//! Reads the processor time and memory of a process and its threads from /proc.
+//! Reads the processor time and memory of a process and its threads from /proc, and the machine's steal.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -102,6 +102,43 @@ fn parse(stat: &str, status: &str) -> Option<Usage> {
     })
 }
 
+/// Processor time of the whole machine since its start, in hundredths of a second.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Ticks {
+    /// Of all cores, busy or idle.
+    pub all: u64,
+    /// The part in which a virtual machine had work, and its host ran something else.
+    pub steal: u64,
+}
+
+impl Ticks {
+    /// Steal since an earlier reading, in percent of all time. 0 if no tick has passed.
+    pub fn steal_percent_since(self, earlier: Self) -> f64 {
+        let all = self.all.saturating_sub(earlier.all).max(1);
+        100.0 * self.steal.saturating_sub(earlier.steal) as f64 / all as f64
+    }
+}
+
+/// Reads the processor time of the machine.
+///
+/// # Errors
+/// /proc/stat cannot be read, or is not that of Linux.
+pub fn ticks() -> Result<Ticks> {
+    let path = "/proc/stat";
+    let stat = fs::read_to_string(path).map_err(Error::io("read", path))?;
+    parse_ticks(&stat).ok_or_else(|| Error::refused(format!("{path} does not count steal"), "run this on Linux"))
+}
+
+/// Steal is the eighth field. Those after it are the time of guests, which user time includes (proc_stat(5)).
+fn parse_ticks(stat: &str) -> Option<Ticks> {
+    let fields = stat.strip_prefix("cpu ")?.split_whitespace().take(8);
+    let fields: Vec<u64> = fields.map(|field| field.parse().ok()).collect::<Option<_>>()?;
+    Some(Ticks {
+        all: fields.iter().sum(),
+        steal: *fields.get(7)?,
+    })
+}
+
 /// What a thread has done since its start.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Thread {
@@ -197,6 +234,13 @@ pub(super) mod tests {
         let stat = "7 (a (b) S) S 1 7 7 0 -1 4194304 90 0 0 0 250 50 9 9 20 0 1 0 12345 1 1 1";
         let status = "Name:\ta\nVmPeak:\t  999 kB\nVmRSS:\t    2048 kB\n";
         assert_eq!(parse(stat, status), Some(Usage { cpu: 3.0, rss: 2 << 20 }));
+    }
+
+    #[test]
+    fn the_time_of_guests_is_not_counted_twice() {
+        let stat = "cpu  10 1 5 70 4 0 2 8 6 1\ncpu0 1 1 1 1 1 1 1 1 1 1\n";
+        assert_eq!(parse_ticks(stat), Some(Ticks { all: 100, steal: 8 }));
+        assert_eq!(parse_ticks("cpu  10 1 5 70\ncpu0 1 1 1 1\n"), None);
     }
 
     #[test]

@@ -14,7 +14,7 @@ const ROWS: [Row; 7] = [
         line.list_seconds * 1e6 / line.listed_keys as f64
     }),
     ("compaction", "of half the history", "s", |line| line.compaction_seconds),
-    ("puts meanwhile", "p99", "ms", |line| line.puts_meanwhile.p99_ms),
+    ("puts meanwhile", "p99", "ms", |line| line.puts.all.meanwhile.p99_ms),
     ("restart", "of a killed member", "s", |line| line.restart_seconds),
     ("memory", "of a member, without files", "MiB", |line| {
         mean(&line.written.anonymous_mib)

@@ -1,24 +1,27 @@
 //! Measures members with much data: writing and listing it, deleting the old half of its history while clients put, and the
 //! restart of a member. And what it takes of memory and disk.
 //!
-//! [`plan`], [`report`] and [`chart`] are pure; `requests` and this module use the machine.
+//! [`plan`], [`latencies`], [`report`] and [`chart`] are pure; `requests` and this module use the machine.
 
 pub mod chart;
+pub mod latencies;
 pub mod plan;
 pub mod report;
 mod requests;
 
 use std::path::PathBuf;
+use std::pin::pin;
 use std::time::Duration;
 
 use super::cluster::{Cluster, MEMBERS, Programs, with_members};
 use super::load::latency::Latency;
-use super::load::{self, Clock, Connections, PUTS_UNDER_WAY, Put, Puts, failed};
+use super::load::{self, Clock, Connections, PUTS_UNDER_WAY, Puts, failed};
 use super::report::{System, mib};
 use super::{ETCD, Folder, filesystem, place, usage};
 use crate::binaries::Binaries;
 use crate::error::Result;
 use crate::progress::Step;
+use latencies::{INTERVAL, Latencies, Reading};
 use plan::Data;
 use report::{Line, Report, Setting, Used};
 
@@ -103,17 +106,12 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
     };
     let step = Step::begin(format!("{name}: deleting half of the history, with puts"));
     let length = Duration::from_secs_f64(options.seconds);
-    step.note("measuring puts without it");
-    // A timer can only be made within a runtime.
-    let stop = async { tokio::time::sleep(length).await };
-    let before = runtime.block_on(load::put(&connections, clock, &puts, stop));
-    let before = before.map_err(failed("putting"))?;
-    step.note("deleting");
-    let (begun, mut compaction) = (clock.now(), None);
-    let meanwhile = runtime.block_on(load::put(&connections, clock, &puts, async {
-        compaction = Some(requests::compact(&addresses, clock, data, listed.revision, rate, length).await);
-    }));
-    let meanwhile = meanwhile.map_err(failed("putting"))?;
+    let mut compaction = None;
+    let putting = load::put(&connections, clock, &puts, async {
+        compaction = Some(requests::compact(&addresses, clock, data, listed.revision, rate, length, &step).await);
+    });
+    let (answered, readings) = runtime.block_on(reading_steal(clock, putting))?;
+    let answered = answered.map_err(failed("putting"))?;
     let compaction = compaction.expect("invariant: clients put until the compaction has ended");
     let compaction = compaction.map_err(failed("compacting"))?;
     let compacted = used(cluster)?;
@@ -131,13 +129,6 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
     let restart_rss_mib = mib(usage::peak(cluster.pids()[member])?);
     step.done();
 
-    let latency = |puts: &[Put]| Latency::of(puts.iter().map(|put| put.took));
-    // Clients went on while the command waited for the sign that it had ended.
-    let (mut meanwhile, after): (Vec<Put>, Vec<Put>) =
-        meanwhile.into_iter().partition(|put| put.at <= begun + compaction);
-    meanwhile.sort_by_key(|put| put.at);
-    let minute = |put: &Put| put.at.saturating_sub(begun).as_secs() / 60;
-    let minutes = meanwhile.chunk_by(|one, next| minute(one) == minute(next));
     Ok(Line {
         system: name,
         write_seconds,
@@ -145,15 +136,27 @@ fn measure(options: &Options, system: System, cluster: &mut Cluster) -> Result<L
         listed_keys: listed.keys,
         list_seconds: listed.took.as_secs_f64(),
         page: Latency::of(listed.pages),
-        puts_before: latency(&before),
-        puts_meanwhile: latency(&meanwhile),
-        p99_ms_by_minute: minutes.map(|puts| latency(puts).p99_ms).collect(),
-        puts_after: latency(&after),
-        compaction_seconds: compaction.as_secs_f64(),
+        puts: Latencies::of(answered, &readings, compaction.begun, compaction.ended),
+        compaction_seconds: (compaction.ended - compaction.begun).as_secs_f64(),
+        is_halved: compaction.is_halved,
         compacted,
         restart_seconds,
         restart_rss_mib,
     })
+}
+
+/// Does the work, and reads the machine's processor time before it, in each interval, and after it.
+async fn reading_steal<T>(clock: Clock, work: impl Future<Output = T>) -> Result<(T, Vec<Reading>)> {
+    let read = || usage::ticks().map(|ticks| Reading { at: clock.now(), ticks });
+    let mut readings = vec![read()?];
+    let mut work = pin!(work);
+    loop {
+        let done = tokio::time::timeout(INTERVAL, &mut work).await;
+        readings.push(read()?);
+        if let Ok(done) = done {
+            return Ok((done, readings));
+        }
+    }
 }
 
 /// What each member uses now.

@@ -55,10 +55,12 @@ impl Data {
         Duration::from_micros(100 * self.keys as u64)
     }
 
-    /// Whether a member has lost the old half of its history, by its bytes in use before and now. Clients have added so many
-    /// `puts` meanwhile. It may lack half of a round, an eighth of the old rows: the last round has begun to free them then.
-    pub fn is_halved(self, before: i64, now: i64, puts: f64) -> bool {
-        let stays = (1.125 + puts / self.keys as f64) / 2.0;
+    /// Whether a member has lost the old half of its history, by its bytes in use before and now. Clients had added so many
+    /// `earlier` rows before, and so many `puts` since. It may lack half of a round, an eighth of the old rows: the last round
+    /// has begun to free them then.
+    pub fn is_halved(self, before: i64, now: i64, earlier: f64, puts: f64) -> bool {
+        let keys = self.keys as f64;
+        let stays = (1.125 * keys + earlier + puts) / (2.0 * keys + earlier);
         now as f64 <= stays * before as f64
     }
 
@@ -96,8 +98,10 @@ mod tests {
             (1_750, 500.0, false),
             (1_500, 500.0, true),
         ] {
-            assert_eq!(data.is_halved(2_000, now, puts), ended, "{now} {puts}");
+            assert_eq!(data.is_halved(2_000, now, 0.0, puts), ended, "{now} {puts}");
         }
+        let with_earlier_puts = |now| data.is_halved(3_000, now, 1_000.0, 0.0);
+        assert_eq!([2_250, 2_000].map(with_earlier_puts), [false, true]);
     }
 
     #[test]

@@ -5,11 +5,14 @@ use serde::Serialize;
 
 use super::super::load::latency::Latency;
 use super::super::report::{Goal, Place, System, list, table, times};
+use super::latencies::{LITTLE_STEAL_PERCENT, Latencies, Phases};
 
 /// Goal: seconds until a member with all data answers again.
 const RESTART_SECONDS_MAX: f64 = 30.0;
 /// Goal: how much longer puts may take while old history is deleted.
 const SLOWER_MAX: f64 = 2.0;
+/// The table shows p99 of a selection only if it has so many puts. Then ten of them are slower.
+const SELECTED_MIN: usize = 1_000;
 
 /// Where and how the figures were measured.
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -62,16 +65,12 @@ pub struct Line {
     pub list_seconds: f64,
     /// Time for a page.
     pub page: Latency,
-    /// Puts before the compaction.
-    pub puts_before: Latency,
-    /// Puts during the compaction.
-    pub puts_meanwhile: Latency,
-    /// Their p99 in each minute, in milliseconds. A few bad minutes of a shared host can decide the p99 of a long compaction.
-    pub p99_ms_by_minute: Vec<f64>,
-    /// Puts after the compaction, for at least as long as before it.
-    pub puts_after: Latency,
+    /// Puts before, during and after the compaction.
+    pub puts: Latencies,
     /// Time until the old half of the history was deleted, in seconds.
     pub compaction_seconds: f64,
+    /// `false` if a member stopped deleting before that. The figures of the compaction mean little then.
+    pub is_halved: bool,
     /// What the members use then.
     pub compacted: Used,
     /// Time from the start of a member that was killed until it answers linearizable requests, in seconds.
@@ -81,11 +80,6 @@ pub struct Line {
 }
 
 impl Line {
-    /// The 99th percentile of puts during the compaction, divided by that before it.
-    fn slower(&self) -> f64 {
-        self.puts_meanwhile.p99_ms / self.puts_before.p99_ms
-    }
-
     /// Memory of all members, with the data and without files.
     fn memory(&self) -> f64 {
         self.written.anonymous_mib.iter().sum()
@@ -114,7 +108,7 @@ impl Report {
             });
             goals.push(Goal {
                 what: "p99 of puts during the compaction is at most twice that before it",
-                reached: ours.slower() <= SLOWER_MAX,
+                reached: ours.is_halved && ours.puts.all.slower() <= SLOWER_MAX,
             });
             goals.extend(of(System::Etcd).map(|etcd| Goal {
                 what: "memory, without what is mapped from files, is at most etcd's",
@@ -146,17 +140,23 @@ impl Report {
             format!("{:.1} / {:.1}", line.page.p50_ms, line.page.p99_ms)
         });
         row("deleting half of the history, s", &|line| {
-            format!("{:.1}", line.compaction_seconds)
+            let remark = if line.is_halved { "" } else { ", not all of it" };
+            format!("{:.1}{remark}", line.compaction_seconds)
         });
-        row("  p99 of puts before it, ms", &|line| {
-            format!("{:.1}", line.puts_before.p99_ms)
+        row("  p99 of puts before / during / after, ms", &|line| {
+            p99(line.puts.all, 1)
         });
-        row("  p99 of puts meanwhile, ms", &|line| {
-            format!("{:.1}", line.puts_meanwhile.p99_ms)
-        });
-        row("  ratio", &|line| times(line.slower()));
-        row("  p99 of puts after it, ms", &|line| {
-            format!("{:.1}", line.puts_after.p99_ms)
+        row("    ratio", &|line| ratio(line.puts.all, 1));
+        row(
+            &format!("  the same with under {LITTLE_STEAL_PERCENT} % of steal"),
+            &|line| p99(line.puts.with_little_steal, SELECTED_MIN),
+        );
+        row("    ratio", &|line| ratio(line.puts.with_little_steal, SELECTED_MIN));
+        row("    percent of the puts", &|line| {
+            let selected = line.puts.with_little_steal.in_order();
+            let both = selected.into_iter().zip(line.puts.all.in_order());
+            let shares = both.map(|(selected, all)| (100 * selected.count / all.count.max(1)).to_string());
+            shares.collect::<Vec<_>>().join(" / ")
         });
         row("  RSS, MiB per member", &|line| list(&line.compacted.rss_mib, 0));
         row("  disk, MiB per member", &|line| list(&line.compacted.disk_mib, 0));
@@ -168,6 +168,25 @@ impl Report {
     }
 }
 
+/// p99 of each phase that has so many puts.
+fn p99(puts: Phases<Latency>, least: usize) -> String {
+    let figure = |puts: Latency| {
+        if puts.count < least {
+            return "-".to_owned();
+        }
+        format!("{:.1}", puts.p99_ms)
+    };
+    puts.in_order().map(figure).join(" / ")
+}
+
+/// [`Phases::slower`], if both of its phases have so many puts.
+fn ratio(puts: Phases<Latency>, least: usize) -> String {
+    if puts.before.count.min(puts.meanwhile.count) < least {
+        return "too few puts".to_owned();
+    }
+    times(puts.slower())
+}
+
 #[cfg(test)]
 pub(super) mod tests {
     use super::super::super::report::tests::{place, rows};
@@ -175,8 +194,14 @@ pub(super) mod tests {
 
     pub(in super::super) fn line(system: System, memory: f64, p99_ms: f64, restart_seconds: f64) -> Line {
         let latency = |p99_ms| Latency {
+            count: 10_000,
             p99_ms,
             ..Latency::default()
+        };
+        let puts = Phases {
+            before: latency(2.0),
+            meanwhile: latency(p99_ms),
+            after: latency(2.0),
         };
         Line {
             system: system.name(),
@@ -188,11 +213,13 @@ pub(super) mod tests {
             listed_keys: 1_000_000,
             list_seconds: 9.0,
             page: latency(3.0),
-            puts_before: latency(2.0),
-            puts_meanwhile: latency(p99_ms),
-            p99_ms_by_minute: vec![p99_ms],
-            puts_after: latency(2.0),
+            puts: Latencies {
+                all: puts,
+                with_little_steal: puts,
+                minutes: Phases::default(),
+            },
             compaction_seconds: 20.0,
+            is_halved: true,
             compacted: Used::default(),
             restart_seconds,
             restart_rss_mib: 500.0,
@@ -233,10 +260,36 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn only_all_puts_of_a_whole_compaction_reach_the_goal() {
+        let good = line(System::Althing, 900.0, 4.0, 29.0);
+        let (mut with_steal, mut stopped) = (good.clone(), good.clone());
+        with_steal.puts.all.meanwhile.p99_ms = 30.0;
+        stopped.is_halved = false;
+        let reached = |line| report(vec![line]).goals[1].reached;
+        assert_eq!([good, with_steal, stopped].map(reached), [true, false, false]);
+    }
+
+    #[test]
+    fn the_table_says_how_many_puts_had_little_steal_and_hides_p99_of_too_few() {
+        let mut ours = line(System::Althing, 1.0, 30.0, 7.0);
+        ours.puts.with_little_steal.meanwhile.count = 999;
+        let rows = rows(&report(vec![ours]).table());
+        let from = rows.iter().position(|row| row.contains("p99 of puts")).unwrap();
+        let expected = [
+            "  p99 of puts before / during / after, ms|2.0 / 30.0 / 2.0",
+            "    ratio|15.00x",
+            "  the same with under 1 % of steal|2.0 / - / 2.0",
+            "    ratio|too few puts",
+            "    percent of the puts|100 / 9 / 100",
+        ];
+        assert_eq!(rows[from..from + 5], expected);
+    }
+
+    #[test]
     fn each_system_has_a_column() {
         let both = System::BOTH.map(|system| line(system, 1.0, 3.0, 7.0));
         let rows = rows(&report(both.into()).table());
-        assert!(rows.contains(&"  ratio|1.50x|1.50x".to_owned()), "{rows:?}");
+        assert!(rows.contains(&"    ratio|1.50x|1.50x".to_owned()), "{rows:?}");
         assert!(rows.contains(&"restart of a killed member, s|7.0|7.0".to_owned()));
     }
 }

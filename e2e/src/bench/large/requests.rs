@@ -113,8 +113,17 @@ pub(super) async fn list(address: &str, clock: Clock, data: Data, step: &Step) -
     })
 }
 
-/// Has the history before a revision deleted. Returns how long it took until no member got smaller any more, for as long
-/// as `settled`. While a part of the old half is still there, it waits longer. Clients add `rate` rows per second.
+/// A compaction that has ended.
+pub(super) struct Compaction {
+    pub(super) begun: Duration,
+    /// When a member last got smaller.
+    pub(super) ended: Duration,
+    /// See [`Data::is_halved`].
+    pub(super) is_halved: bool,
+}
+
+/// Waits for as long as `settled`, has the history before a revision deleted, and waits until no member has got smaller for
+/// as long again. While a part of the old half is still there, it waits longer. Clients add `rate` rows per second.
 pub(super) async fn compact(
     addresses: &[String],
     clock: Clock,
@@ -122,14 +131,23 @@ pub(super) async fn compact(
     revision: i64,
     rate: f64,
     settled: Duration,
-) -> Result<Duration, Status> {
+    step: &Step,
+) -> Result<Compaction, Status> {
     let mut members = Vec::new();
     for address in addresses {
-        let mut client = MaintenanceClient::new(connect(address).await?);
-        let size = size(&mut client).await?;
-        members.push((client, size, size));
+        members.push(MaintenanceClient::new(connect(address).await?));
     }
     let mut client = KvClient::new(connect(&addresses[0]).await?);
+    step.note("measuring puts without it");
+    // The puts have the same calls beside them before the compaction as during it.
+    let from = clock.now();
+    let before = loop {
+        let sizes = next_sizes(&mut members).await?;
+        if clock.now() - from >= settled {
+            break sizes;
+        }
+    };
+    step.note("deleting");
     let begun = clock.now();
     // The answer comes before the space is free: etcd may need many minutes for that, and Althing never waits for it.
     let request = CompactionRequest {
@@ -137,27 +155,24 @@ pub(super) async fn compact(
         physical: false,
     };
     client.compact(request).await?;
-    let mut smaller = None;
+    let (mut least, mut smaller) = (before.clone(), None);
     loop {
-        sleep(LOOK).await;
-        for (client, _, least) in &mut members {
-            let size = size(client).await?;
+        for (least, size) in least.iter_mut().zip(next_sizes(&mut members).await?) {
             if size < *least {
                 (*least, smaller) = (size, Some(clock.now()));
             }
         }
         let now = clock.now();
-        let puts = rate * (smaller.unwrap_or(begun) - begun).as_secs_f64();
-        let are_halved = members
-            .iter()
-            .all(|(_, before, least)| data.is_halved(*before, *least, puts));
-        let quiet = if are_halved {
-            settled
-        } else {
-            settled + data.round_max()
-        };
-        if let Some(smaller) = smaller.filter(|smaller| now - *smaller >= quiet) {
-            return Ok(smaller - begun);
+        let [earlier, puts] = [begun - from, smaller.unwrap_or(begun) - begun].map(|time| rate * time.as_secs_f64());
+        let mut sizes = before.iter().zip(&least);
+        let is_halved = sizes.all(|(before, least)| data.is_halved(*before, *least, earlier, puts));
+        let wait = if is_halved { settled } else { settled + data.round_max() };
+        if let Some(ended) = smaller.filter(|smaller| now - *smaller >= wait) {
+            return Ok(Compaction {
+                begun,
+                ended,
+                is_halved,
+            });
         }
         if now - begun >= COMPACTION_LIMIT {
             return Err(Status::deadline_exceeded(format!(
@@ -167,10 +182,14 @@ pub(super) async fn compact(
     }
 }
 
-/// Bytes that a member's rows need.
-async fn size(client: &mut MaintenanceClient<Channel>) -> Result<i64, Status> {
-    let status = client.status(StatusRequest {}).await?.into_inner();
-    Ok(status.db_size_in_use)
+/// Waits for the next look, and returns the bytes that each member's rows need.
+async fn next_sizes(members: &mut [MaintenanceClient<Channel>]) -> Result<Vec<i64>, Status> {
+    sleep(LOOK).await;
+    let mut sizes = Vec::new();
+    for member in members {
+        sizes.push(member.status(StatusRequest {}).await?.into_inner().db_size_in_use);
+    }
+    Ok(sizes)
 }
 
 /// Waits until a member answers a linearizable request.
