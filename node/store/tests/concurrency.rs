@@ -1,10 +1,11 @@
 //! Readers beside the writer see whole revisions, whatever is deleted or installed meanwhile.
 
+use crate::common::saved::{assert_that_a_scan_finds_the_same, copy};
 use crate::common::*;
 use althing_store::ops::{Command, KeyValue, Op, OpResult, Range, Revision, Txn};
 use althing_store::{
-    ApplyItem, Batch, KeySpan, MemStore, Mvcc, Order, Page, PageLimit, SledOptions, SledStore, StateStore, StoreError,
-    Sweep,
+    ApplyItem, Batch, IndexSaving, KeySpan, MemStore, Mvcc, Order, Page, PageLimit, SledOptions, SledStore, StateStore,
+    StepLength, StoreError, Sweep,
 };
 use bytes::Bytes;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -147,6 +148,18 @@ impl Stopping {
             self.meeting.0.wait();
         }
     }
+
+    /// Runs `meanwhile` while the first batch of `work` waits.
+    fn during_batch<T>(&self, work: impl FnOnce() + Send, meanwhile: impl FnOnce() -> T) -> T {
+        self.next_batch.store(true, Ordering::Release);
+        std::thread::scope(|scope| {
+            scope.spawn(work);
+            self.meeting.0.wait();
+            let result = meanwhile();
+            self.meeting.0.wait();
+            result
+        })
+    }
 }
 
 /// Applies a put as the event loop does. `false` if it would have to wait.
@@ -230,25 +243,16 @@ fn a_put_is_applied_while_the_sweep_waits_for_the_state_store_but_not_while_rows
     };
     keys.put("a", "1");
     keys.compact(keys.put("a", "2")).unwrap();
-    let put_during_batch = |work: &(dyn Fn() + Sync), value| {
-        store.next_batch.store(true, Ordering::Release);
-        std::thread::scope(|scope| {
-            scope.spawn(work);
-            store.meeting.0.wait();
-            let is_applied = try_put(&keys, "a", value);
-            store.meeting.0.wait();
-            is_applied
-        })
-    };
     let deletes = || {
         while store.next_batch.load(Ordering::Acquire) {
             assert_eq!(keys.mvcc.compact_step().unwrap(), Sweep::More);
         }
     };
     keys.mvcc.let_log_go().unwrap();
-    assert!(put_during_batch(&deletes, "3"));
+    assert!(store.during_batch(deletes, || try_put(&keys, "a", "3")));
     assert!(!keys.mvcc.needs_log(), "a closing replica stays so");
-    assert!(!put_during_batch(&|| keys.mvcc.write_out().unwrap(), "4"));
+    let writes_rows = || keys.mvcc.write_out().unwrap();
+    assert!(!store.during_batch(writes_rows, || try_put(&keys, "a", "4")));
 
     keys.sweep();
     let reopened = Keys {
@@ -258,4 +262,44 @@ fn a_put_is_applied_while_the_sweep_waits_for_the_state_store_but_not_while_rows
         assert_eq!(show(&keys.range(&Range::of(all())).unwrap().kvs), ["a=3@2/4/3"]);
         assert_eq!(keys.mvcc.size().unwrap().revisions, 2);
     }
+}
+
+#[test]
+fn a_start_finds_the_puts_that_were_applied_while_chunks_of_the_index_were_written() {
+    let store = Stopping::default();
+    let open = || Keys {
+        mvcc: Mvcc::open(store.clone(), G).unwrap(),
+    };
+    let keys = open();
+    for number in 0..40 {
+        keys.put(&format!("key-{number:02}"), "before");
+    }
+    let step = || {
+        keys.mvcc
+            .compact_step_with(IndexSaving::Often, StepLength::Short)
+            .unwrap()
+    };
+    let writes_a_chunk = || {
+        while store.next_batch.load(Ordering::Acquire) {
+            assert_eq!(step(), Sweep::More);
+        }
+    };
+    // The chunks have passed the first two of these keys, and have not come to the others.
+    let changed = ["key-00", "a new first key", "key-39", "the new last key"];
+    for key in changed {
+        assert!(
+            store.during_batch(writes_a_chunk, || try_put(&keys, key, "meanwhile")),
+            "{key}"
+        );
+    }
+    while step() == Sweep::More {}
+
+    let reopened = open();
+    for key in changed {
+        assert_eq!(reopened.get(key).unwrap().value, "meanwhile", "{key}");
+    }
+    assert_eq!(reopened.mvcc.rows_size().revisions, 44);
+    assert_that_a_scan_finds_the_same(&store);
+    let without_rows = Mvcc::open(copy(&store, |key| kind(key) != Some(b'R')), G).unwrap();
+    assert!(without_rows.rows_size().keys >= 40, "a start loads the saved index");
 }
