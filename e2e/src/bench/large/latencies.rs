@@ -53,9 +53,10 @@ impl<T> Phases<T> {
 }
 
 impl Phases<Latency> {
-    /// p99 during the compaction, divided by that before it.
+    /// p99 during the compaction, divided by the lower one of those before and after it. So a bad time of the machine in one of
+    /// them does not make the compaction look harmless.
     pub(super) fn slower(&self) -> f64 {
-        self.meanwhile.p99_ms / self.before.p99_ms
+        self.meanwhile.p99_ms / self.before.p99_ms.min(self.after.p99_ms)
     }
 }
 
@@ -168,9 +169,17 @@ mod tests {
 
     #[test]
     fn slow_puts_without_steal_count_against_the_member() {
-        let puts = run(&[(250, 0), (250, 0), (1_000, 0)], 5, 15);
+        let puts = run(&[(250, 0), (250, 0), (1_000, 0), (250, 0)], 5, 15);
         assert_eq!(puts.with_little_steal, puts.all);
         assert_eq!(puts.with_little_steal.slower(), 4.0);
+    }
+
+    #[test]
+    fn a_slow_phase_without_a_compaction_does_not_lower_the_ratio() {
+        for [before, after] in [[9_000, 250], [250, 9_000]] {
+            let puts = run(&[(before, 0), (750, 0), (after, 0)], 5, 10);
+            assert_eq!(puts.all.slower(), 3.0, "{before} {after}");
+        }
     }
 
     #[test]

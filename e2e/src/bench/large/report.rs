@@ -107,7 +107,7 @@ impl Report {
                 reached: ours.restart_seconds < RESTART_SECONDS_MAX,
             });
             goals.push(Goal {
-                what: "p99 of puts during the compaction is at most twice that before it",
+                what: "p99 of puts during the compaction is at most twice that without it",
                 reached: ours.is_halved && ours.puts.all.slower() <= SLOWER_MAX,
             });
             goals.extend(of(System::Etcd).map(|etcd| Goal {
@@ -146,12 +146,14 @@ impl Report {
         row("  p99 of puts before / during / after, ms", &|line| {
             p99(line.puts.all, 1)
         });
-        row("    ratio", &|line| ratio(line.puts.all, 1));
+        row("    ratio to the lower one", &|line| ratio(line.puts.all, 1));
         row(
             &format!("  the same with under {LITTLE_STEAL_PERCENT} % of steal"),
             &|line| p99(line.puts.with_little_steal, SELECTED_MIN),
         );
-        row("    ratio", &|line| ratio(line.puts.with_little_steal, SELECTED_MIN));
+        row("    ratio to the lower one", &|line| {
+            ratio(line.puts.with_little_steal, SELECTED_MIN)
+        });
         row("    percent of the puts", &|line| {
             let selected = line.puts.with_little_steal.in_order();
             let both = selected.into_iter().zip(line.puts.all.in_order());
@@ -179,9 +181,9 @@ fn p99(puts: Phases<Latency>, least: usize) -> String {
     puts.in_order().map(figure).join(" / ")
 }
 
-/// [`Phases::slower`], if both of its phases have so many puts.
+/// [`Phases::slower`], if all phases have so many puts.
 fn ratio(puts: Phases<Latency>, least: usize) -> String {
-    if puts.before.count.min(puts.meanwhile.count) < least {
+    if puts.in_order().iter().any(|puts| puts.count < least) {
         return "too few puts".to_owned();
     }
     times(puts.slower())
@@ -277,9 +279,9 @@ pub(super) mod tests {
         let from = rows.iter().position(|row| row.contains("p99 of puts")).unwrap();
         let expected = [
             "  p99 of puts before / during / after, ms|2.0 / 30.0 / 2.0",
-            "    ratio|15.00x",
+            "    ratio to the lower one|15.00x",
             "  the same with under 1 % of steal|2.0 / - / 2.0",
-            "    ratio|too few puts",
+            "    ratio to the lower one|too few puts",
             "    percent of the puts|100 / 9 / 100",
         ];
         assert_eq!(rows[from..from + 5], expected);
@@ -289,7 +291,10 @@ pub(super) mod tests {
     fn each_system_has_a_column() {
         let both = System::BOTH.map(|system| line(system, 1.0, 3.0, 7.0));
         let rows = rows(&report(both.into()).table());
-        assert!(rows.contains(&"    ratio|1.50x|1.50x".to_owned()), "{rows:?}");
+        assert!(
+            rows.contains(&"    ratio to the lower one|1.50x|1.50x".to_owned()),
+            "{rows:?}"
+        );
         assert!(rows.contains(&"restart of a killed member, s|7.0|7.0".to_owned()));
     }
 }
