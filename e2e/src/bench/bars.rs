@@ -64,12 +64,13 @@ pub(super) fn row(out: &mut String, top: f64, [name, remark]: [&str; 2], bars: &
         );
     }
     if let [first, second] = bars {
+        let ratio = second.value / first.value;
+        let decimals = if ratio < 0.1 { 2 } else { 1 };
         let _ = writeln!(
             out,
-            r#"<text x="{x}" y="{y}" font-weight="600" text-anchor="end">{ratio:.1}x</text>"#,
+            r#"<text x="{x}" y="{y}" font-weight="600" text-anchor="end">{ratio:.decimals$}x</text>"#,
             x = WIDTH - 12.0,
             y = top + 26.0,
-            ratio = second.value / first.value,
         );
     }
 }

@@ -69,6 +69,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_small_ratio_is_not_drawn_as_zero() {
+        let both = vec![
+            line(System::Etcd, 1.0, 300.0, 7.0),
+            line(System::Althing, 1.0, 12.0, 7.0),
+        ];
+        assert!(svg(&report(both)).contains(">0.04x<"));
+    }
+
+    #[test]
     fn a_ratio_is_drawn_only_if_etcd_was_measured() {
         let (etcd, ours) = (
             line(System::Etcd, 200.0, 3.0, 7.0),
