@@ -173,7 +173,7 @@ pub fn scan(options: &Options) -> Result<Report> {
                 .iter()
                 .any(|ends| (ends[0] + SETTLING..ends[1]).contains(&put.at))
         };
-        Latency::of(puts.iter().filter(counts).map(|put| put.took))
+        Latency::of_puts(puts.iter().filter(counts))
     };
     Ok(Report {
         place,

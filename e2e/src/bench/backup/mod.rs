@@ -189,7 +189,7 @@ fn put(addresses: &[String], puts: &Puts<'_>, stop: impl Future<Output = ()>) ->
         let seconds = (clock.now() - begun).as_secs_f64();
         Ok(Writes {
             per_second: answered.len() as f64 / seconds,
-            latency: Latency::of(answered.iter().map(|put| put.took)),
+            latency: Latency::of_puts(&answered),
         })
     })
 }

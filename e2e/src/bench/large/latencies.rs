@@ -96,22 +96,18 @@ impl Latencies {
         };
         let has_little_steal = |put: &&Put| steal(readings, put, put) < LITTLE_STEAL_PERCENT;
         Self {
-            all: phases.map(latency),
-            with_little_steal: phases.map(|puts| latency(puts.iter().filter(has_little_steal))),
+            all: phases.map(Latency::of_puts),
+            with_little_steal: phases.map(|puts| Latency::of_puts(puts.iter().filter(has_little_steal))),
             minutes: phases.map(|puts| minutes(puts, readings)),
         }
     }
-}
-
-fn latency<'a>(puts: impl IntoIterator<Item = &'a Put>) -> Latency {
-    Latency::of(puts.into_iter().map(|put| put.took))
 }
 
 fn minutes(puts: &[Put], readings: &[Reading]) -> Vec<Minute> {
     let minute = |put: &Put| (put.at - puts[0].at).as_secs() / 60;
     let minutes = puts.chunk_by(|one, next| minute(one) == minute(next));
     let figures = |puts: &[Put]| Minute {
-        p99_ms: latency(puts).p99_ms,
+        p99_ms: Latency::of_puts(puts).p99_ms,
         steal_percent: steal(readings, &puts[0], &puts[puts.len() - 1]),
     };
     minutes.map(figures).collect()

@@ -220,14 +220,13 @@ impl Expiry {
             .map(|deletion| deletion.at.saturating_sub(expiry(deletion)));
         let early = expired.deleted.iter().filter(|deletion| deletion.at < expiry(deletion));
         let (before, meanwhile): (Vec<Put>, Vec<Put>) = puts.done.iter().partition(|put| put.at < expired.end);
-        let latency = |puts: &[Put]| Latency::of(puts.iter().map(|put| put.took));
         Self {
             all_gone_seconds: recovery(left == 0, last_gone),
             delays: Latency::of(delays),
             early: early.count(),
             left,
-            puts_before: latency(&before),
-            puts_meanwhile: latency(&meanwhile),
+            puts_before: Latency::of_puts(&before),
+            puts_meanwhile: Latency::of_puts(&meanwhile),
             puts_failed: puts.failed.len(),
             puts_answered_seconds: recovery(!puts.fail_at(expired.observed), puts.failed.iter().max().copied()),
         }

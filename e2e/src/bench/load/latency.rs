@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::Put;
+
 /// Latencies in milliseconds; all 0 without samples.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -19,6 +21,11 @@ pub struct Latency {
 }
 
 impl Latency {
+    /// Of the time that each put took.
+    pub(in crate::bench) fn of_puts<'a>(puts: impl IntoIterator<Item = &'a Put>) -> Self {
+        Self::of(puts.into_iter().map(|put| put.took))
+    }
+
     /// Sorts the samples and takes the figures from them.
     pub fn of(samples: impl IntoIterator<Item = Duration>) -> Self {
         let mut sorted: Vec<Duration> = samples.into_iter().collect();

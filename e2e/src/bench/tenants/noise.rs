@@ -83,7 +83,7 @@ fn put_quietly(tenants: &[Vec<String>], clock: Clock, rate: u32, window: &Range<
     let answered = load::runtime()?.block_on(try_join_all(all));
     let answered = answered.map_err(failed("puts of a tenant within its limits"))?;
     let measured = answered.iter().flatten().filter(|put| window.contains(&put.at));
-    Ok(Latency::of(measured.map(|put| put.took)))
+    Ok(Latency::of_puts(measured))
 }
 
 async fn put_until(

@@ -163,7 +163,7 @@ impl Run<'_> {
         let delays = self.watching.delays(answered.len())?;
         Ok(Window {
             seconds,
-            puts: Latency::of(answered.iter().map(|put| put.took)),
+            puts: Latency::of_puts(&answered),
             delays: Latency::of(delays),
             cpu: after.members - before.members,
             own_cpu: after.own - before.own,
