@@ -12,6 +12,18 @@ use std::path::{Path, PathBuf};
 
 /// Block size for filling new segments with zeros, and for finding the dirty parts of a tail.
 const BLOCK_BYTES: usize = 64 << 10;
+/// The page of the kernel's cache, and the block of most file systems.
+const PAGE_BYTES: u64 = 4 << 10;
+
+/// Up to where a batch at these offsets is written, with zeros behind it: to the end of its last page, if it is the first batch
+/// there. Before the kernel changes a part of a page that its cache lacks, it reads the page from the disk, and a put would wait for that.
+pub(crate) fn padded_end(batch: Range<u64>, segment_bytes: u64) -> u64 {
+    if batch.end > batch.start.next_multiple_of(PAGE_BYTES) {
+        batch.end.next_multiple_of(PAGE_BYTES).min(segment_bytes)
+    } else {
+        batch.end
+    }
+}
 
 pub(crate) fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> WalError {
     let path = path.to_owned();
@@ -185,6 +197,20 @@ mod tests {
 
         fn sync_data(&mut self) -> io::Result<()> {
             Ok(())
+        }
+    }
+
+    #[test]
+    fn the_first_batch_in_a_page_fills_it_and_none_makes_the_segment_longer() {
+        for (batch, end) in [
+            (64..200, 200),
+            (200..4_096, 4_096),
+            (4_000..4_104, 8_192),
+            (4_096..4_200, 8_192),
+            (4_200..4_400, 4_400),
+            (64..8_200, 10_000),
+        ] {
+            assert_eq!(padded_end(batch.clone(), 10_000), end, "{batch:?}");
         }
     }
 

@@ -15,7 +15,8 @@ use crate::error::WalError;
 use crate::record::{BATCH_END_BYTES, Record, SEGMENT_HEADER_BYTES, SegmentHeader, encode_record, entry_record_len};
 use crate::recover::{RecordLocation, Recovered, Replay, Run, Segment, Tail, compact_runs, extend_runs, truncate_runs};
 use crate::segment::{
-    Filling, create_segment, io_error, parse_segment_name, read_header, read_segment, segment_name, settle_tail,
+    Filling, create_segment, io_error, padded_end, parse_segment_name, read_header, read_segment, segment_name,
+    settle_tail,
 };
 use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, Index, LogPosition};
@@ -536,6 +537,9 @@ impl Wal {
         );
         let end = self.offset + self.batch.len() as u64;
         assert!(end <= self.active_bytes(), "invariant: a batch ends inside its segment");
+        let padded = padded_end(self.offset..end, self.active_bytes()) - self.offset;
+        self.batch
+            .resize(usize::try_from(padded).expect("invariant: at most a segment"), 0);
         let path = self.dir.join(segment_name(self.active_segment()));
         self.active
             .write_all_at(&self.batch, self.offset)

@@ -149,10 +149,10 @@ impl History {
 }
 
 /// Runs the steps until the power fails after `fail_after` operations, then checks what is left.
-fn run(steps: &[Step], seed: u64, fail_after: u64) -> Result<(), TestCaseError> {
+fn run(steps: &[Step], options: Options, seed: u64, fail_after: u64) -> Result<(), TestCaseError> {
     let disk = SimDisk::new(seed);
     let dir = Path::new("/wal");
-    let open = || Wal::open(Arc::new(disk.clone()), dir, OPTIONS);
+    let open = || Wal::open(Arc::new(disk.clone()), dir, options);
     let mut history = History {
         states: vec![Model::new()],
         term: 0,
@@ -247,7 +247,12 @@ proptest! {
 
     #[test]
     fn everything_synced_is_there_and_nothing_after_a_hole_is(steps in steps(), seed in any::<u64>(), fail_after in 0..400u64) {
-        run(&steps, seed, fail_after)?;
+        run(&steps, OPTIONS, seed, fail_after)?;
+    }
+
+    #[test]
+    fn the_same_holds_where_batches_fill_their_pages_with_zeros(steps in steps(), seed in any::<u64>(), fail_after in 0..400u64) {
+        run(&steps, Options { segment_bytes: 10_000 }, seed, fail_after)?;
     }
 
     #[test]

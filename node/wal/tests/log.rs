@@ -479,3 +479,17 @@ fn a_replaced_tail_does_not_keep_its_segments_alive() {
     let (_, recovered) = open(&disk);
     assert_eq!(recovered.groups[&other].entries, entries(2, 2..=2));
 }
+
+#[test]
+fn a_batch_that_begins_a_page_writes_all_of_it_and_nothing_of_the_next_one() {
+    let disk = SimDisk::new(1);
+    let options = Options { segment_bytes: 16_384 };
+    let (mut wal, _) = Wal::open(Arc::new(disk.clone()), Path::new(DIR), options).unwrap();
+    let path = Path::new(DIR).join(&segments(&disk)[0]);
+    assert!(disk.flip_bit(&path, 8_191, 0) && disk.flip_bit(&path, 8_192, 0));
+    commit(&mut wal, vec![entry(1, 1, &"v".repeat(4_096))]);
+    let mut around_the_end = [9; 2];
+    let file = disk.open(&path, false).unwrap();
+    file.read_exact_at(&mut around_the_end, 8_191).unwrap();
+    assert_eq!(around_the_end, [0, 1]);
+}
