@@ -12,8 +12,8 @@ use crate::error::Result;
 use crate::image::{Image, Start};
 use crate::progress::Step;
 
-const COREDNS: &str = include_str!("../../cluster/manifests/coredns.yaml");
-const STORAGE: &str = include_str!("../../cluster/manifests/storage.yaml");
+const COREDNS: &str = include_str!("../../../cluster/manifests/coredns.yaml");
+const STORAGE: &str = include_str!("../../../cluster/manifests/storage.yaml");
 
 /// Time limit until nodes and DNS are ready. They need about 20 s on an idle machine with two cores.
 const READY_LIMIT: Duration = Duration::from_secs(240);
