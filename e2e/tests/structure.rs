@@ -11,7 +11,7 @@ use althing_e2e::paths::checkout;
 use serde_json::Value;
 
 /// For each crate, the crates of ours that its shipped code uses. A new arrow needs a reason first. ARCHITECTURE.md has the same list.
-const ARROWS: [(&str, &[&str]); 25] = [
+const ARROWS: [(&str, &[&str]); 26] = [
     ("althing-crds", &["althing-admin"]),
     ("althing-raft", &[]),
     ("althing-admin", &[]),
@@ -20,9 +20,10 @@ const ARROWS: [(&str, &[&str]); 25] = [
     ("althing-fsync", &[]),
     ("althing-bolt", &[]),
     ("althing-wal", &["althing-raft"]),
-    ("althing-store", &["althing-raft", "althing-slots", "althing-fsync"]),
+    ("althing-kv", &["althing-raft", "althing-slots"]),
+    ("althing-store", &["althing-raft", "althing-kv", "althing-fsync"]),
     ("althing-shard", &["althing-raft", "althing-wal", "althing-store"]),
-    ("althing-auth", &["althing-store"]),
+    ("althing-auth", &["althing-kv"]),
     (
         "althing-routing",
         &[
@@ -37,11 +38,11 @@ const ARROWS: [(&str, &[&str]); 25] = [
     // Reads as a client of etcd, and writes as a client of the admin API.
     (
         "althing-backup",
-        &["althing-bolt", "althing-store", "althing-proto", "althing-admin"],
+        &["althing-bolt", "althing-kv", "althing-proto", "althing-admin"],
     ),
     (
         "althing-api",
-        &["althing-bolt", "althing-store", "althing-auth", "althing-proto"],
+        &["althing-bolt", "althing-kv", "althing-auth", "althing-proto"],
     ),
     (
         "althing-node",
@@ -145,7 +146,8 @@ fn each_feature_in_the_comparison_with_other_operators_names_a_test_that_exists(
 }
 
 /// Crates that decide: they may not depend on crates that do IO, read clocks or draw random numbers.
-const PURE: [&str; 11] = [
+const PURE: [&str; 12] = [
+    "althing-kv",
     "althing-bolt",
     "althing-raft",
     "althing-slots",

@@ -22,7 +22,7 @@ use crate::lease_checks::LeaseChecks;
 use crate::logins::{LoginSettings, Logins};
 use crate::pb::metadata::RETAINED;
 use althing_auth::{AccessError, Identity, Request as Asked, leases_of};
-use althing_store::ops::{Command, LeaseId, OpResult, Range, RangeResult, Txn};
+use althing_kv::ops::{Command, LeaseId, OpResult, Range, RangeResult, Txn};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderName};

@@ -5,8 +5,8 @@
 
 use crate::keyspace::{AuthError, KeyspaceError};
 use crate::services::WATCHES_MAX;
-use althing_store::AccessError;
-use althing_store::ops::OpError;
+use althing_kv::AccessError;
+use althing_kv::ops::OpError;
 use tonic::{Code, Status};
 
 /// Why a request is invalid, found before it reaches the keyspace.

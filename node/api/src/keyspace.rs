@@ -1,9 +1,9 @@
 //! What the gRPC services need from a keyspace, without wire formats or consensus.
 
 pub use althing_auth::{AuthCommand, AuthError, AuthState, Identity, ROOT};
-use althing_store::ops::{Command, KeyRange, LeaseId, OpResult, Range, RangeResult, Revision, Txn};
-use althing_store::watch::{WatchId, WatchSpec, WatchUpdate};
-pub use althing_store::{HashQuery, HistoryHash, KeyspaceError};
+use althing_kv::ops::{Command, KeyRange, LeaseId, OpResult, Range, RangeResult, Revision, Txn};
+use althing_kv::watch::{WatchId, WatchSpec, WatchUpdate};
+pub use althing_kv::{HashQuery, HistoryHash, KeyspaceError};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::fs::File;

@@ -3,7 +3,7 @@
 
 use crate::keyspace::KeyspaceError;
 use althing_auth::Identity;
-use althing_store::ops::LeaseId;
+use althing_kv::ops::LeaseId;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Mutex;
 

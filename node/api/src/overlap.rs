@@ -10,7 +10,7 @@
 //! of many small operations cannot occupy a core.
 
 use crate::errors::RequestError;
-use althing_store::ops::{KeyRange, Op, Txn};
+use althing_kv::ops::{KeyRange, Op, Txn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 

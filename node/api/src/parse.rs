@@ -7,10 +7,10 @@ use crate::errors::{RequestError, WatchRefusal};
 use crate::keyspace::Consistency;
 use crate::overlap;
 use crate::pb::etcdserverpb as pb;
-use althing_store::ops::{
+use althing_kv::ops::{
     Compare, CompareOp, CompareTarget, Delete, KeyRange, Op, Put, Range, Revision, SortOrder, SortTarget, Txn,
 };
-use althing_store::watch::WatchSpec;
+use althing_kv::watch::WatchSpec;
 use bytes::Bytes;
 use tonic::Status;
 

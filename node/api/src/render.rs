@@ -4,8 +4,8 @@
 use crate::keyspace::{Alarm, Header, MemberEntry, Status};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::mvccpb;
-use althing_store::ops::{KeyValue, OpResult, RangeResult, Revision};
-use althing_store::watch::Event;
+use althing_kv::ops::{KeyValue, OpResult, RangeResult, Revision};
+use althing_kv::watch::Event;
 
 /// The header of a top-level answer.
 #[must_use]

@@ -1,6 +1,6 @@
 //! Which keys permissions cover.
 
-use althing_store::ops::KeyRange;
+use althing_kv::ops::KeyRange;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 //!
 //! Contract: [`AuthState`] has everything that is replicated. An [`AuthCommand`] becomes the next state, or one of
 //! etcd's errors; [`AuthState::difference`] says which rows to write for it. [`AuthState::may`] decides whether a user
-//! may make a request. It is given key ranges in their parsed form ([`althing_store::ops::KeyRange`]) only, so no check
+//! may make a request. It is given key ranges in their parsed form ([`althing_kv::ops::KeyRange`]) only, so no check
 //! can take the wire's `range_end` of one zero byte for a key.
 //!
 //! What it is not: it has no clock and no random numbers, it does not hash passwords, and it does not replicate. The
@@ -19,7 +19,7 @@ mod state;
 #[cfg(not(target_family = "wasm"))]
 mod token;
 
-pub use althing_store::AccessError;
+pub use althing_kv::AccessError;
 pub use change::{AuthCommand, AuthError};
 pub use covered::{Access, Grant, PermittedKeys};
 pub use guesses::{GUESSES_MAX, Guesser, Guesses};

@@ -2,8 +2,8 @@
 
 use crate::covered::Access;
 use crate::state::{AuthState, Permits};
-use althing_store::AccessError;
-use althing_store::ops::{Command, Delete, KeyRange, LeaseId, Op, Put, Txn};
+use althing_kv::AccessError;
+use althing_kv::ops::{Command, Delete, KeyRange, LeaseId, Op, Put, Txn};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -145,7 +145,7 @@ impl Permits {
 mod tests {
     use super::*;
     use crate::{AuthCommand, Grant, PermittedKeys, ROOT};
-    use althing_store::ops::{Compare, CompareOp, CompareTarget, Range, Revision};
+    use althing_kv::ops::{Compare, CompareOp, CompareTarget, Range, Revision};
     use proptest::prelude::*;
 
     const KEYS: [&[u8]; 4] = [b"a", b"b", b"c", b"d"];

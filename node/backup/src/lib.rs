@@ -41,8 +41,8 @@ pub mod tls;
 mod users;
 pub mod work;
 
-pub use althing_store::load::{BATCH_BYTES, Change, LeaseRow, LoadBatch};
-pub use althing_store::ops::{KeyValue as Row, LeaseId, Revision};
+pub use althing_kv::load::{BATCH_BYTES, Change, LeaseRow, LoadBatch};
+pub use althing_kv::ops::{KeyValue as Row, LeaseId, Revision};
 pub use error::BackupError;
 pub use source::Source;
 pub use target::Target;

@@ -15,7 +15,7 @@
 //! Little-endian. Lengths are checked against the remaining bytes before anything is sliced or reserved.
 
 use crate::codec::shard::{decode_decision, decode_txn_id, encode_decision, encode_txn_id};
-use crate::codec::{CodecError, Reader, TXN_DEPTH_MAX, put_bytes, put_len};
+use crate::codec::{CodecError, Reader, TXN_DEPTH_MAX, put_key_value, put_len, take_key_value};
 use crate::mvcc::CommandResult;
 use crate::ops::{KeyValue, OpError, OpResult, RangeResult, Revision, ShardResult, Verdict};
 use althing_raft::ids::{GroupId, Index, LogPosition, Term};
@@ -66,26 +66,6 @@ pub fn decode_answer(bytes: Bytes) -> Result<CommandResult, CodecError> {
     };
     reader.finish("answer")?;
     Ok(CommandResult { revision, result })
-}
-
-pub(crate) fn put_key_value(kv: &KeyValue, out: &mut impl BufMut) {
-    put_bytes(&kv.key, out);
-    out.put_i64_le(kv.create_revision.0);
-    out.put_i64_le(kv.mod_revision.0);
-    out.put_i64_le(kv.version);
-    put_bytes(&kv.value, out);
-    out.put_i64_le(kv.lease);
-}
-
-pub(crate) fn take_key_value(reader: &mut Reader) -> Result<KeyValue, CodecError> {
-    Ok(KeyValue {
-        key: reader.bytes("key")?,
-        create_revision: Revision(reader.i64("create revision")?),
-        mod_revision: Revision(reader.i64("mod revision")?),
-        version: reader.i64("version")?,
-        value: reader.bytes("value")?,
-        lease: reader.i64("lease")?,
-    })
 }
 
 fn put_key_values(kvs: &[KeyValue], out: &mut BytesMut) {

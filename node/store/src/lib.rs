@@ -18,7 +18,6 @@
 //!
 
 mod error;
-mod keyspace;
 mod mem;
 mod mvcc;
 mod pack;
@@ -28,19 +27,15 @@ mod state;
 pub mod answer;
 pub mod codec;
 pub mod footprint;
-pub mod load;
-pub mod ops;
-pub mod partition;
 pub mod snapshot;
-pub mod watch;
 
+pub use althing_kv::{AccessError, HashQuery, HistoryHash, KeyspaceError, load, ops, partition, watch};
 pub use error::StoreError;
-pub use keyspace::{AccessError, KeyspaceError};
 pub use mem::MemStore;
 pub use mvcc::{
-    ApplyItem, CHILD_BIRTH, ChangeQuery, Changes, ChangesEnd, Claim, CommandResult, HashQuery, HistoryHash,
-    HistoryHold, IndexSaving, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StoreSize, Sweep, Weighed,
-    Weighing, compare_holds, finish_range, groups, tidy,
+    ApplyItem, CHILD_BIRTH, ChangeQuery, Changes, ChangesEnd, Claim, CommandResult, HistoryHold, IndexSaving,
+    LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StoreSize, Sweep, Weighed, Weighing, compare_holds,
+    finish_range, groups, tidy,
 };
 pub use sled_store::{
     BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, SledOptions, SledStore, Work,

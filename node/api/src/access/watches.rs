@@ -3,8 +3,8 @@
 use super::Client;
 use crate::keyspace::{AuthState, Consistency, KeyspaceError, WatchStream};
 use althing_auth::Request as Asked;
-use althing_store::ops::KeyRange;
-use althing_store::watch::{WatchEnd, WatchId, WatchSpec, WatchUpdate};
+use althing_kv::ops::KeyRange;
+use althing_kv::watch::{WatchEnd, WatchId, WatchSpec, WatchUpdate};
 use async_trait::async_trait;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use crate::errors::status_of;
 use crate::keyspace::{Consistency, Header, Keyspace, KeyspaceError};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
-use althing_store::ops::{KeyRange, Range, RangeResult, Revision};
+use althing_kv::ops::{KeyRange, Range, RangeResult, Revision};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;

@@ -7,12 +7,12 @@ use crate::errors::{RequestError, mismatched, status_of};
 use crate::keyspace::{Consistency, Header, Keyspace, KeyspaceError, WatchStream};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
-use althing_store::codec::encode_command;
-use althing_store::ops::{
+use althing_kv::codec::encode_command;
+use althing_kv::ops::{
     Command, Compare, CompareOp, CompareTarget, Delete, KeyRange, KeyValue, LeaseId, Op, OpError, OpResult, Put, Range,
     Revision, SortOrder, SortTarget, Txn,
 };
-use althing_store::watch::{WatchEnd, WatchId, WatchSpec, WatchUpdate};
+use althing_kv::watch::{WatchEnd, WatchId, WatchSpec, WatchUpdate};
 use bytes::Bytes;
 use std::sync::Arc;
 use tokio::runtime::Handle;

@@ -9,7 +9,7 @@ use crate::pb::etcdserverpb as pb;
 use crate::server::Limits;
 use crate::{parse, render};
 use althing_auth::Request as Asked;
-use althing_store::ops::{Command, OpResult, Revision};
+use althing_kv::ops::{Command, OpResult, Revision};
 use prost::Message;
 use tonic::{Request, Response, Status};
 

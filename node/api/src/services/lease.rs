@@ -7,7 +7,7 @@ use crate::errors::{status_of, ttl_too_large};
 use crate::keyspace::Keyspace;
 use crate::pb::etcdserverpb as pb;
 use crate::render;
-use althing_store::ops::LeaseId;
+use althing_kv::ops::LeaseId;
 use futures::StreamExt;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};

@@ -6,7 +6,7 @@ use crate::access::Gate;
 use crate::errors::{RequestError, mismatched};
 use crate::pb::v3lockpb as pb;
 use crate::render;
-use althing_store::ops::{Command, KeyValue, Op, Revision, Txn};
+use althing_kv::ops::{Command, KeyValue, Op, Revision, Txn};
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 

@@ -9,7 +9,7 @@ use crate::pb::etcdserverpb as pb;
 use crate::pb::metadata::KEYSPACE_ID;
 use crate::render;
 use althing_auth::Request as Asked;
-use althing_store::ops::Revision;
+use althing_kv::ops::Revision;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status};
 

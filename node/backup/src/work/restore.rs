@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How far the revision of a restored keyspace is ahead of all that its backups know.
-pub use althing_store::load::REVISION_JUMP;
+pub use althing_kv::load::REVISION_JUMP;
 
 /// Reads the backups of one keyspace.
 pub struct Restore<'a> {

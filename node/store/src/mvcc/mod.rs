@@ -50,7 +50,6 @@ use bytes::Bytes;
 pub use changes::{ChangeQuery, Changes, ChangesEnd};
 pub use claim::{Claim, Need};
 use gc::{Leftover, Search};
-pub use hash::{HashQuery, HistoryHash};
 pub use holds::HistoryHold;
 use holds::Holds;
 pub(crate) use index::Index;

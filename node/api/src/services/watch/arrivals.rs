@@ -1,7 +1,7 @@
 //! New watches on their way into the keyspace. They come in one after another, and wait if the keyspace is at a limit. The
 //! other watches of the stream go on meanwhile.
 
-use althing_store::watch::{WatchId, WatchSpec};
+use althing_kv::watch::{WatchId, WatchSpec};
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -73,7 +73,7 @@ impl Arrivals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use althing_store::ops::KeyRange;
+    use althing_kv::ops::KeyRange;
     use bytes::Bytes;
 
     const SECOND: Duration = Duration::from_secs(1);

@@ -83,7 +83,7 @@ impl KeyRange {
     }
 
     /// The smallest key that may lie in the range.
-    pub(crate) fn start(&self) -> &Bytes {
+    pub fn start(&self) -> &Bytes {
         match self {
             Self::Single(start) | Self::Between(start, _) | Self::From(start) | Self::Part { start, .. } => start,
         }

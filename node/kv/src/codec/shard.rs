@@ -197,12 +197,12 @@ pub(crate) fn decode_span(reader: &mut Reader) -> Result<Span, CodecError> {
 }
 
 /// `count u32 | span*`.
-pub(crate) fn encode_spans(spans: &[Span], out: &mut impl BufMut) {
+pub fn encode_spans(spans: &[Span], out: &mut impl BufMut) {
     put_len(spans.len(), out);
     spans.iter().for_each(|span| encode_span(span, out));
 }
 
-pub(crate) fn decode_spans(reader: &mut Reader) -> Result<Vec<Span>, CodecError> {
+pub fn decode_spans(reader: &mut Reader) -> Result<Vec<Span>, CodecError> {
     let mut spans = Vec::new();
     for _ in 0..reader.u32("spans")? {
         spans.push(decode_span(reader)?);
@@ -211,7 +211,7 @@ pub(crate) fn decode_spans(reader: &mut Reader) -> Result<Vec<Span>, CodecError>
 }
 
 /// `0 | span | epoch`, or `1 | slots u32 | segments option | span | epoch`.
-pub(crate) fn encode_shard_range(shard_range: &ShardRange, out: &mut impl BufMut) {
+pub fn encode_shard_range(shard_range: &ShardRange, out: &mut impl BufMut) {
     match shard_range.partitioning {
         Partitioning::Range => out.put_u8(0),
         Partitioning::Hash { slots, prefix_segments } => {
@@ -230,7 +230,7 @@ pub(crate) fn encode_shard_range(shard_range: &ShardRange, out: &mut impl BufMut
     out.put_u64_le(shard_range.epoch);
 }
 
-pub(crate) fn decode_shard_range(reader: &mut Reader) -> Result<ShardRange, CodecError> {
+pub fn decode_shard_range(reader: &mut Reader) -> Result<ShardRange, CodecError> {
     let partitioning = match reader.u8("partitioning")? {
         0 => Partitioning::Range,
         1 => Partitioning::Hash {
@@ -254,14 +254,14 @@ pub(crate) fn decode_shard_range(reader: &mut Reader) -> Result<ShardRange, Code
     })
 }
 
-pub(crate) fn encode_source(source: RevisionSource, out: &mut impl BufMut) {
+pub fn encode_source(source: RevisionSource, out: &mut impl BufMut) {
     out.put_u8(match source {
         RevisionSource::Dense => 0,
         RevisionSource::Sequenced => 1,
     });
 }
 
-pub(crate) fn decode_source(reader: &mut Reader) -> Result<RevisionSource, CodecError> {
+pub fn decode_source(reader: &mut Reader) -> Result<RevisionSource, CodecError> {
     match reader.u8("source of revisions")? {
         0 => Ok(RevisionSource::Dense),
         1 => Ok(RevisionSource::Sequenced),
@@ -272,13 +272,13 @@ pub(crate) fn decode_source(reader: &mut Reader) -> Result<RevisionSource, Codec
     }
 }
 
-pub(crate) fn encode_txn_id(txn: TxnId, out: &mut impl BufMut) {
+pub fn encode_txn_id(txn: TxnId, out: &mut impl BufMut) {
     for part in [txn.member.0, txn.nonce, txn.number] {
         out.put_u64_le(part);
     }
 }
 
-pub(crate) fn decode_txn_id(reader: &mut Reader) -> Result<TxnId, CodecError> {
+pub fn decode_txn_id(reader: &mut Reader) -> Result<TxnId, CodecError> {
     Ok(TxnId {
         member: MemberId(reader.u64("transaction")?),
         nonce: reader.u64("transaction")?,
@@ -287,7 +287,7 @@ pub(crate) fn decode_txn_id(reader: &mut Reader) -> Result<TxnId, CodecError> {
 }
 
 /// `0` for an abort, or `1 | revision | branches u32 | branch bool ...`.
-pub(crate) fn encode_decision(decision: &Decision, out: &mut impl BufMut) {
+pub fn encode_decision(decision: &Decision, out: &mut impl BufMut) {
     match decision {
         Decision::Abort => out.put_u8(0),
         Decision::Commit { revision, path } => {
@@ -299,7 +299,7 @@ pub(crate) fn encode_decision(decision: &Decision, out: &mut impl BufMut) {
     }
 }
 
-pub(crate) fn decode_decision(reader: &mut Reader) -> Result<Decision, CodecError> {
+pub fn decode_decision(reader: &mut Reader) -> Result<Decision, CodecError> {
     Ok(match reader.u8("decision")? {
         0 => Decision::Abort,
         1 => {
@@ -317,7 +317,7 @@ pub(crate) fn decode_decision(reader: &mut Reader) -> Result<Decision, CodecErro
 }
 
 /// The row of a prepared transaction: `coordinator u64 | floor i64 | part`.
-pub(crate) fn encode_prepared(coordinator: GroupId, floor: i64, part: &crate::ops::Txn) -> Bytes {
+pub fn encode_prepared(coordinator: GroupId, floor: i64, part: &crate::ops::Txn) -> Bytes {
     let mut out = Vec::new();
     out.put_u64_le(coordinator.0);
     out.put_i64_le(floor);
@@ -325,7 +325,7 @@ pub(crate) fn encode_prepared(coordinator: GroupId, floor: i64, part: &crate::op
     out.into()
 }
 
-pub(crate) fn decode_prepared(reader: &mut Reader) -> Result<(GroupId, i64, crate::ops::Txn), CodecError> {
+pub fn decode_prepared(reader: &mut Reader) -> Result<(GroupId, i64, crate::ops::Txn), CodecError> {
     Ok((
         GroupId(reader.u64("group")?),
         reader.i64("revision")?,

@@ -17,8 +17,7 @@
 //! Little-endian, byte strings as `len u32 | bytes`. Backups live for years: a version is never reused, and every later
 //! build reads all earlier ones.
 
-use crate::answer::{put_key_value, take_key_value};
-use crate::codec::{CodecError, Reader, put_bytes, put_len};
+use crate::codec::{CodecError, Reader, put_bytes, put_key_value, put_len, take_key_value};
 use crate::ops::{KeyValue, LeaseId, Revision};
 use bytes::{BufMut, Bytes, BytesMut};
 
