@@ -1,4 +1,4 @@
-# The project's images from source, for builders of containers. docs/install.md has the commands, and says which platforms.
+# The project's images from source, for builders of containers. docs/deploy/install.md has the commands, and says which platforms.
 # `cargo xtask dist` and `cargo xtask images` make the same images without a builder.
 
 # As in rust-toolchain.toml; a test compares the two.

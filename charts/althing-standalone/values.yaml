@@ -1,6 +1,6 @@
-# Most names are those of the chart for etcd that Bitnami published until 2025. docs/standalone-chart.md explains how to move from there.
+# Most names are those of the chart for etcd that Bitnami published until 2025. docs/deploy/standalone-chart.md explains how to move from there.
 
-# The members' image. It is not in a public registry yet; docs/install.md says how to build the images and push them to your own registry.
+# The members' image. It is not in a public registry yet; docs/deploy/install.md says how to build the images and push them to your own registry.
 image:
   registry: ""         # in front of the repository
   repository: localhost/althing-node
@@ -61,7 +61,7 @@ logLevel: info
 # Further variables of the members, as a list of {name, value}: ETCD_* for every flag of etcd, ALTHING_* for Althing's own settings.
 extraEnvVars: []
 
-# `existing` for members that are added or replaced (docs/standalone-chart.md).
+# `existing` for members that are added or replaced (docs/deploy/standalone-chart.md).
 initialClusterState: new
 initialClusterToken: ""   # empty: namespace and name
 

@@ -1,4 +1,4 @@
-# The operator's image. It is not in a public registry yet; docs/install.md says how to build the images and push them to
+# The operator's image. It is not in a public registry yet; docs/deploy/install.md says how to build the images and push them to
 # your own registry.
 image:
   repository: localhost/althing-operator

@@ -10,10 +10,10 @@ import { PAGE, openReader } from './playground-reader.mjs';
 
 /** Runs that must go the same way in the browser and natively: profile, seed, and seconds of faults. */
 const RUNS = [['calm', '0x1', 5], ['swarm', '0x2', 5], ['lease-heavy', '0x3', 5], ['shards', '0x4', 3]];
-/** A mutant, and the promises in docs/simulator.md of which it breaks one first. */
+/** A mutant, and the promises in docs/internals/simulator.md of which it breaks one first. */
 const MUTANT = 'vote-twice';
 const PROMISES = ['one vote per term', 'one leader per term'];
-const DOCS = readFileSync(new URL('../../docs/simulator.md', import.meta.url), 'utf8');
+const DOCS = readFileSync(new URL('../../docs/internals/simulator.md', import.meta.url), 'utf8');
 /** Presses of the Tab key within which every control is reached. */
 const TABS_MAX = 60;
 /** The contrast of text that WCAG asks for at level AA. */
@@ -81,7 +81,7 @@ const CHECKS = {
     }
   },
 
-  async 'a mutant leads to the violation that docs/simulator.md names'(reader) {
+  async 'a mutant leads to the violation that docs/internals/simulator.md names'(reader) {
     await reader.open('free');
     await reader.page.locator('#rule').selectOption(MUTANT);
     await reader.click('#search');
@@ -104,7 +104,7 @@ const CHECKS = {
     await assertSameEnd(reader, native);
   },
 
-  async 'the rule of every scene breaks a promise that docs/simulator.md names'(reader) {
+  async 'the rule of every scene breaks a promise that docs/internals/simulator.md names'(reader) {
     for (const scene of (await reader.scenes()).filter(scene => scene !== 'free')) {
       await reader.open(scene);
       await reader.goTo();

@@ -1,6 +1,6 @@
 # The etcds of two Kubernetes control planes in one cluster of three members. Each tenant has a keyspace with a port, a quota
 # and limits of its own. The Secrets blue-keyspace and green-keyspace have what a kube-apiserver needs: the URL for
-# --etcd-servers, and the files of a certificate. docs/tenants.md says what the tenants share.
+# --etcd-servers, and the files of a certificate. docs/concepts/tenants.md says what the tenants share.
 apiVersion: althing.dev/v1alpha1
 kind: RaftCluster
 metadata:

@@ -2,7 +2,7 @@
 
 /**
  * Violations by words in their text; the first one that fits counts. Each has the promise that is broken, where it can in the words
- * of "What is checked" in docs/simulator.md, and what that means.
+ * of "What is checked" in docs/internals/simulator.md, and what that means.
  */
 const MEANINGS = [
   [/^an assertion failed/, 'no assertion fails', 'The production code itself noticed that something impossible had happened.'],

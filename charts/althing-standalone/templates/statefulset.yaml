@@ -9,9 +9,9 @@
 {{- if $present }}
 {{- $before := int $present.spec.replicas }}
 {{- if gt $before $members }}
-{{- fail (printf "replicaCount cannot go from %d to %d: the members that are left would have no majority. docs/standalone-chart.md says how to copy the keys to another release" $before $members) }}
+{{- fail (printf "replicaCount cannot go from %d to %d: the members that are left would have no majority. docs/deploy/standalone-chart.md says how to copy the keys to another release" $before $members) }}
 {{- else if and (gt $before 0) (lt $before $members) (ne $state "existing") }}
-{{- fail (printf "replicaCount goes from %d to %d: add initialClusterState=existing, so that the new members join the cluster that is there, and then invite them as docs/standalone-chart.md says" $before $members) }}
+{{- fail (printf "replicaCount goes from %d to %d: add initialClusterState=existing, so that the new members join the cluster that is there, and then invite them as docs/deploy/standalone-chart.md says" $before $members) }}
 {{- end }}
 {{- end }}
 {{- $clientScheme := ternary "https" "http" .Values.auth.client.secureTransport }}

@@ -1,4 +1,4 @@
-//! A Kubernetes moves from etcd to Althing and back, by the steps of docs/kubernetes-storage.md, while its clients go on.
+//! A Kubernetes moves from etcd to Althing and back, by the steps of docs/migrate/etcd.md, while its clients go on.
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};

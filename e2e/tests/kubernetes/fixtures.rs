@@ -430,7 +430,7 @@ impl<'a> Cluster<'a> {
     pub(crate) fn load(&self) -> Workload {
         let endpoints = [self.endpoint()];
         // With several shards, the workload has transactions and ranges over some of them. Its checker allows the
-        // differences that docs/sharding.md lists.
+        // differences that docs/concepts/sharding.md lists.
         let plan = if self.shards == 1 {
             Plan::new(endpoints)
         } else {

@@ -1,5 +1,5 @@
 //! The control planes of two Kubernetes clusters keep their state in one cluster, each in a keyspace of its own, as
-//! docs/tenants.md says.
+//! docs/concepts/tenants.md says.
 
 use std::time::Instant;
 

@@ -15,7 +15,7 @@ const ANY_HOST: &str = "--insecure-skip-tls-verify";
 const ALL: [&str; 5] = ["get", "", "--prefix", "--write-out=json", ANY_HOST];
 /// Fewer than a transaction may have.
 const KEYS: usize = 100;
-/// How far revisions go ahead after a restore and after a recovery, as docs/kubernetes-backup.md and docs/lost-quorum.md
+/// How far revisions go ahead after a restore and after a recovery, as docs/operate/kubernetes-backup.md and docs/operate/disaster-recovery.md
 /// promise.
 const JUMP: i64 = 1_000_000_000;
 /// The namespace of the clusters that are saved and restored.

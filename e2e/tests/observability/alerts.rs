@@ -171,7 +171,7 @@ fn every_alert_has_a_run_with_a_real_fault() {
     let alerts: Vec<String> = monitoring().alerts.into_iter().map(|alert| alert.name).collect();
     let mut tried = RUNS.map(|run| run.alert).to_vec();
     tried.dedup();
-    assert_eq!(alerts, tried, "see docs/alerts.md");
+    assert_eq!(alerts, tried, "see docs/operate/alerts.md");
 }
 
 #[test]

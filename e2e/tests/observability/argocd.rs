@@ -1,4 +1,4 @@
-//! The health check for Argo CD in docs/install.md.
+//! The health check for Argo CD in docs/deploy/install.md.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use crate::{debian, read};
 
 /// The check, as Argo CD finds it in its ConfigMap.
 fn check() -> String {
-    let page = read("docs/install.md");
+    let page = read("docs/deploy/install.md");
     let mut blocks = page.split("```yaml\n").filter_map(|rest| rest.split("```").next());
     let block = blocks.find(|block| block.contains("health.lua")).unwrap();
     let settings: Value = serde_saphyr::from_str(block).unwrap();

@@ -88,7 +88,7 @@ pub(crate) const SQL: Scope = Scope {
     name: "sql",
     paths: &[
         "sql",
-        "docs/sql.md",
+        "docs/use/sql.md",
         "deny.toml",
         "e2e/*sql*",
         "operator/cli/src/sql.rs",
@@ -110,7 +110,7 @@ pub(crate) const PLAYGROUND: Scope = Scope {
     name: "playground",
     paths: &[
         "playground",
-        "docs/simulator.md",
+        "docs/internals/simulator.md",
         "Cargo.toml",
         "Cargo.lock",
         "e2e/*browser*",

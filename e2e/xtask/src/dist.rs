@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: makes all files of a release. docs/releasing.md lists them.
+//! `cargo xtask dist`: makes all files of a release. docs/internals/releasing.md lists them.
 //!
 //! The files contain no time but that of the commit, and no folder of the machine that builds them.
 

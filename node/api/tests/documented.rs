@@ -1,4 +1,4 @@
-//! `docs/etcd-api.md` has every call and every field.
+//! `docs/reference/etcd-api.md` has every call and every field.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -41,7 +41,7 @@ fn declared(proto: &str) -> Vec<String> {
 #[test]
 fn every_call_and_every_field_is_documented() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = fs::read_to_string(here.join("../../docs/etcd-api.md")).expect("the page is there");
+    let page = fs::read_to_string(here.join("../../docs/reference/etcd-api.md")).expect("the page is there");
     let (mut documented, mut rows) = (BTreeSet::new(), Vec::new());
     for line in page.lines() {
         documented.extend(quoted(line).map(str::to_owned));
@@ -63,11 +63,11 @@ fn every_call_and_every_field_is_documented() {
         let fields = names.into_iter().filter(|name| !name.ends_with(".header"));
         missing.extend(fields.filter(|name| !documented.contains(name)));
     }
-    assert!(missing.is_empty(), "docs/etcd-api.md lacks {missing:?}");
+    assert!(missing.is_empty(), "docs/reference/etcd-api.md lacks {missing:?}");
     // Calls have dots in their names; what stands beside them is no field.
     rows.retain(|(message, field)| !message.contains('.') && all.contains(message) && !all.contains(field));
     assert!(
         rows.is_empty(),
-        "docs/etcd-api.md has fields that are not there: {rows:?}"
+        "docs/reference/etcd-api.md has fields that are not there: {rows:?}"
     );
 }

@@ -320,8 +320,7 @@ fn list_storm(facts: &Facts<'_>) -> Option<Finding> {
     }
     let title = format!("clients read much at once at {}", listed(&culprits(&evidence)));
     evidence.extend(reads);
-    let next =
-        "find the client that lists everything again and again; limits of its keyspace hold it back (docs/tenants.md)";
+    let next = "find the client that lists everything again and again; limits of its keyspace hold it back (docs/concepts/tenants.md)";
     Some(finding(Cause::ListStorm, score, title, evidence, Vec::new(), next))
 }
 
@@ -359,8 +358,7 @@ fn hot_shard(facts: &Facts<'_>) -> Option<Finding> {
     }
     let title = format!("shard {shard} takes {:.0} % of the commands", 100.0 * its / all);
     let score = 84.0 * strength(&evidence);
-    let next =
-        "`althing get shards` shows its keys; more shards divide them (docs/layouts.md), unless it is a single key";
+    let next = "`althing get shards` shows its keys; more shards divide them (docs/operate/layouts.md), unless it is a single key";
     Some(finding(Cause::HotShard, score, title, evidence, Vec::new(), next))
 }
 
@@ -376,7 +374,8 @@ fn load(facts: &Facts<'_>) -> Option<Finding> {
     let kind = kinds.iter().find(|kind| kind.about().name == first.series)?;
     let title = format!("clients send many more {}", kind.about().title);
     let score = 80.0 * strength(&evidence);
-    let next = "`althing top NAME` shows which members serve them; a keyspace can have limits (docs/tenants.md)";
+    let next =
+        "`althing top NAME` shows which members serve them; a keyspace can have limits (docs/concepts/tenants.md)";
     Some(finding(Cause::Load, score, title, evidence, Vec::new(), next))
 }
 
@@ -436,6 +435,6 @@ pub(crate) fn maintenance(facts: &Facts<'_>, is_explained: bool) -> Option<Findi
     }
     let title = "requests took longer during compactions or other upkeep".to_owned();
     let score = 60.0 * strength(&evidence);
-    let next = "docs/scheduler.md for operations on shards, docs/clients.md#automatic-compaction for compactions";
+    let next = "docs/internals/scheduler.md for operations on shards, docs/operate/maintenance.md#automatic-compaction for compactions";
     Some(finding(Cause::Maintenance, score, title, evidence, events, next))
 }

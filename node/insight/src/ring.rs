@@ -24,7 +24,7 @@ const TEXT_MAX: usize = 240;
 /// Bytes that a full ring takes: about 0.7 MB.
 pub const BYTES_MAX: usize =
     2 * SLOTS * size_of::<Sample>() + EVENTS_MAX * (size_of::<(u64, HistoryEvent)>() + 2 * TEXT_MAX);
-/// What docs/why.md promises.
+/// What docs/operate/why.md promises.
 const _: () = assert!(BYTES_MAX < 1 << 20);
 
 /// A value for each series, as far as it is known.

@@ -4,7 +4,7 @@
 //! [`Raft::step`] takes an [`io::Input`] and the time, and returns an [`io::Output`]: what to write, send, apply and
 //! answer. It reads no clock, draws no randomness of its own and does no IO, so the same source runs in production, in
 //! the simulator and in a browser. The behavioural reference is etcd's raft; the papers are Ongaro and Ousterhout's "In
-//! Search of an Understandable Consensus Algorithm" and Ongaro's thesis. `docs/pitfalls.md` lists the known mistakes
+//! Search of an Understandable Consensus Algorithm" and Ongaro's thesis. `docs/internals/pitfalls.md` lists the known mistakes
 //! (P1, P2, ...) that comments refer to.
 //!
 //! # Duties of the caller

@@ -1,4 +1,4 @@
-//! Read leases: scenarios for the rules of the protocol and for the pitfalls (P and D) of `docs/pitfalls.md`.
+//! Read leases: scenarios for the rules of the protocol and for the pitfalls (P and D) of `docs/internals/pitfalls.md`.
 
 use crate::support::{self, ELECTION, HEARTBEAT, Net, command, id};
 use althing_raft::entry::ConfigStep;

@@ -1,4 +1,4 @@
-//! Scenarios for the pitfalls of `docs/pitfalls.md` that concern the core, by topic. That list also names the tests of
+//! Scenarios for the pitfalls of `docs/internals/pitfalls.md` that concern the core, by topic. That list also names the tests of
 //! the other pitfalls.
 //!
 //! | pitfalls | where |

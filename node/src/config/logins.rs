@@ -1,4 +1,4 @@
-//! How clients log in: tokens and the hashes of passwords. docs/security.md explains it.
+//! How clients log in: tokens and the hashes of passwords. docs/operate/auth.md explains it.
 
 use super::Reader;
 use althing_api::jwt::{Jwt, SIGN_METHODS};

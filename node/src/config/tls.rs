@@ -1,4 +1,4 @@
-//! The settings of TLS: which files, versions and cipher suites. `net/tls` reads the files; docs/security.md explains all of it.
+//! The settings of TLS: which files, versions and cipher suites. `net/tls` reads the files; docs/operate/tls.md explains all of it.
 
 use super::Reader;
 use super::listen_address::ListenAddress;

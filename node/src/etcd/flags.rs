@@ -1,4 +1,4 @@
-//! Every flag of etcd 3.7, and what becomes of it here. `docs/swap-etcd.md` has the same table.
+//! Every flag of etcd 3.7, and what becomes of it here. `docs/reference/etcd-flags.md` has the same table.
 
 /// What becomes of a flag.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -341,7 +341,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "force-new-cluster",
         "false",
         "after a lost quorum, one survivor can go on through its admin port (`ALTHING_ADMIN_ADDR`), \
-         as docs/lost-quorum.md describes",
+         as docs/operate/disaster-recovery.md describes",
     )),
     switch(no("unsafe-no-fsync", "false", "what is acknowledged is on the disk")),
     // Not in the help.
@@ -376,7 +376,7 @@ pub(super) const GATES: &[Gate] = &[
     (
         "InitialCorruptCheck",
         false,
-        Ok("every start checks what the volume holds"),
+        Ok("a start neither verifies old values nor compares members"),
     ),
     (
         "LeaseCheckpoint",

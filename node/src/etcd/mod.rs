@@ -71,7 +71,7 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     if dir.join("member").is_dir() {
         return Err(one(format!(
             "{} holds the data of etcd, which this program does not read, and leaves as it is. Give it another --data-dir, and copy the keys \
-             while etcd still runs: docs/swap-etcd.md",
+             while etcd still runs: docs/migrate/etcd.md",
             dir.display()
         )));
     }

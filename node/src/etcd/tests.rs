@@ -51,16 +51,19 @@ fn variables(variables: &[(&str, &str)]) -> Vec<(String, String)> {
 
 #[test]
 fn the_document_has_every_flag_as_the_program_treats_it() {
-    let document = include_str!("../../../docs/swap-etcd.md");
+    let document = include_str!("../../../docs/reference/etcd-flags.md");
     for flag in FLAGS {
         let row = flag.row();
-        assert!(document.contains(&row), "docs/swap-etcd.md lacks this row:\n{row}");
+        assert!(
+            document.contains(&row),
+            "docs/reference/etcd-flags.md lacks this row:\n{row}"
+        );
     }
     let rows = document.lines().filter(|line| line.starts_with("| `--")).count();
     assert_eq!(
         rows,
         FLAGS.len(),
-        "docs/swap-etcd.md has rows of flags that etcd does not have"
+        "docs/reference/etcd-flags.md has rows of flags that etcd does not have"
     );
 }
 
@@ -234,7 +237,7 @@ fn the_flags_of_kubeadm_start_a_member() {
     assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(5));
     assert_eq!(
         idle,
-        ["--feature-gates=InitialCorruptCheck=true: every start checks what the volume holds"]
+        ["--feature-gates=InitialCorruptCheck=true: a start neither verifies old values nor compares members"]
     );
     assert_eq!(config.advertise_client, ["https://172.17.0.2:2379"]);
     assert_eq!(protected(&config), [true, true]);

@@ -81,7 +81,7 @@ impl PortLog {
         if are_tls(bytes) {
             self.refused(
                 caller,
-                "it speaks TLS, and this port speaks plain text: use http://, or give the port a certificate (docs/security.md)",
+                "it speaks TLS, and this port speaks plain text: use http://, or give the port a certificate (docs/operate/tls.md)",
             );
         } else if self.callers == Caller::Peer && are_http(bytes) {
             self.refused(

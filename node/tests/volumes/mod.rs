@@ -117,7 +117,10 @@ async fn a_volume_of_an_earlier_release_has_its_keys_revisions_and_leases() {
         .filter(|path| path.extension().is_some_and(|kind| kind == "gz"))
         .collect();
     recorded.sort();
-    assert!(!recorded.is_empty(), "docs/releasing.md says how to record one");
+    assert!(
+        !recorded.is_empty(),
+        "docs/internals/releasing.md says how to record one"
+    );
     for archive in recorded {
         println!("{}", archive.display());
         let folder = tempfile::tempdir().unwrap();

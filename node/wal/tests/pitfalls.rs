@@ -1,4 +1,4 @@
-//! The pitfalls of `docs/pitfalls.md` that the log avoids: P18 and P19.
+//! The pitfalls of `docs/internals/pitfalls.md` that the log avoids: P18 and P19.
 
 use althing_raft::entry::{Entry, Payload};
 use althing_raft::ids::{GroupId, Index, Term};

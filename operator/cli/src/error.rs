@@ -215,7 +215,7 @@ pub(crate) enum Error {
     },
     /// The cluster does not serve the keyspace.
     #[error(
-        "{cluster} has no keyspace {keyspace}\n  `althing get keyspaces` lists what is there; a ShardLayout makes another one (docs/layouts.md)"
+        "{cluster} has no keyspace {keyspace}\n  `althing get keyspaces` lists what is there; a ShardLayout makes another one (docs/operate/layouts.md)"
     )]
     NoKeyspace { cluster: String, keyspace: String },
     /// Nothing but a host name leads to the keyspace, and no port that could be forwarded.
@@ -281,7 +281,7 @@ pub(crate) enum Error {
     #[cfg(feature = "backup")]
     #[error(
         "this command finds the members of clusters on this machine only\n  \
-         for a cluster in Kubernetes, name them with --endpoint, and to load keys also with --admin (docs/backup.md)"
+         for a cluster in Kubernetes, name them with --endpoint, and to load keys also with --admin (docs/operate/backup.md)"
     )]
     DataInKubernetes,
     /// What people do with a running cluster cannot be done; the text says why, and what to do.

@@ -1,4 +1,4 @@
-//! Whole keyspaces are written and loaded by the commands of docs/backup.md, with a real member.
+//! Whole keyspaces are written and loaded by the commands of docs/operate/backup.md, with a real member.
 #![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
 
 use crate::local::{Harness, yaml};

@@ -149,7 +149,7 @@ fn half_applied(best: &NodeStatus) -> Option<String> {
     let mut seen = BTreeSet::new();
     keyspaces.any(|keyspace| !seen.insert(keyspace)).then(|| {
         "parts of the newest transactions over several shards: some shards may have one and others not, and keys \
-         may outlive their lease; docs/lost-quorum.md says what to do"
+         may outlive their lease; docs/operate/disaster-recovery.md says what to do"
             .to_owned()
     })
 }

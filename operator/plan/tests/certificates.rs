@@ -315,7 +315,7 @@ impl World {
         after
     }
 
-    /// What clients can use next, as docs/security.md tells them.
+    /// What clients can use next, as docs/operate/tls.md tells them.
     fn client_files(&self) -> Vec<Clients> {
         let news = self.files(CLIENTS);
         let pods: Vec<Files> = self.pods.iter().filter_map(|pod| pod.files()).collect();

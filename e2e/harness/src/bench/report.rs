@@ -187,7 +187,7 @@ fn line(case: Case, shards: u32, samples: &[Sample]) -> Option<Line> {
     })
 }
 
-/// The goals of docs/performance.md. Several shards have one for the throughput of many clients only.
+/// The goals of docs/reference/benchmarks.md. Several shards have one for the throughput of many clients only.
 fn goals(case: Case, shards: u32, throughput: f64, p50: f64, cpu: f64) -> Vec<Goal> {
     let goal = |what, reached| Goal { what, reached };
     match (Kind::has_goals(case.kind), case.clients, shards) {

@@ -1,4 +1,4 @@
-//! The answers in which Althing differs from etcd, each with its reason. `docs/etcd-api.md` leads here.
+//! The answers in which Althing differs from etcd, each with its reason. `docs/reference/etcd-api.md` leads here.
 
 use althing_api::pb::etcdserverpb::RangeRequest;
 use althing_api::pb::etcdserverpb::range_request::{SortOrder, SortTarget};

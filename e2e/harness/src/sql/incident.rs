@@ -1,5 +1,5 @@
 //! A kube-apiserver has an incident: `e2e/sql/requests.json` says what its clients do before, during and after the ten minutes of
-//! docs/sql.md. Here these take some seconds. At the end the history is compacted, as kube-apiserver would do.
+//! docs/use/sql.md. Here these take some seconds. At the end the history is compacted, as kube-apiserver would do.
 
 use std::process::Command;
 use std::time::Duration;

@@ -187,10 +187,10 @@ impl Check<'_> {
 
     /// Runs each statement of a script in a psql of its own.
     fn script(&mut self, name: &str, port: &Port, login: &str) -> Result<()> {
-        let page = read(&paths::checkout().join("docs/sql.md"))?;
+        let page = read(&paths::checkout().join("docs/use/sql.md"))?;
         let text = self.filled_in(&read(&source(&format!("{name}.txt")))?);
         let cases = script::cases(&text, &self.filled_in(&page));
-        let cases = cases.map_err(|why| Error::refused(why, "make docs/sql.md and the script agree"))?;
+        let cases = cases.map_err(|why| Error::refused(why, "make docs/use/sql.md and the script agree"))?;
         for (statement, expected) in &cases {
             self.expect(statement, expected, &port.psql(login, statement)?);
         }

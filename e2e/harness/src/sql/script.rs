@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! # A comment.
-//! > SELECT name FROM pods      a statement; `> question 3` is the third one of docs/sql.md
+//! > SELECT name FROM pods      a statement; `> question 3` is the third one of docs/use/sql.md
 //! >> WHERE namespace = 'shop'  more of it
 //! web-*                        all rows, in their order; a star stands for any text
 //! ~ web-0                      or: one of the rows
@@ -11,7 +11,7 @@
 
 use std::process::Output;
 
-/// The heading in docs/sql.md below which the questions are.
+/// The heading in docs/use/sql.md below which the questions are.
 const HEADING: &str = "## Ten questions of an incident";
 /// Lines of an answer that an error shows.
 const SHOWN_MAX: usize = 30;

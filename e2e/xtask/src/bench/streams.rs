@@ -147,7 +147,7 @@ pub(crate) struct Backup {
     /// Length of the measurement without a backup in seconds.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
-    /// Back up to this S3 server too, such as http://127.0.0.1:7070; docs/performance.md says how to start one.
+    /// Back up to this S3 server too, such as http://127.0.0.1:7070; docs/reference/benchmarks.md says how to start one.
     #[arg(long, value_name = "URL")]
     s3: Option<String>,
     /// Path of a built althing-node, instead of building one.

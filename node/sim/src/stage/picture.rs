@@ -1,4 +1,4 @@
-//! What a stage shows of a cluster: plain data, in the words of docs/glossary.md. Members are numbered from 0, and times
+//! What a stage shows of a cluster: plain data, in the words of docs/reference/glossary.md. Members are numbered from 0, and times
 //! are in nanoseconds of simulated time.
 
 use crate::history::{Event, Op, Outcome, Reply};

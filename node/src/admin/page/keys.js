@@ -1,4 +1,4 @@
-// Follows the keys with a prefix, by the cache of docs/edge.md. It asks the client port: the admin port gives no values to any caller.
+// Follows the keys with a prefix, by the cache of docs/use/edge.md. It asks the client port: the admin port gives no values to any caller.
 
 import { open } from '/cache.js';
 import { count, fill, several, span, write } from '/text.js';

@@ -15,7 +15,7 @@ impl Reader<'_> {
         for (key, value) in base.given() {
             if key != "admin_reads" && value.as_ref().is_some_and(|value| !value.is_empty()) {
                 self.problems.push(format!(
-                    "ALTHING_{} does not count here: give etcd's own flag (docs/security.md)",
+                    "ALTHING_{} does not count here: give etcd's own flag (docs/operate/tls.md)",
                     key.to_uppercase()
                 ));
             }

@@ -181,7 +181,7 @@ fn cautions(settings: &TlsSettings) -> Vec<&'static str> {
     if settings.clients.is_some() && settings.peers.is_none() {
         cautions.push(
             "clients speak TLS, and members do not: a client that reaches the peer port or the admin API can change and remove everything \
-             (docs/security.md)",
+             (docs/operate/tls.md)",
         );
     }
     let are_all_alike = |peers: &PeerTls| peers.calls_with.is_some() && peers.trusted.names == AllowedNames::default();

@@ -29,7 +29,7 @@ use tokio::time::Sleep;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the log says of a client that sends something else than TLS.
-const PLAIN_TEXT: &str = "it does not speak TLS, and this port does: use https://, with a certificate if the port asks for one (docs/security.md)";
+const PLAIN_TEXT: &str = "it does not speak TLS, and this port does: use https://, with a certificate if the port asks for one (docs/operate/tls.md)";
 
 /// How far a session is.
 #[derive(Debug)]

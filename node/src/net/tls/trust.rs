@@ -150,7 +150,7 @@ impl Trust {
 
     /// Whether a list of the certificate's authority names it. The lists are as trusted as the bundle, because they come from the same
     /// person. So their signatures and dates are not looked at. Authorities are told apart by their names: if two have the same one, the lists of
-    /// both count for both (docs/security.md).
+    /// both count for both (docs/operate/tls.md).
     fn has_revoked(&self, certificate: &Cert<'_>) -> bool {
         let of_authority = |list: &&CertRevocationList<'_>| list.issuer() == certificate.issuer();
         let mut lists = self.revoked.iter().filter(of_authority);

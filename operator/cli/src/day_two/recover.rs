@@ -77,7 +77,7 @@ fn which(cluster: &RaftCluster) -> String {
     };
     format!(
         "name the members that are gone for good, with their volumes: --lost {0}-1,{0}-2\n  {silent}\n  \
-         those that can come back must not be named: bring them back, and nothing is lost (docs/lost-quorum.md)",
+         those that can come back must not be named: bring them back, and nothing is lost (docs/operate/disaster-recovery.md)",
         cluster.name_any()
     )
 }

@@ -295,7 +295,7 @@ pub(crate) fn suggested_splits(layout: &ShardLayout) -> impl Iterator<Item = Str
     let splits = layout.status.iter().flat_map(|status| &status.suggested_splits);
     splits.map(|split| {
         format!(
-            "ShardLayout {}: {}; it could be split at {} (docs/layouts.md#suggested-splits).",
+            "ShardLayout {}: {}; it could be split at {} (docs/operate/layouts.md#suggested-splits).",
             layout.name_any(),
             split.reason,
             split.key
@@ -441,7 +441,7 @@ mod tests {
         expect![[r#"
             ShardLayout orders is not ready (Splitting): 2 of 3 shards; Split of shard 4 (Cut): 3 shards are desired.
             ShardLayout orders is being worked on (Splitting): m.
-            ShardLayout orders: shard 1 takes 1800 writes a second; it could be split at /b (docs/layouts.md#suggested-splits).
+            ShardLayout orders: shard 1 takes 1800 writes a second; it could be split at /b (docs/operate/layouts.md#suggested-splits).
             ShardLayout orders has no status yet.
         "#]]
         .assert_eq(&(lines.join("\n") + "\n"));
