@@ -31,31 +31,24 @@ ssize_t pwritev(int fd, const struct iovec *data, int count, off_t at) { thawed(
 /// machine.
 const SECONDS_MAX: u64 = 20;
 
-/// Builds the library; `None` without a C compiler.
-fn freezer(dir: &Path) -> Option<PathBuf> {
+/// Builds the library.
+fn freezer(dir: &Path) -> PathBuf {
     let (source, library) = (dir.join("freezer.c"), dir.join("freezer.so"));
     std::fs::write(&source, FREEZER).unwrap();
-    let built = Command::new("cc")
+    let output = Command::new("cc")
         .args(["-shared", "-fPIC", "-O1", "-o"])
         .args([&library, &source])
         .arg("-ldl")
-        .output();
-    match built {
-        Err(error) => {
-            eprintln!("skipped: no C compiler ({error})");
-            None
-        }
-        Ok(output) => {
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-            Some(library)
-        }
-    }
+        .output()
+        .expect("there is a C compiler");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    library
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_does_not_answer_costs_seconds() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(library) = freezer(dir.path()) else { return };
+    let library = freezer(dir.path());
     let frozen = |name: &str| dir.path().join(name);
     let mut nodes = Vec::new();
     for ordinal in 0..3 {

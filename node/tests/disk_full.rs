@@ -16,20 +16,15 @@ use tonic::Code;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const MIB: u64 = 1 << 20;
 
-/// A small file system in memory. Without the right to mount one, `mount` returns `None`.
+/// A small file system in memory.
 struct Small(tempfile::TempDir);
 
 impl Small {
-    fn mount(mib: u64) -> Option<Self> {
+    fn mount(mib: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let options = std::ffi::CString::new(format!("size={mib}m")).unwrap();
-        match mount("tmpfs", dir.path(), "tmpfs", MountFlags::empty(), Some(&*options)) {
-            Ok(()) => Some(Self(dir)),
-            Err(error) => {
-                eprintln!("skipped: a small file system cannot be mounted ({error}); run as root");
-                None
-            }
-        }
+        mount("tmpfs", dir.path(), "tmpfs", MountFlags::empty(), Some(&*options)).expect("only root may mount");
+        Self(dir)
     }
 
     fn filler(&self) -> PathBuf {
@@ -124,8 +119,9 @@ async fn taken(node: &Node, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_full_volume_makes_a_member_read_only_until_there_is_room_again() {
-    let Some(volume) = Small::mount(96) else { return };
+    let volume = Small::mount(96);
     let mut node = node_on(volume.0.path(), 24 * MIB);
     node.run();
     node.bootstrap().await;
@@ -177,8 +173,9 @@ async fn a_full_volume_makes_a_member_read_only_until_there_is_room_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_log_without_room_for_its_next_segment_waits_and_loses_nothing() {
-    let Some(volume) = Small::mount(64) else { return };
+    let volume = Small::mount(64);
     // Without a reserve, the log itself reaches the end of the volume.
     let mut node = node_on(volume.0.path(), 0);
     node.run();
@@ -254,8 +251,9 @@ async fn fill_and_delete(node: &Node, value_bytes: usize, first: u8) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_full_volume_is_emptied_by_deleting_compacting_and_defragmenting() {
-    let Some(volume) = Small::mount(160) else { return };
+    let volume = Small::mount(160);
     let mut node = node_on(volume.0.path(), 32 * MIB);
     node.run();
     node.bootstrap().await;
@@ -270,8 +268,9 @@ async fn a_full_volume_is_emptied_by_deleting_compacting_and_defragmenting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_full_volume_of_400_mb_takes_puts_again_by_itself_after_a_compaction() {
-    let Some(volume) = Small::mount(400) else { return };
+    let volume = Small::mount(400);
     // All other settings are the defaults.
     let mut node = Node::prepare(
         "a-0",
@@ -287,8 +286,9 @@ async fn a_full_volume_of_400_mb_takes_puts_again_by_itself_after_a_compaction()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_full_volume_takes_puts_again_after_a_deletion_although_no_copy_of_the_rest_fits() {
-    let Some(volume) = Small::mount(200) else { return };
+    let volume = Small::mount(200);
     let mut node = node_on(volume.0.path(), 32 * MIB);
     node.run();
     node.bootstrap().await;
@@ -330,8 +330,9 @@ async fn let_lead(all: &[&Node], heir: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_leader_whose_log_has_no_room_gives_way_to_members_that_have() {
-    let Some(volume) = Small::mount(96) else { return };
+    let volume = Small::mount(96);
     let (mut small, others) = three_on(&volume).await;
     let_lead(&[&small, &others[0], &others[1]], &small).await;
     volume.leave(10 * MIB);
@@ -372,8 +373,9 @@ async fn serves(node: &Node, key: &str) -> Result<(), String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_leader_whose_state_store_has_no_room_gives_way_although_its_log_goes_on() {
-    let Some(volume) = Small::mount(96) else { return };
+    let volume = Small::mount(96);
     let (mut small, others) = three_on(&volume).await;
     let all = [&small, &others[0], &others[1]];
     // Reads of one of several shards need its leader's state.
@@ -463,9 +465,10 @@ fn written(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
 async fn a_follower_whose_log_has_no_room_writes_nothing_until_there_is_some() {
     const PUTS: usize = 300;
-    let Some(volume) = Small::mount(96) else { return };
+    let volume = Small::mount(96);
     let first = Node::start("a-0");
     first.bootstrap().await;
     let second = Node::start("a-1");

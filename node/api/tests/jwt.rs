@@ -59,6 +59,7 @@ fn refusal(method: &str, public: Option<&[u8]>, private: Option<&[u8]>) -> Optio
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn every_method_signs_what_the_public_key_alone_checks() {
     for method in SIGN_METHODS {
         let (public, private) = keys_of(method);
@@ -84,6 +85,7 @@ fn every_method_signs_what_the_public_key_alone_checks() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_token_of_another_key_or_method_and_a_changed_one_are_not_read() {
     let jwt = rs256();
     let token = jwt.sign(&claims()).unwrap();
@@ -117,6 +119,7 @@ fn a_token_of_another_key_or_method_and_a_changed_one_are_not_read() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_token_counts_from_its_beginning_to_its_end() {
     let claims = JwtClaims {
         from: 10,
@@ -128,6 +131,7 @@ fn a_token_counts_from_its_beginning_to_its_end() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn keys_that_do_not_fit_are_refused() {
     for (what, refused, expected) in [
         ("no method", refusal("none", None, Some(RSA.1)), JwtError::Method),
@@ -205,6 +209,7 @@ fn settings(keys: Jwt, keyspace: Option<&str>) -> ServerSettings {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_token_of_an_older_auth_revision_is_refused_and_the_client_logs_in_again() {
     let server = start_as(settings(rs256(), None), Local::new(), Arc::new(())).await;
     let Guarded { server, app, .. } = guard(server).await;
@@ -223,6 +228,7 @@ async fn a_token_of_an_older_auth_revision_is_refused_and_the_client_logs_in_aga
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_server_takes_only_tokens_that_count_now_and_for_its_keyspace() {
     for keyspace in [None, Some("orders")] {
         let server = start_as(settings(rs256(), keyspace), Local::new(), Arc::new(())).await;
@@ -284,6 +290,7 @@ async fn a_server_takes_only_tokens_that_count_now_and_for_its_keyspace() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_member_with_the_public_key_alone_takes_tokens_and_makes_none() {
     let checker = Jwt::new("RS256", Some(RSA.0), None).unwrap();
     let server = start_as(settings(checker, None), Local::new(), Arc::new(())).await;

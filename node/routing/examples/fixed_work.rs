@@ -402,6 +402,13 @@ impl Cluster {
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let value = |name: &str| arguments.iter().find_map(|argument| argument.strip_prefix(name));
+    // nextest runs only the tests that a binary lists.
+    if value("--list").is_some() {
+        if value("--ignored").is_none() {
+            println!("every_kind_of_work_succeeds: test");
+        }
+        return ExitCode::SUCCESS;
+    }
     let Some(work) = value("--work=") else {
         // All other arguments are those of test harnesses, such as a filter.
         for (_, work) in WORKS {

@@ -18,7 +18,7 @@ struct Promise {
 /// that.
 async fn follower_cuts(images: usize, seed: u64) {
     let dir = scratch();
-    let Some(shim) = shim(dir.path()) else { return };
+    let shim = shim(dir.path());
     let mut leader = Node::prepare("a-0", scratch(), &FLAGS);
     leader.run();
     leader.bootstrap().await;
@@ -114,6 +114,6 @@ async fn a_follower_cut_while_it_takes_in_a_snapshot_comes_back_with_all_it_ackn
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: cargo xtask power-cut"]
-async fn a_follower_survives_many_power_cuts() {
+async fn long_a_follower_survives_many_power_cuts() {
     follower_cuts(60, 7).await;
 }

@@ -95,25 +95,18 @@ fn scratch() -> tempfile::TempDir {
     }
 }
 
-/// Builds the shim; `None` without a C compiler.
-fn shim(dir: &Path) -> Option<PathBuf> {
+/// Builds the shim.
+fn shim(dir: &Path) -> PathBuf {
     let library = dir.join("shim.so");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/power_cut/shim.c");
     let output = Command::new("cc")
         .args(["-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o"])
         .args([&library, &source])
         .args(["-ldl", "-lpthread"])
-        .output();
-    match output {
-        Err(error) => {
-            eprintln!("skipped: no C compiler ({error})");
-            None
-        }
-        Ok(output) => {
-            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-            Some(library)
-        }
-    }
+        .output()
+        .expect("there is a C compiler");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    library
 }
 
 async fn channels(node: &Node) -> Vec<KvClient<Channel>> {
@@ -493,25 +486,25 @@ fn describe(recording: &Recording) {
     );
 }
 
-/// The recording that several tests share; `None` without a C compiler.
-async fn recording() -> Option<Arc<Recording>> {
-    static RECORDING: OnceCell<Option<Arc<Recording>>> = OnceCell::const_new();
+/// The recording that several tests share.
+async fn recording() -> Arc<Recording> {
+    static RECORDING: OnceCell<Arc<Recording>> = OnceCell::const_new();
     let make = || async {
         let dir = scratch();
-        let shim = shim(dir.path())?;
+        let shim = shim(dir.path());
         let recording = record(&shim, "", 400).await;
         describe(&recording);
         assert!(
             recording.events.iter().any(is_recycling),
             "the recording must be long enough for a segment to be recycled"
         );
-        Some(Arc::new(recording))
+        Arc::new(recording)
     };
     RECORDING.get_or_init(make).await.clone()
 }
 
 async fn cuts(focus: Focus, images: usize, seed: u64) {
-    let Some(recording) = recording().await else { return };
+    let recording = recording().await;
     let losses = replay(recording, focus, images, seed).await;
     assert!(
         losses.is_empty(),
@@ -553,23 +546,21 @@ async fn a_restart_after_a_cut_during_a_start_loses_nothing() {
     cuts(Focus::Start, START_IMAGES, 6).await;
 }
 
-/// The long form. The seed is the time, so that each run examines other images.
+/// The long form. Outside CI the seed is the time, so that each run examines other images.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: cargo xtask power-cut --images 300"]
-async fn nothing_acknowledged_is_lost_in_many_power_cuts() {
+async fn long_nothing_acknowledged_is_lost_in_many_power_cuts() {
     let images = std::env::var(IMAGES_VARIABLE).map_or(300, |text| text.parse().unwrap());
-    let seed = std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap()
-        .as_secs();
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let seed = std::env::var("ALTHING_SIM_BASE").map_or(now, |text| text.parse().unwrap());
     eprintln!("  seed {seed}");
     cuts(Focus::Mixed, images, seed).await;
 }
 
 /// Number of images that lost something on a disk that drops the syncs of certain files and reports success.
-async fn losses_of_a_liar(lie: &str, rounds: u64, images: usize) -> Option<usize> {
+async fn losses_of_a_liar(lie: &str, rounds: u64, images: usize) -> usize {
     let dir = scratch();
-    let shim = shim(dir.path())?;
+    let shim = shim(dir.path());
     let recording = record(&shim, lie, rounds).await;
     describe(&recording);
     let losses = replay(Arc::new(recording), Focus::Mixed, images, 1).await;
@@ -578,22 +569,18 @@ async fn losses_of_a_liar(lie: &str, rounds: u64, images: usize) -> Option<usize
         losses.len(),
         losses.join("\n")
     );
-    Some(losses.len())
+    losses.len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_drops_the_logs_syncs_is_found_out() {
-    let Some(losses) = losses_of_a_liar("/wal/", 30, 12).await else {
-        return;
-    };
+    let losses = losses_of_a_liar("/wal/", 30, 12).await;
     assert!(losses >= 5, "only {losses} of 12 images lost something");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_drops_the_syncs_of_the_logs_directory_is_found_out() {
     // The content of a new segment is durable, and its name is not.
-    let Some(losses) = losses_of_a_liar("/wal$", 60, 12).await else {
-        return;
-    };
+    let losses = losses_of_a_liar("/wal$", 60, 12).await;
     assert!(losses >= 3, "only {losses} of 12 images lost something");
 }

@@ -90,10 +90,9 @@ fn the_last_writer_of_an_object_says_when_it_was_written() {
 
 /// Kubernetes publishes an object of each kind with its API, in protobuf and as JSON. `cargo xtask sql` says where they are.
 #[test]
+#[ignore = "needs the Go module k8s.io/api: cargo xtask sql"]
 fn the_objects_that_kubernetes_publishes_are_read_as_it_says() {
-    let Some(api) = std::env::var_os("KUBERNETES_API").map(PathBuf::from) else {
-        return;
-    };
+    let api = PathBuf::from(std::env::var_os("KUBERNETES_API").expect("KUBERNETES_API names the module"));
     let mut compared = 0;
     for entry in std::fs::read_dir(api.join("testdata/HEAD")).unwrap() {
         let path = entry.unwrap().path();
