@@ -40,13 +40,13 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Flags of `althing-node run`. Every flag is also read from `ALTHING_<FLAG>` and from the file, as a snake_case key.
 #[derive(Args, Debug, Default, Clone)]
 pub struct RunArgs {
-    /// File with settings in TOML; flags and environment win over it
+    /// Configuration file in TOML; flags and environment variables override it
     #[arg(long, env = "ALTHING_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Name of the member, `<cluster>-<ordinal>`; stored in the volume at the first boot
     #[arg(long, env = "ALTHING_NAME")]
     pub name: Option<String>,
-    /// Directory of the volume
+    /// Data directory
     #[arg(long, env = "ALTHING_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<String>,
     /// Where to listen for clients (gRPC) [default: 0.0.0.0:2379]
@@ -70,22 +70,22 @@ pub struct RunArgs {
     /// URL of the admin API [default: from --admin-addr]
     #[arg(long, env = "ALTHING_ADVERTISE_ADMIN", value_name = "URL")]
     pub advertise_admin: Option<String>,
-    /// Where this member runs, for spreading replicas: `zone=ZONE,node=MACHINE`, and whatever else
+    /// Topology labels for spreading replicas, such as `zone=ZONE,node=MACHINE`
     #[arg(long, env = "ALTHING_LABELS", value_name = "NAME=VALUE,...")]
     pub labels: Option<String>,
-    /// How often a leader speaks when it has nothing to say [default: 100ms]
+    /// Interval between a leader's heartbeats [default: 100ms]
     #[arg(long, env = "ALTHING_HEARTBEAT_INTERVAL", value_name = "TIME")]
     pub heartbeat_interval: Option<String>,
-    /// Shortest silence after which a follower stands for election [default: 1s]
+    /// Minimum time without a heartbeat before a follower starts an election [default: 1s]
     #[arg(long, env = "ALTHING_ELECTION_TIMEOUT", value_name = "TIME")]
     pub election_timeout: Option<String>,
-    /// How a new cluster answers linearizable reads; an existing one is changed by the admin API [default: read-index]
+    /// How a new cluster serves linearizable reads; an existing one is changed by the admin API [default: read-index]
     #[arg(long, env = "ALTHING_READ_MODE", value_name = "read-index|leader-lease|roster-lease")]
     pub read_mode: Option<String>,
-    /// Length of its read leases [default: 1s]
+    /// Length of read leases [default: 1s]
     #[arg(long, env = "ALTHING_READ_LEASE", value_name = "TIME")]
     pub read_lease: Option<String>,
-    /// How far the rate of this machine's clock may be from true time, in parts per million [default: 10000]
+    /// Maximum clock drift of this machine, in parts per million [default: 10000]
     #[arg(long, env = "ALTHING_CLOCK_DRIFT_PPM", value_name = "PPM")]
     pub clock_drift_ppm: Option<String>,
     /// Bytes of a log segment; smaller ones for small volumes [default: 67108864]
@@ -94,20 +94,19 @@ pub struct RunArgs {
     /// Free bytes of the volume below which writes are refused [default: 134217728]
     #[arg(long, env = "ALTHING_VOLUME_RESERVE_BYTES", value_name = "BYTES")]
     pub volume_reserve_bytes: Option<String>,
-    /// Bytes of the largest request that writes; the same at all members, so that it does not matter which one a client asks
-    /// [default: 1572864]
+    /// Maximum size of a write request in bytes; use the same value at all members [default: 1572864]
     #[arg(long, env = "ALTHING_MAX_REQUEST_BYTES", value_name = "BYTES")]
     pub max_request_bytes: Option<String>,
-    /// Most comparisons or operations of a transaction [default: 128]
+    /// Maximum number of comparisons or operations in a transaction [default: 128]
     #[arg(long, env = "ALTHING_MAX_TXN_OPS", value_name = "COUNT")]
     pub max_txn_ops: Option<String>,
-    /// Most streams of one client connection at a time [default: 65536]
+    /// Maximum number of concurrent streams per client connection [default: 65536]
     #[arg(long, env = "ALTHING_MAX_CONCURRENT_STREAMS", value_name = "COUNT")]
     pub max_concurrent_streams: Option<String>,
-    /// Origins of the web pages whose requests are answered, such as https://example.com; `*` for all pages [default: none]
+    /// Allowed CORS origins, such as https://example.com; `*` for all [default: none]
     #[arg(long, env = "ALTHING_CORS", value_name = "ORIGIN,...")]
     pub cors: Option<String>,
-    /// How often an idle watch hears how far it is, if its client asked for that [default: 10m]
+    /// Interval between progress notifications, for idle watches that request them [default: 10m]
     #[arg(long, env = "ALTHING_WATCH_PROGRESS_NOTIFY_INTERVAL", value_name = "TIME")]
     pub watch_progress_notify_interval: Option<String>,
     /// What --auto-compaction-retention counts [default: periodic]
@@ -117,8 +116,8 @@ pub struct RunArgs {
     /// revisions. 0: clients compact. The same at all members [default: 0]
     #[arg(long, env = "ALTHING_AUTO_COMPACTION_RETENTION", value_name = "TIME|COUNT")]
     pub auto_compaction_retention: Option<String>,
-    /// Bytes of memory by which the member sizes its caches and queues. It refuses puts when its key index has used up its budget
-    /// [default: what its container, its control group or the machine has]
+    /// Bytes of memory by which the member sizes its caches and queues. It refuses puts when its key index has used up
+    /// its budget [default: the limit of its container or cgroup, else the machine's memory]
     #[arg(long, env = "ALTHING_MEMORY_LIMIT_BYTES", value_name = "BYTES")]
     pub memory_limit_bytes: Option<String>,
     /// Bytes of the state store's page cache [default: a sixteenth of that memory, from 33554432 to 536870912]
@@ -130,13 +129,13 @@ pub struct RunArgs {
     /// Share of requests that are traced, 0 to 1 [default: 0.05]
     #[arg(long, env = "ALTHING_TRACE_SAMPLE_RATIO", value_name = "RATIO")]
     pub trace_sample_ratio: Option<String>,
-    /// Form of the log [default: text]
+    /// Log format [default: text]
     #[arg(long, env = "ALTHING_LOG_FORMAT", value_name = "text|json")]
     pub log_format: Option<String>,
     /// What to log, as a tracing filter [default: info]
     #[arg(long, env = "ALTHING_LOG_FILTER", value_name = "FILTER")]
     pub log_filter: Option<String>,
-    /// Certificates, keys and authorities.
+    /// Certificates, keys and CAs.
     #[command(flatten)]
     pub tls: TlsArgs,
     /// Tokens and passwords.

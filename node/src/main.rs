@@ -36,9 +36,9 @@ enum Command {
     Run(Box<RunArgs>),
     /// Print what a volume holds and what a start would do with it; changes nothing
     Inspect(InspectArgs),
-    /// Write the identity of a volume that has lost it anew, from the copy that lies with its log
+    /// Restore a volume's lost identity file from the copy beside its log
     RestoreIdentity(RestoreArgs),
-    /// Print the version, and what this release reads and writes
+    /// Print the version, and the formats that this binary reads and writes
     Version,
 }
 
@@ -52,7 +52,7 @@ struct Variables {
 /// Flags of `althing-node restore-identity`. What the volume itself says needs no flag.
 #[derive(Args)]
 struct RestoreArgs {
-    /// Directory of the volume
+    /// Data directory
     #[arg(long, env = "ALTHING_DATA_DIR", value_name = "DIR")]
     data_dir: PathBuf,
     /// The member's name, such as orders-0
@@ -64,7 +64,7 @@ struct RestoreArgs {
     /// The cluster's id, sixteen hex digits
     #[arg(long, value_name = "ID", value_parser = hex)]
     cluster_id: Option<u64>,
-    /// Where a copy of the state may be opened for a look [default: the place for temporary files]
+    /// Directory for a temporary copy of the state [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
 }
@@ -77,22 +77,23 @@ fn hex(text: &str) -> Result<u64, String> {
 /// Flags of `althing-node inspect`.
 #[derive(Args)]
 struct InspectArgs {
-    /// Directory of the volume
+    /// Data directory
     #[arg(long, env = "ALTHING_DATA_DIR", value_name = "DIR")]
     data_dir: PathBuf,
-    /// Form of the answer
+    /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Output,
-    /// Where a copy of the state may be opened for a look, which takes as much room as the state [default: the place for temporary files]
+    /// Directory for a temporary copy of the state, which needs as much space as the state [default: the system's
+    /// temporary directory]
     #[arg(long, value_name = "DIR")]
     scratch: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Output {
-    /// For people
+    /// Human-readable
     Table,
-    /// For programs
+    /// Machine-readable
     Json,
 }
 

@@ -14,13 +14,13 @@ pub(crate) struct Settings {
     /// Watch these namespaces only, separated by commas; empty: all of them.
     #[arg(long, env = "WATCH_NAMESPACE", default_value = "", value_delimiter = ',')]
     pub(crate) watch_namespace: Vec<String>,
-    /// This process's name among its replicas.
+    /// This replica's identity in leader election.
     #[arg(long, env = "POD_NAME", default_value = "althing-operator")]
     pub(crate) pod_name: String,
-    /// Where the lease that elects one replica lives.
+    /// Namespace of the Lease for leader election.
     #[arg(long, env = "POD_NAMESPACE", default_value = "default")]
     pub(crate) pod_namespace: String,
-    /// The lease's name.
+    /// Name of that Lease.
     #[arg(long, env = "ALTHING_LEASE_NAME", default_value = "althing-operator")]
     pub(crate) lease_name: String,
     /// The members' image without tag; `{version}` in it is replaced by spec.version, otherwise that is the tag.
@@ -29,14 +29,14 @@ pub(crate) struct Settings {
     /// Digests that pin tags of the members' image, separated by commas: `0.1.0=sha256:...`.
     #[arg(long, env = "ALTHING_NODE_IMAGE_DIGESTS", value_delimiter = ',', value_parser = digest)]
     pub(crate) node_image_digests: Vec<(String, String)>,
-    /// When the members' image is pulled.
+    /// Pull policy of the members' image.
     #[arg(long, env = "ALTHING_NODE_IMAGE_PULL_POLICY", default_value = "IfNotPresent", value_parser = pull_policy)]
     pub(crate) node_image_pull_policy: PullPolicy,
-    /// Secrets that open the registry of the members' image, separated by commas; they must be in the namespace of each cluster.
+    /// Image pull Secrets for the members' image, separated by commas; they must be in the namespace of each cluster.
     #[arg(long, env = "ALTHING_NODE_IMAGE_PULL_SECRETS", value_delimiter = ',')]
     pub(crate) node_image_pull_secrets: Vec<String>,
-    /// The image of the command line, with its tag: it saves and restores keyspaces. Its registry's secrets and its pull policy are
-    /// those of the members' image.
+    /// The CLI image for backup and restore Jobs, with its tag. It uses the pull Secrets and pull policy of the
+    /// members' image.
     #[arg(long, env = "ALTHING_CLI_IMAGE", default_value = concat!("localhost/althing:", env!("CARGO_PKG_VERSION")))]
     pub(crate) cli_image: String,
     /// The user of members' processes: fixed (65532), assigned by the platform as on OpenShift, or auto to find out.
@@ -48,13 +48,13 @@ pub(crate) struct Settings {
     /// Whether these policies open the client ports to all pods; if not, other policies name the clients.
     #[arg(long, env = "ALTHING_OPEN_CLIENT_PORTS", default_value_t = true, action = ArgAction::Set)]
     pub(crate) open_client_ports: bool,
-    /// Whether a RaftCluster may lay any part of a pod's spec over its members' pods, and so run any container.
+    /// Whether a RaftCluster may patch its members' pod spec, and so run any container.
     #[arg(long, env = "ALTHING_ALLOW_POD_SPEC", default_value_t = true, action = ArgAction::Set)]
     pub(crate) allow_pod_spec: bool,
     /// Serves /healthz, /readyz and /metrics.
     #[arg(long, env = "ALTHING_LISTEN", default_value = "0.0.0.0:8080")]
     pub(crate) listen: SocketAddr,
-    /// How logs are written.
+    /// Log format.
     #[arg(long, env = "ALTHING_LOG_FORMAT", default_value = "text")]
     pub(crate) log_format: LogFormat,
 }
@@ -82,9 +82,9 @@ pub(crate) enum MemberUser {
 /// How logs are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// For people.
+    /// Human-readable.
     Text,
-    /// One object a line.
+    /// One JSON object per line.
     Json,
 }
 

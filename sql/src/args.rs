@@ -5,7 +5,7 @@ use crate::server::Port;
 use crate::store::{Backups, Members};
 use clap::{Parser, ValueEnum};
 
-/// Ask the keys of a cluster and their history in SQL. Nothing is changed.
+/// Query a cluster's keys and their history in SQL. Read-only.
 ///
 /// Tables: keys, history, and one for each resource of Kubernetes, such as pods (SHOW TABLES lists them).
 /// Of the past: keys AS OF REVISION, pods AS OF REVISION, diff(REVISION, REVISION), changes(REVISION, REVISION).
@@ -13,10 +13,10 @@ use clap::{Parser, ValueEnum};
 #[derive(Parser, Clone, Debug)]
 #[command(name = "althing-sql", version, max_term_width = 110)]
 pub(crate) struct Cli {
-    /// The question, such as "SELECT key FROM keys LIMIT 10"
+    /// The query, such as "SELECT key FROM keys LIMIT 10"
     #[arg(value_name = "SQL", required_unless_present = "listen", conflicts_with = "listen")]
     pub(crate) question: Option<String>,
-    /// How to show the answer
+    /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
     /// Also say how many rows were read, and from which members
@@ -25,7 +25,7 @@ pub(crate) struct Cli {
     /// Show the values of Kubernetes' Secrets too. With --listen: let clients without a password say `SET show_secrets = on`
     #[arg(long)]
     pub(crate) show_secrets: bool,
-    /// What the keys of Kubernetes' objects begin with, as kube-apiserver's --etcd-prefix
+    /// Key prefix of Kubernetes objects, as kube-apiserver's --etcd-prefix
     #[arg(long, value_name = "PREFIX", default_value = "/registry")]
     registry: String,
     #[command(flatten)]
@@ -41,7 +41,7 @@ pub(crate) struct Cli {
 /// How to show an answer.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Output {
-    /// Columns for people
+    /// A table
     Table,
     /// A line of JSON for each row
     Json,

@@ -29,13 +29,13 @@ pub(crate) const UNBOUNDED_FUNCTIONS: [&str; 7] = [
 #[derive(Args, Clone, Copy, Debug)]
 #[command(next_help_heading = "Limits")]
 pub(crate) struct Limits {
-    /// Memory for sorting, grouping and joining, of all questions together
+    /// Memory limit for sorting, grouping and joining, shared by all queries
     #[arg(long, value_name = "MIB", default_value_t = 512, value_parser = value_parser!(u32).range(1..))]
     memory: u32,
-    /// The longest time for an answer
+    /// Query timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = value_parser!(u32).range(1..))]
     time_limit: u32,
-    /// How fast all questions together read from the members
+    /// Rate limit for reading from the members, shared by all queries
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = value_parser!(u32).range(1..))]
     keys_per_second: u32,
 }

@@ -17,14 +17,14 @@ const JWT_OPTIONS: [&str; 4] = ["pub-key", "priv-key", "sign-method", "ttl"];
 /// Flags about clients that log in.
 #[derive(Args, Debug, Default, Clone)]
 pub struct LoginArgs {
-    /// What clients show after they have logged in: `simple`, or `jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=TIME`. The same at
-    /// all members [default: simple]
+    /// Type of auth tokens: `simple`, or `jwt,sign-method=METHOD,pub-key=FILE,priv-key=FILE,ttl=TIME`. The same at all
+    /// members [default: simple]
     #[arg(long, env = "ALTHING_AUTH_TOKEN", value_name = "simple|jwt,...")]
     pub auth_token: Option<String>,
     /// How long a simple token lives after it was last used [default: 5m]
     #[arg(long, env = "ALTHING_AUTH_TOKEN_TTL", value_name = "TIME")]
     pub auth_token_ttl: Option<String>,
-    /// Cost of the hashes of new passwords; each step doubles the time of a login [default: 10]
+    /// The bcrypt cost of new passwords; each step doubles the time of a login [default: 10]
     #[arg(long, env = "ALTHING_BCRYPT_COST", value_name = "COST")]
     pub bcrypt_cost: Option<String>,
     /// File with the password of the user root. With it, no client of the keyspace `default` is served without a login, from the first start on;

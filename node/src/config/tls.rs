@@ -18,41 +18,41 @@ pub const CIPHER_SUITES: [&str; 6] = [
 /// Flags of TLS.
 #[derive(Args, Debug, Default, Clone)]
 pub struct TlsArgs {
-    /// Certificate that clients see, in PEM, followed by intermediate ones. Without it the ports for clients speak plain text
+    /// Server certificate of the client ports, in PEM, followed by intermediate ones. Without it they use plain text
     #[arg(long, env = "ALTHING_CLIENT_CERT_FILE", value_name = "FILE")]
     pub client_cert_file: Option<String>,
-    /// Its private key
+    /// Private key of that certificate
     #[arg(long, env = "ALTHING_CLIENT_KEY_FILE", value_name = "FILE")]
     pub client_key_file: Option<String>,
-    /// Authorities of clients. With it, only clients with a certificate of one of them get in
+    /// CA bundle for client certificates. With it, clients must use mTLS
     #[arg(long, env = "ALTHING_CLIENT_CA_FILE", value_name = "FILE")]
     pub client_ca_file: Option<String>,
-    /// Certificates of clients that these authorities have revoked
+    /// Certificate revocation list (CRL) for clients
     #[arg(long, env = "ALTHING_CLIENT_CRL_FILE", value_name = "FILE")]
     pub client_crl_file: Option<String>,
-    /// Certificate of this member, for peers and for the admin API. Without it both speak plain text
+    /// Certificate of this member, for peers and for the admin API. Without it both use plain text
     #[arg(long, env = "ALTHING_PEER_CERT_FILE", value_name = "FILE")]
     pub peer_cert_file: Option<String>,
-    /// Its private key
+    /// Private key of that certificate
     #[arg(long, env = "ALTHING_PEER_KEY_FILE", value_name = "FILE")]
     pub peer_key_file: Option<String>,
-    /// Authorities of this cluster's members. A certificate of one of them opens the peer port, and lets its owner change the cluster
+    /// CA bundle for members. A certificate from these CAs is accepted on the peer port, and can change the cluster
     #[arg(long, env = "ALTHING_PEER_CA_FILE", value_name = "FILE")]
     pub peer_ca_file: Option<String>,
-    /// Certificates that these authorities have revoked
+    /// Certificate revocation list (CRL) for peers
     #[arg(long, env = "ALTHING_PEER_CRL_FILE", value_name = "FILE")]
     pub peer_crl_file: Option<String>,
-    /// Host names or addresses of which every member's certificate has one, for authorities that sign for others too [default: any
-    /// certificate of theirs is a member's]
+    /// SANs of which a member's certificate must have one, for a CA that also signs for others [default: any
+    /// certificate from the CA is a member's]
     #[arg(long, env = "ALTHING_PEER_ALLOWED_HOSTS", value_name = "NAME,...")]
     pub peer_allowed_hosts: Option<String>,
-    /// Whether the admin API can be read without a certificate of the cluster; checks of health always can [default: open]
+    /// Whether the admin API can be read without a certificate of the cluster; health checks always can [default: open]
     #[arg(long, env = "ALTHING_ADMIN_READS", value_name = "open|closed")]
     pub admin_reads: Option<String>,
-    /// Oldest version of TLS for clients and for the admin API; members speak 1.3 to each other [default: TLS1.2]
+    /// Minimum TLS version for clients and for the admin API; peers always use 1.3 [default: TLS1.2]
     #[arg(long, env = "ALTHING_TLS_MIN_VERSION", value_name = "TLS1.2|TLS1.3")]
     pub tls_min_version: Option<String>,
-    /// Cipher suites of TLS 1.2 [default: all that this program has; none is weak]
+    /// Cipher suites of TLS 1.2 [default: all supported ones; none is weak]
     #[arg(long, env = "ALTHING_TLS_CIPHER_SUITES", value_name = "NAME,...")]
     pub tls_cipher_suites: Option<String>,
 }

@@ -53,7 +53,7 @@ const fn switch(flag: Flag) -> Flag {
     }
 }
 
-const SELF_SIGNED: &str = "clients cannot tell such a certificate from an attacker's; have an authority sign one";
+const SELF_SIGNED: &str = "clients cannot tell such a certificate from an attacker's; have a CA sign one";
 const DISCOVERY: &str = "there is no discovery: name the members in `--initial-cluster`";
 const NO_BBOLT: &str = "the state store is not bbolt";
 const PACED: &str = "compactions delete in steps that leave room for requests";
@@ -76,7 +76,7 @@ pub(super) const FLAGS: &[Flag] = &[
     idle(
         "snapshot-count",
         "10000",
-        "the log is cut by its size, once all members have what it holds",
+        "the log is truncated by size, once all members have what it holds",
     ),
     does("heartbeat-interval", "100", "at least 10"),
     does("election-timeout", "1000", ""),
@@ -94,13 +94,13 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "listen-client-http-urls",
         "",
-        "further URLs for clients: all of them answer gRPC and HTTP",
+        "further URLs for clients: all of them serve gRPC and HTTP",
     ),
     idle("max-snapshots", "5", "there are no snapshot files"),
     idle(
         "max-wals",
         "5",
-        "the log is cut by its size, once all members have what it holds",
+        "the log is truncated by size, once all members have what it holds",
     ),
     switch(no(
         "memory-mlock",
@@ -126,9 +126,13 @@ pub(super) const FLAGS: &[Flag] = &[
     idle(
         "grpc-keepalive-interval",
         "2h0m0s",
-        "a quiet connection is asked for a sign of life every minute",
+        "an idle connection gets a keep-alive ping every minute",
     ),
-    idle("grpc-keepalive-timeout", "20s", "the answer may take 20 s"),
+    idle(
+        "grpc-keepalive-timeout",
+        "20s",
+        "a keep-alive ping times out after 20 s",
+    ),
     switch(no("socket-reuse-port", "false", "two processes never share a port")),
     switch(idle(
         "socket-reuse-address",
@@ -188,11 +192,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "true",
         "changes of the membership are always checked",
     )),
-    switch(no(
-        "pre-vote",
-        "true",
-        "members always ask before they stand for election",
-    )),
+    switch(no("pre-vote", "true", "pre-vote is always on")),
     does("auto-compaction-retention", "0", "the same at all members"),
     does("auto-compaction-mode", "periodic", ""),
     idle("v2-deprecation", "write-only", OLD),
@@ -205,7 +205,7 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "client-crl-file",
         "",
-        "DER or PEM, version 2; counts for the authority that has issued it",
+        "DER or PEM, version 2; counts for the CA that has issued it",
     ),
     does("client-cert-allowed-hostname", "", ""),
     does(
@@ -239,7 +239,7 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "peer-crl-file",
         "",
-        "DER or PEM, version 2; counts for the authority that has issued it",
+        "DER or PEM, version 2; counts for the CA that has issued it",
     ),
     does(
         "cipher-suites",
@@ -251,7 +251,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "*",
         "requests of web pages are refused unless it is set; with `*`, those with a client's certificate still are",
     ),
-    no("host-whitelist", "*", "requests for all host names are answered"),
+    no("host-whitelist", "*", "requests for all host names are served"),
     does(
         "tls-min-version",
         "TLS1.2",
@@ -372,7 +372,7 @@ pub(super) const GATES: &[Gate] = &[
         false,
         Err("members do not compare their data by themselves"),
     ),
-    ("FastLeaseKeepAlive", true, Ok("renewals never wait for writes")),
+    ("FastLeaseKeepAlive", true, Ok("keep-alives never wait for writes")),
     (
         "InitialCorruptCheck",
         false,

@@ -272,7 +272,7 @@ metrics! { named;
     /// Entries that a peer lacks, at the leader.
     raft_peer_lag: PerShard<ShardPeer, Gauge> = PerShard::new(&named, Gauge::default), "althing_raft_peer_lag", "Entries that a peer lacks, as its leader knows";
     /// Local reads.
-    reads_local: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_reads_local", "Linearizable reads answered from this member's state without a message, since the start";
+    reads_local: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_reads_local", "Linearizable reads served from this member's state without a message, since the start";
     /// Held reads.
     reads_held: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_reads_held", "Local reads that waited for the newest write of their keys, since the start";
     /// Bounced reads.
@@ -280,21 +280,21 @@ metrics! { named;
     /// Reads by index.
     reads_by_index: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_reads_by_index", "Linearizable reads that needed the leader or a round of it, since the start";
     /// Gate.
-    read_lease: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_read_lease", "Whether this member would answer a linearizable read without a message now";
+    read_lease: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_read_lease", "Whether this member would serve a linearizable read without a message now";
     /// Epoch.
     roster_epoch: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_roster_epoch", "Rosters of the present term before this one";
     /// Responders.
-    roster_responders: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_roster_responders", "Members beside the leader that may answer reads under the present roster";
+    roster_responders: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_roster_responders", "Members beside the leader that may serve reads under the present roster";
     /// Commands by how they ended.
     proposals: PerShard<Proposal, Counter> = PerShard::new(&named, Counter::default), "althing_proposals", "Commands of this member's clients, by how they ended";
     /// Commands under way.
     proposals_pending: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_proposals_pending", "Commands of this member's clients under way";
     /// Requests.
-    grpc_requests: Family<Request, Counter> = Family::default(), "althing_grpc_requests", "Requests answered, by method and gRPC code";
+    grpc_requests: Family<Request, Counter> = Family::default(), "althing_grpc_requests", "Requests handled, by method and gRPC code";
     /// Streams that ended.
-    grpc_streams_ended: Family<Method, Counter> = Family::default(), "althing_grpc_streams_ended", "Answers that were streams, as those of watches are, and have ended";
+    grpc_streams_ended: Family<Method, Counter> = Family::default(), "althing_grpc_streams_ended", "Response streams, such as those of watches, that have ended";
     /// Time per request.
-    grpc_duration: Histograms<Method> = latencies(), "althing_grpc_request_duration_seconds", "Time from a request to its answer";
+    grpc_duration: Histograms<Method> = latencies(), "althing_grpc_request_duration_seconds", "Time from a request to its response";
     /// Time per sync of the log.
     wal_fsync: Histogram = latency(), "althing_wal_fsync_duration_seconds", "Time of one write and sync of the log";
     /// Time from propose to commit.
@@ -332,7 +332,7 @@ metrics! { named;
     /// What was refused because of its limits.
     keyspace_refused: Family<Keyspace, Counter> = Family::default(), "althing_keyspace_refused", "Requests, watches, leases and connections that were refused because a keyspace was at a limit";
     /// Its bytes.
-    keyspace_bytes: Family<Keyspace, Counter> = Family::default(), "althing_keyspace_bytes", "Bytes of the requests of a keyspace's clients and of their answers";
+    keyspace_bytes: Family<Keyspace, Counter> = Family::default(), "althing_keyspace_bytes", "Bytes of the requests of a keyspace's clients and of their responses";
     /// Its watches.
     keyspace_watches: Family<Keyspace, Gauge> = Family::default(), "althing_keyspace_watches", "Watches of a keyspace's clients at this member";
     /// Its leases.
@@ -364,23 +364,23 @@ metrics! { named;
     /// Keys of a group.
     shard_keys: PerShard<Shard, Gauge> = PerShard::new(&named, Gauge::default), "althing_shard_keys", "Keys of a shard that are there now";
     /// Groups that hibernate.
-    groups_hibernating: Gauge = Gauge::default(), "althing_groups_hibernating", "Shards that sleep at this member for want of work";
+    groups_hibernating: Gauge = Gauge::default(), "althing_groups_hibernating", "Idle shards that hibernate at this member";
     /// Operations under way.
-    operations: Family<Operation, Gauge> = Family::default(), "althing_operations", "Operations on shards under way, at the member that conducts them";
+    operations: Family<Operation, Gauge> = Family::default(), "althing_operations", "Operations on shards under way, at the member that schedules them";
     /// Operations that ended.
-    operations_ended: Family<Operation, Counter> = Family::default(), "althing_operations_ended", "Operations on shards that ended, at the member that conducted them then";
+    operations_ended: Family<Operation, Counter> = Family::default(), "althing_operations_ended", "Operations on shards that ended, at the member that scheduled them";
     /// Calls to other nodes.
     calls: Family<Call, Counter> = Family::default(), "althing_calls", "Calls to other members, by how they ended";
     /// Calls of other nodes.
     calls_answered: Counter = Counter::default(), "althing_calls_answered", "Calls of other members that this one answered";
     /// Time per call.
-    call_duration: Histogram = latency(), "althing_call_duration_seconds", "Time from a call to another member to its answer";
+    call_duration: Histogram = latency(), "althing_call_duration_seconds", "Time from a call to another member to its response";
     /// Connections of clients.
     client_connections: Gauge = Gauge::default(), "althing_client_connections", "Connections of clients";
     /// How many there may be.
     client_connections_max: Gauge = Gauge::default(), "althing_client_connections_max", "Connections that clients may have; more wait until some end";
     /// Requests that saturate the member.
-    client_requests_max: FloatGauge = FloatGauge::default(), "althing_client_requests_max", "Forecast of the requests of clients in a second at which this member has no processor time left; infinite if it has not been busy enough to say";
+    client_requests_max: FloatGauge = FloatGauge::default(), "althing_client_requests_max", "Forecast of the requests of clients in a second at which this member has no CPU time left; infinite if it has not been busy enough to say";
     /// Bytes from clients.
     client_received: Counter = Counter::default(), "althing_client_received_bytes", "Bytes received from clients";
     /// Bytes to clients.

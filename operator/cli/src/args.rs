@@ -8,7 +8,7 @@ use clap_complete::Shell;
 
 use crate::error::Error;
 
-/// Clusters of Althing: on this machine with `up`, or in Kubernetes, from the same YAML.
+/// Manage Althing clusters: on this machine with `up`, or in Kubernetes, from the same YAML.
 #[derive(Parser, Debug)]
 #[command(version, about, propagate_version = true, max_term_width = 110)]
 pub(crate) struct Cli {
@@ -18,20 +18,20 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// Which clusters are meant: those of a folder on this machine, or those of a Kubernetes.
+/// Which clusters are meant: those of a directory on this machine, or those of a Kubernetes.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Place {
-    /// The clusters of this machine, even if a kubeconfig is there
+    /// Use local clusters, even if there is a kubeconfig
     #[arg(long, global = true, conflicts_with_all = ["kube", "context"])]
     pub(crate) local: bool,
-    /// The clusters of Kubernetes, even if this machine has clusters of its own; `kubectl althing` always means these
+    /// Use Kubernetes, even if there are local clusters; the default of `kubectl althing`
     #[arg(long, alias = "kubernetes", global = true, conflicts_with = "dir")]
     pub(crate) kube: bool,
     /// The kubeconfig's context to use; implies --kube
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "dir")]
     pub(crate) context: Option<String>,
-    /// Folder with the local clusters' state; implies --local
-    /// [default: $ALTHING_DIR, else ./.althing if it exists, else $XDG_STATE_HOME/althing]
+    /// State directory of local clusters; implies --local [default: $ALTHING_DIR, else ./.althing if it exists, else
+    /// $XDG_STATE_HOME/althing]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
     /// The namespace [default: "default", or the context's]
@@ -42,14 +42,14 @@ pub(crate) struct Place {
 /// What to do.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Run all clusters of the folder on this machine, in the foreground; Ctrl-C stops them and keeps their data
+    /// Run all local clusters in the foreground; Ctrl-C stops them and keeps their data
     Up(Up),
     /// Create or change clusters and shard layouts from YAML
     Apply {
         /// Files of YAML documents; `-` reads standard input
         #[arg(value_name = "FILE", required_unless_present = "filename")]
         files: Vec<PathBuf>,
-        /// The same, as `kubectl apply` has it
+        /// A YAML file, as for `kubectl apply -f`
         #[arg(long, short = 'f', value_name = "FILE")]
         filename: Vec<PathBuf>,
     },
@@ -60,7 +60,7 @@ pub(crate) enum Command {
         kind: Kind,
         /// Only the object of this name; of keyspaces, shards and operations: those of this layout, cluster or keyspace
         name: Option<String>,
-        /// How to show them
+        /// Output format
         #[arg(long, short, value_enum, default_value_t = Output::Table)]
         output: Output,
         /// In all namespaces
@@ -71,7 +71,7 @@ pub(crate) enum Command {
     Status {
         /// The name of the cluster, or of one of its layouts
         name: String,
-        /// How to show it
+        /// Output format
         #[arg(long, short, value_enum, default_value_t = Output::Table)]
         output: Output,
         /// Show it again after each change, until Ctrl-C
@@ -85,7 +85,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         to: ScaleTo,
     },
-    /// Say what happens to a cluster now, what it waits for, and why; with --since, also what has changed at its members
+    /// Explain what a cluster is doing or waiting for; with --since, also what has changed at its members
     Why {
         /// The name of the cluster, or of one of its layouts [default: the only cluster]
         name: Option<String>,
@@ -93,14 +93,14 @@ pub(crate) enum Command {
         #[command(flatten)]
         unusual: crate::day_two::args::Unusual,
     },
-    /// Print the variables by which etcdctl reaches a cluster: eval "$(althing connect NAME)"
+    /// Print environment variables for etcdctl: eval "$(althing connect NAME)"
     Connect {
         /// The name of the cluster
         name: String,
         /// One of its keyspaces, with the certificate of its clients [default: default]
         #[arg(long, value_name = "NAME")]
         keyspace: Option<String>,
-        /// Where to write its certificate, if it has TLS [default: a folder below $XDG_STATE_HOME/althing-certificates]
+        /// Where to write its certificate, if it has TLS [default: a directory below $XDG_STATE_HOME/althing-certificates]
         #[arg(long, value_name = "DIR")]
         files: Option<PathBuf>,
     },
@@ -117,7 +117,7 @@ pub(crate) enum Command {
     DayTwo(Box<crate::day_two::args::DayTwo>),
     /// Write, read and watch keys
     Kv(Kv),
-    /// Ask the keys and their history in SQL
+    /// Query keys and their history in SQL
     Sql(Sql),
     // What is done with a whole keyspace.
     #[cfg(feature = "backup")]
@@ -138,14 +138,14 @@ pub(crate) enum Command {
 /// Flags of `up`.
 #[derive(Args, Debug)]
 pub(crate) struct Up {
-    /// Files of YAML documents to apply first (`-` reads standard input). Other clusters that the folder holds start too
+    /// Files of YAML documents to apply first (`-` reads standard input). Other clusters that the directory holds start too
     #[arg(value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// The node program [default: `althing-node` beside this program, else built by cargo in a checkout, else in PATH]
+    /// The node binary [default: `althing-node` beside this binary, else built by cargo in a checkout, else in PATH]
     #[arg(long, value_name = "PATH", env = "ALTHING_NODE_BINARY")]
     pub(crate) node_binary: Option<PathBuf>,
-    /// First port to try; a member takes three in a row (client, peer, admin). It is kept with the folder: another one moves the members
-    /// there [default: the folder's, else 2379]
+    /// First port to try; a member takes three in a row (client, peer, admin). The state directory records it, and
+    /// another value moves the members [default: as recorded, else 2379]
     #[arg(long, value_name = "PORT")]
     pub(crate) first_port: Option<u16>,
 }
@@ -156,7 +156,7 @@ pub(crate) struct Sql {
     /// The cluster on this machine [default: the only one]
     #[arg(long, value_name = "NAME")]
     pub(crate) cluster: Option<String>,
-    /// The question, and flags of the program that answers it: `althing-sql --help` lists them
+    /// The query, and flags of `althing-sql`: `althing-sql --help` lists them
     #[arg(
         value_name = "SQL",
         required = true,
@@ -175,12 +175,12 @@ pub(crate) struct Kv {
     /// One of its keyspaces [default: default]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) keyspace: Option<String>,
-    /// Members of any other cluster, or an etcd: the first one that answers is used
+    /// Client endpoints of any other cluster, or of an etcd: the first that responds is used
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', conflicts_with_all = ["cluster", "keyspace"])]
     pub(crate) endpoint: Vec<String>,
     #[command(flatten)]
     pub(crate) credentials: Credentials,
-    /// How to show what comes
+    /// Output format
     #[arg(long, short, global = true, value_enum, default_value_t = KeyOutput::Text)]
     pub(crate) output: KeyOutput,
     #[command(subcommand)]
@@ -190,13 +190,13 @@ pub(crate) struct Kv {
 /// What a client shows to members, and what it asks of them. The variables are those of etcdctl.
 #[derive(Args, Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Credentials {
-    /// The authority of their certificates, for addresses with https://
+    /// CA bundle that verifies the members, for addresses with https://
     #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CACERT")]
     pub(crate) cacert: Option<PathBuf>,
-    /// The certificate to show to them
+    /// Client certificate
     #[arg(long, global = true, value_name = "FILE", env = "ETCDCTL_CERT")]
     pub(crate) cert: Option<PathBuf>,
-    /// Its private key
+    /// Private key of that certificate
     // Not `key`, which is an argument of the subcommands.
     #[arg(long = "key", global = true, value_name = "FILE", env = "ETCDCTL_KEY")]
     pub(crate) private_key: Option<PathBuf>,
@@ -226,7 +226,7 @@ pub(crate) enum KeyAction {
     Get {
         #[command(flatten)]
         keys: Keys,
-        /// As it was at this revision
+        /// Read at this revision
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         rev: Option<i64>,
     },
@@ -251,7 +251,7 @@ pub(crate) enum KeyAction {
 pub(crate) struct Keys {
     /// The key
     pub(crate) key: String,
-    /// All keys that begin with it; '' means every key
+    /// Treat the key as a prefix; '' means every key
     #[arg(long)]
     pub(crate) prefix: bool,
 }
@@ -259,7 +259,7 @@ pub(crate) struct Keys {
 /// How to show keys.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum KeyOutput {
-    /// For people, and a single value for scripts
+    /// Human-readable; a single value is printed as it is
     Text,
     /// JSON; of a watch, one line for each change
     Json,
@@ -271,13 +271,13 @@ pub(crate) enum KeyOutput {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = false)]
 pub(crate) struct ScaleTo {
-    /// How many members the cluster shall have
+    /// Number of members
     #[arg(long, value_name = "N")]
     pub(crate) members: Option<i32>,
-    /// How many shards the layout shall have
+    /// Number of shards
     #[arg(long, value_name = "N")]
     pub(crate) shards: Option<i32>,
-    /// How many of what its kind counts, as `kubectl scale` says it: members of a raftcluster/NAME, shards of a shardlayout/NAME
+    /// As for `kubectl scale`: members of a raftcluster/NAME, or shards of a shardlayout/NAME
     #[arg(long, value_name = "N")]
     pub(crate) replicas: Option<i32>,
 }
@@ -350,7 +350,7 @@ pub(crate) enum Kind {
     /// Shards, with range, leader, voters, size and lag
     #[value(name = "shards", aliases = ["shard"])]
     Shards,
-    /// What is being done to shards
+    /// Splits, merges and moves in progress
     #[value(name = "operations", aliases = ["operation", "ops"])]
     Operations,
 }
@@ -369,7 +369,7 @@ pub(crate) enum DeleteKind {
 /// How to show things.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Output {
-    /// Columns for people
+    /// A table
     Table,
     /// More columns
     Wide,

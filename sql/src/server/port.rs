@@ -25,10 +25,10 @@ pub(crate) struct Port {
     /// The certificate of the port. Clients without TLS are refused then
     #[arg(long, value_name = "FILE", requires_all = ["listen", "tls_key"])]
     tls_cert: Option<PathBuf>,
-    /// Its private key
+    /// Private key of that certificate
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     tls_key: Option<PathBuf>,
-    /// Take only clients with a certificate of this authority
+    /// Require client certificates from this CA (mTLS)
     #[arg(long, value_name = "FILE", requires = "tls_cert")]
     client_ca: Option<PathBuf>,
 }

@@ -29,8 +29,8 @@ const PAGE_KEYS: usize = 1000;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Backups")]
 pub(crate) struct Backups {
-    /// Ask backups instead of a cluster: a folder, or s3://BUCKET/FOLDER. --keyspace is their name there
-    #[arg(long, value_name = "PLACE")]
+    /// Query backups instead of a cluster: a directory, or s3://BUCKET/PREFIX. --keyspace is their name there
+    #[arg(long, value_name = "LOCATION")]
     backup: Option<String>,
     /// File with the key that encrypts them
     #[arg(long, value_name = "FILE", env = "ALTHING_BACKUP_KEY_FILE")]

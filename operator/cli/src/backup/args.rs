@@ -9,13 +9,13 @@ use crate::args::Output;
 /// What to do with a whole keyspace.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Data {
-    /// Write all keys of a keyspace to a folder or to S3, or what has changed since the last time
+    /// Back up a keyspace to a directory or to S3: full, incremental or continuous
     Backup(Backup),
-    /// Load a keyspace from its backups, as it was at a revision or at a time
+    /// Restore a keyspace from its backups, optionally to a revision or a point in time
     Restore(Restore),
-    /// Move a keyspace here from a running etcd, until its clients switch, or from a snapshot file of etcd
+    /// Migrate a keyspace from a running etcd, or from an etcd snapshot file
     Import(Import),
-    /// Write a keyspace to a snapshot file, which `etcdutl snapshot restore` makes an etcd from
+    /// Write a keyspace to a snapshot file for `etcdutl snapshot restore`
     Export(Export),
 }
 
@@ -28,19 +28,19 @@ pub(crate) struct Members {
     /// One of its keyspaces [default: default]
     #[arg(long, value_name = "NAME")]
     pub(crate) keyspace: Option<String>,
-    /// Members of any other cluster: their client ports
+    /// Client endpoints of any other cluster
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', conflicts_with = "cluster")]
     pub(crate) endpoint: Vec<String>,
-    /// Members of any other cluster: their admin ports, by which keys are loaded
+    /// Admin endpoints of that cluster, through which keys are loaded
     #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with = "cluster")]
     pub(crate) admin: Vec<String>,
-    /// The authority of their certificates, for addresses with https://
+    /// CA bundle that verifies the members, for addresses with https://
     #[arg(long, value_name = "FILE", env = "ETCDCTL_CACERT")]
     pub(crate) cacert: Option<PathBuf>,
-    /// The certificate to show to them; loading keys needs one of the cluster's members
+    /// Client certificate; loading keys needs a member's certificate
     #[arg(long, value_name = "FILE", env = "ETCDCTL_CERT")]
     pub(crate) cert: Option<PathBuf>,
-    /// Its private key
+    /// Private key of that certificate
     #[arg(long, value_name = "FILE", env = "ETCDCTL_KEY")]
     pub(crate) key: Option<PathBuf>,
     /// The host name in their certificates, if it is not that of their addresses
@@ -62,7 +62,7 @@ pub(crate) struct InKubernetes {
     /// The Secret whose entry `key` encrypts the backups
     #[arg(long, value_name = "SECRET")]
     pub(crate) key_secret: Option<String>,
-    /// Show how far it is until it is done
+    /// Wait for completion, and show progress
     #[arg(long)]
     pub(crate) wait: bool,
 }
@@ -70,11 +70,11 @@ pub(crate) struct InKubernetes {
 /// Which backups are meant.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct BackupPlace {
-    /// Where the backups are: a folder, or s3://BUCKET/FOLDER. In Kubernetes s3://BUCKET/FOLDER, pvc/CLAIM/FOLDER, or
-    /// raftbackupschedule/NAME for where that schedule has them
-    #[arg(value_name = "PLACE")]
+    /// Backup location: a directory, or s3://BUCKET/PREFIX. In Kubernetes: s3://BUCKET/PREFIX, pvc/CLAIM/DIRECTORY, or
+    /// raftbackupschedule/NAME for that schedule's storage
+    #[arg(value_name = "LOCATION")]
     pub(crate) url: String,
-    /// Their name there [default: the keyspace's]
+    /// Name of the backups in that location [default: the keyspace's]
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Option<String>,
     /// File with the key that encrypts them: 32 random bytes in base64 (`openssl rand -base64 32`)
@@ -89,31 +89,31 @@ pub(crate) struct Backup {
     pub(crate) place: BackupPlace,
     #[command(flatten)]
     pub(crate) members: Members,
-    /// Only what has changed since the last backup there
+    /// Save only the changes since the last backup
     #[arg(long)]
     pub(crate) changes: bool,
-    /// Go on and on: write what changes, until Ctrl-C
+    /// Back up continuously, until Ctrl-C
     #[arg(long, conflicts_with = "changes")]
     pub(crate) follow: bool,
-    /// With --follow: how often to write what has changed
+    /// With --follow: interval between incremental backups (the RPO)
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) every: u64,
-    /// With --follow: how often to write all keys again
+    /// With --follow: interval between full backups
     #[arg(long, value_name = "HOURS", default_value_t = 24, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) full_every: u64,
-    /// Delete older backups, but for so many with all keys and the changes after them [default: delete nothing]
+    /// Keep this many full backups with their increments, and delete older ones [default: delete nothing]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep: Option<u32>,
-    /// With --keep: keep also what restores any time of the last days
+    /// With --keep: also keep what point-in-time recovery needs for this many days
     #[arg(long, value_name = "DAYS", requires = "keep")]
     pub(crate) keep_days: Option<u64>,
-    /// List the backups that are there
+    /// List the backups
     #[arg(long, conflicts_with_all = ["changes", "follow", "keep"])]
     pub(crate) list: bool,
-    /// Read the newest backup whole, as a restore would, and load it nowhere
+    /// Verify the newest backup: read all of it, and load nothing
     #[arg(long, conflicts_with_all = ["changes", "follow", "keep", "list"])]
     pub(crate) check: bool,
-    /// How to show the result
+    /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
     // Last, because the heading holds for all flags after it.
@@ -133,16 +133,16 @@ pub(crate) struct Restore {
     pub(crate) place: BackupPlace,
     #[command(flatten)]
     pub(crate) members: Members,
-    /// As it was at this revision [default: the newest one]
+    /// Restore to this revision [default: the newest one]
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub(crate) revision: Option<i64>,
-    /// As it was at this time, such as 2026-01-31T12:00:00Z
+    /// Restore to this point in time, such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", conflicts_with = "revision")]
     pub(crate) time: Option<String>,
-    /// Only keys that begin so
+    /// Restore only keys with this prefix
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
-    /// How to show the result
+    /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
     // Last, because the heading holds for all flags after it.
@@ -157,13 +157,13 @@ pub(crate) struct Import {
     /// A member of the etcd (HOST:PORT or a URL), or a snapshot file
     #[arg(value_name = "ETCD")]
     pub(crate) from: String,
-    /// The authority of the etcd's certificate, for an address with https://
+    /// CA bundle that verifies the etcd, for an address with https://
     #[arg(long, value_name = "FILE")]
     pub(crate) from_cacert: Option<PathBuf>,
-    /// The certificate to show to the etcd
+    /// Client certificate for the etcd
     #[arg(long, value_name = "FILE")]
     pub(crate) from_cert: Option<PathBuf>,
-    /// Its private key
+    /// Private key of that certificate
     #[arg(long, value_name = "FILE")]
     pub(crate) from_key: Option<PathBuf>,
     /// A user of the etcd with the role root, if it has users. The variable keeps the password out of the list of processes
@@ -182,7 +182,7 @@ pub(crate) struct Import {
     /// Do not compare the keys afterwards
     #[arg(long)]
     pub(crate) no_check: bool,
-    /// How to show the result
+    /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
 }
@@ -195,7 +195,7 @@ pub(crate) struct Export {
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) members: Members,
-    /// How to show the result
+    /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
 }

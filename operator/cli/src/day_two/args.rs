@@ -10,17 +10,17 @@ use crate::args::Output;
 /// What to do with a running cluster.
 #[derive(Subcommand, Debug)]
 pub(crate) enum DayTwo {
-    /// Have another member lead, such as before work on the leader's machine
+    /// Transfer leadership to another member, such as before maintenance
     TransferLeader(TransferLeader),
-    /// Say whether `kubectl drain` would go through now, what holds it, and what to do
+    /// Check whether `kubectl drain` would succeed now, and what blocks it
     DrainCheck(DrainCheck),
-    /// Show what each member uses: processor, memory, disk, shards and requests
+    /// Show each member's CPU, memory, disk, shards and requests
     Top(Top),
     /// Split busy shards at the keys that the status of their ShardLayout suggests
     Split(Split),
-    /// Write what helps to find a problem to one file: objects, events, logs and metrics, without Secrets
+    /// Collect objects, events, logs and metrics in one archive, without Secrets
     SupportBundle(SupportBundle),
-    /// Have one survivor go on after the quorum is lost for good; you agree to what may be lost first
+    /// Disaster recovery: rebuild a cluster from one survivor after permanent quorum loss; can lose acknowledged writes
     Recover(Recover),
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct TransferLeader {
     /// The member that gives up what it leads, such as orders-0 [default: the cluster's leader]
     #[arg(long, value_name = "MEMBER")]
     pub(crate) from: Option<String>,
-    /// The member that takes over [default: for each shard, the member with most of it]
+    /// The member that takes over [default: for each shard, the most up-to-date one]
     #[arg(long, value_name = "MEMBER")]
     pub(crate) to: Option<String>,
 }
@@ -70,7 +70,7 @@ pub(crate) struct TransferLeader {
 pub(crate) struct DrainCheck {
     /// The name of the Kubernetes node
     pub(crate) node: String,
-    /// How to show it
+    /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
 }
@@ -80,10 +80,10 @@ pub(crate) struct DrainCheck {
 pub(crate) struct Top {
     /// The name of the cluster
     pub(crate) cluster: String,
-    /// How to show it
+    /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
-    /// Show it again and again, until Ctrl-C
+    /// Refresh until Ctrl-C
     #[arg(long, short)]
     pub(crate) watch: bool,
 }
@@ -110,13 +110,13 @@ pub(crate) struct SupportBundle {
 pub(crate) struct Recover {
     /// The name of the cluster
     pub(crate) cluster: String,
-    /// The members that are gone for good, with their volumes, such as orders-1,orders-2
+    /// The members that are permanently lost, with their volumes, such as orders-1,orders-2
     #[arg(long, value_name = "MEMBER", value_delimiter = ',')]
     pub(crate) lost: Vec<String>,
-    /// Agree to what may be lost without being asked
+    /// Accept the possible data loss without a prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Show how far it is until the survivor serves
+    /// Wait until the survivor serves, and show progress
     #[arg(long)]
     pub(crate) wait: bool,
 }

@@ -31,7 +31,7 @@ const CONNECTION_WINDOW: u32 = i32::MAX as u32;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "The cluster")]
 pub(crate) struct Members {
-    /// Client ports of members, or of an etcd. Name all of them: followers are asked before leaders
+    /// Client endpoints of members, or of an etcd. Name all of them: followers are preferred to leaders
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -46,19 +46,20 @@ pub(crate) struct Members {
     /// Admin ports of members, which know the shards and the revisions of times. They also need --keyspace, unless it is `default`
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub(crate) admin: Vec<String>,
-    /// The authority of their certificates, for addresses with https://
+    /// CA bundle that verifies the members, for addresses with https://
     #[arg(long, value_name = "FILE", env = "ETCDCTL_CACERT")]
     cacert: Option<PathBuf>,
-    /// The certificate to show to them
+    /// Client certificate
     #[arg(long, value_name = "FILE", env = "ETCDCTL_CERT", requires = "key")]
     cert: Option<PathBuf>,
-    /// Its private key
+    /// Private key of that certificate
     #[arg(long, value_name = "FILE", env = "ETCDCTL_KEY", requires = "cert")]
     key: Option<PathBuf>,
     /// The host name in their certificates, if it is not that of their addresses
     #[arg(long, value_name = "HOST")]
     server_name: Option<String>,
-    /// The user that asks, if the store has users. With --listen it asks for all clients; without it, each logs in by itself
+    /// The user, if authentication is enabled. With --listen it is used for all clients; without it, each logs in by
+    /// itself
     #[arg(long, value_name = "NAME:PASSWORD", env = "ETCDCTL_USER", hide_env_values = true)]
     pub(crate) user: Option<Login>,
 }
