@@ -11,7 +11,7 @@ use althing_e2e::paths::checkout;
 use serde_json::Value;
 
 /// For each crate, the crates of ours that its shipped code uses. A new arrow needs a reason first. ARCHITECTURE.md has the same list.
-const ARROWS: [(&str, &[&str]); 26] = [
+const ARROWS: [(&str, &[&str]); 27] = [
     ("althing-crds", &["althing-admin"]),
     ("althing-raft", &[]),
     ("althing-admin", &[]),
@@ -57,9 +57,11 @@ const ARROWS: [(&str, &[&str]); 26] = [
             "althing-api",
         ],
     ),
+    ("althing-lincheck", &[]),
     (
         "althing-sim",
         &[
+            "althing-lincheck",
             "althing-raft",
             "althing-wal",
             "althing-store",
@@ -105,7 +107,7 @@ fn linked_tests(cell: &str) -> Vec<&str> {
     let links = cell.split("[`").skip(1);
     let links = links.map(|link| {
         let link = link.split(')').next().unwrap_or_default();
-        let (name, file) = link.split_once("`](../").unwrap();
+        let (name, file) = link.split_once("`](../../").unwrap();
         let source = fs::read_to_string(checkout().join(file)).unwrap();
         assert!(source.contains(&format!("fn {name}(")), "{file} has no test {name}");
         name
@@ -115,7 +117,7 @@ fn linked_tests(cell: &str) -> Vec<&str> {
 
 #[test]
 fn each_complaint_about_other_operators_names_tests_that_exist() {
-    let page = fs::read_to_string(checkout().join("docs/complaints.md")).unwrap();
+    let page = fs::read_to_string(checkout().join("docs/internals/complaints.md")).unwrap();
     let (complaints, defects) = page.split_once("\n## Defects of etcd-operator\n").unwrap();
     for (table, least) in [(complaints, 22), (defects, 12)] {
         // Not the heading and the line below it.
@@ -129,7 +131,7 @@ fn each_complaint_about_other_operators_names_tests_that_exist() {
 
 #[test]
 fn each_feature_in_the_comparison_with_other_operators_names_a_test_that_exists() {
-    let page = fs::read_to_string(checkout().join("docs/compare.md")).unwrap();
+    let page = fs::read_to_string(checkout().join("docs/reference/compare.md")).unwrap();
     let (features, tests) = page.split_once("\n## Our tests\n").unwrap();
     let features = table_rows(features).filter(|row| row[1] == "yes");
     let features: BTreeSet<&str> = features.map(|row| row[0]).collect();
@@ -141,12 +143,12 @@ fn each_feature_in_the_comparison_with_other_operators_names_a_test_that_exists(
     }
     assert_eq!(
         features, tested,
-        "docs/compare.md says yes to what is on the left, and has tests of what is on the right"
+        "docs/reference/compare.md says yes to what is on the left, and has tests of what is on the right"
     );
 }
 
 /// Crates that decide: they may not depend on crates that do IO, read clocks or draw random numbers.
-const PURE: [&str; 12] = [
+const PURE: [&str; 13] = [
     "althing-kv",
     "althing-bolt",
     "althing-raft",
@@ -158,6 +160,7 @@ const PURE: [&str; 12] = [
     "althing-routing",
     "althing-plan",
     "althing-insight",
+    "althing-lincheck",
     "althing-sim",
 ];
 const IMPURE: [&str; 6] = ["tokio", "reqwest", "rand", "getrandom", "chrono", "axum"];

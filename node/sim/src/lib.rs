@@ -8,14 +8,11 @@
 //! and passes it to [`lin::check`], so that one checker judges both.
 
 pub mod cross_shard;
-pub mod history;
 mod instant;
-pub mod lin;
 pub mod many_groups;
 pub mod mutant;
 mod process_todo;
 pub mod profile;
-pub mod rng;
 mod run;
 mod shards;
 mod shrink;
@@ -23,6 +20,7 @@ pub mod stage;
 mod stall_watch;
 mod world;
 
+pub use althing_lincheck::{SimError, history, lin, rng};
 pub use althing_raft::mark::Mark;
 pub use history::{CallId, ClientId, Event, History, Op, Outcome, Recorder, Reply, Seen};
 pub use mutant::Mutant;
@@ -30,30 +28,3 @@ pub use profile::Profile;
 pub use run::{Report, Run, repeat, run};
 pub use shrink::shrink;
 pub use world::{Case, Counts};
-
-/// Errors of reading and writing histories and cases. A violated invariant is a verdict, not an error.
-#[derive(Debug, thiserror::Error)]
-pub enum SimError {
-    /// A line of a recorded history is not an event.
-    #[error("history line {line}: {source}; each line must be one event as `History::write_json_lines` prints it")]
-    HistoryLine {
-        /// Line number, from 1.
-        line: usize,
-        /// The parser's error.
-        source: serde_json::Error,
-    },
-    /// A file could not be read or written.
-    #[error("{path}: {source}")]
-    File {
-        /// The file.
-        path: std::path::PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// A file does not hold a [`Case`].
-    #[error("this is no case: {0}; a case is what `--shrink` writes")]
-    Case(serde_json::Error),
-    /// The history could not be read or written.
-    #[error("history: {0}; check the path and the free space")]
-    Io(#[from] std::io::Error),
-}
