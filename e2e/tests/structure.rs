@@ -47,6 +47,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
     (
         "althing-node",
         &[
+            "althing-auth",
             "althing-raft",
             "althing-wal",
             "althing-store",

@@ -25,6 +25,7 @@ pub use layout::{
 };
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// Paths, defined once for the server, the client and the OpenAPI document.
@@ -134,8 +135,11 @@ pub struct NodeStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Formats {
-    /// Format of its volume.
+    /// Format of its volume. It rises whenever the format of a part does. Nodes that report no parts always say 1.
     pub volume: u32,
+    /// Format of each part of the volume: `identity`, `wal`, `store`, `shardMap` and `users`; absent from older nodes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub parts: BTreeMap<String, u32>,
     /// Version of the protocol between members.
     pub protocol: u16,
     /// The first release that reads what this program writes, to its volume and to other members. Members may go back to it.

@@ -24,7 +24,7 @@ pub const EXIT_OTHER_RELEASE: u8 = 78;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeIdentity {
-    /// Format of the volume: of this file, the log and the state.
+    /// Format of this file. The log and the state have their own.
     pub format_version: u32,
     /// The member's name.
     pub name: String,

@@ -25,7 +25,7 @@ pub use covered::{Access, Grant, PermittedKeys};
 pub use guesses::{GUESSES_MAX, Guesser, Guesses};
 pub use may::{Identity, Request, leases_of};
 pub use restore::SavedUsers;
-pub use rows::{RowError, STATUS};
+pub use rows::{FORMAT, RowError, STATUS};
 pub use state::{AuthState, ROOT, Role, User};
 #[cfg(not(target_family = "wasm"))]
 pub use token::{Claims, sign, verify};

@@ -16,7 +16,7 @@ const USERS: &str = "users/";
 const ROLES: &str = "roles/";
 
 /// The format of rows that this version writes.
-const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 1;
 
 /// What an entry of the log has for a row beside its name and its value: the rest of the key, lengths and flags.
 const ROW_OVERHEAD_BYTES: usize = 40;

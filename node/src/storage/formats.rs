@@ -8,11 +8,22 @@ use althing_shard::frame::PROTOCOL_VERSION;
 /// The operator lets members go back to it, and no further. CONTRIBUTING.md says when to raise it.
 const OLDEST_READER: &str = "0.1.0";
 
+/// Each of these numbers needs a fixture in `e2e/compat`.
+const PARTS: [(&str, u32); 5] = [
+    ("identity", FORMAT_VERSION),
+    ("wal", althing_wal::FORMAT_VERSION),
+    ("store", althing_store::STORE_FORMAT),
+    ("shardMap", althing_shard::meta::FORMAT),
+    ("users", althing_auth::FORMAT),
+];
+
 /// The formats of this release.
 #[must_use]
 pub fn formats() -> Formats {
+    let changes: u32 = PARTS.iter().map(|(_, format)| format - 1).sum();
     Formats {
-        volume: FORMAT_VERSION,
+        volume: 1 + changes,
+        parts: PARTS.map(|(part, format)| (part.to_owned(), format)).into(),
         protocol: PROTOCOL_VERSION,
         oldest_reader: OLDEST_READER.to_owned(),
     }

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// Format of the volume that this release reads and writes. A start checks it before it opens the log and the state, which have
+/// Format of the identity that this release reads and writes. A start checks it before it opens the log and the state, which have
 /// numbers of their own: an earlier release could take newer rows for damage, and give the volume up.
 pub(super) const FORMAT_VERSION: u32 = 1;
 
@@ -41,7 +41,7 @@ pub enum IdentityError {
         source: serde_json::Error,
     },
     /// Written by another version.
-    #[error("{path} has volume format {found} and this build reads {FORMAT_VERSION}; start the version that wrote it")]
+    #[error("{path} has identity format {found} and this build reads {FORMAT_VERSION}; start the version that wrote it")]
     Version {
         /// The file.
         path: PathBuf,

@@ -38,6 +38,6 @@ pub use mvcc::{
     finish_range, groups, tidy,
 };
 pub use sled_store::{
-    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, SledOptions, SledStore, Work,
+    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, STORE_FORMAT, SledOptions, SledStore, Work,
 };
 pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};

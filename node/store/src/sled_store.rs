@@ -88,6 +88,11 @@ const MARKER: &str = "FORMAT";
 const MARKER_TEXT: &str = "althing-store 4";
 /// This build reads the earlier versions too, and replaces their marker before it writes.
 const MARKER_TEXTS: [&str; 4] = [MARKER_TEXT, "althing-store 3", "althing-store 2", "althing-store 1"];
+/// The store format that this build writes: the number in its marker.
+pub const STORE_FORMAT: u32 = match u32::from_str_radix(MARKER_TEXT.split_at("althing-store ".len()).1, 10) {
+    Ok(format) => format,
+    Err(_) => panic!("the marker ends with a number"),
+};
 const SLED_DIR: &str = "sled";
 const QUARANTINE: &str = "quarantine-";
 

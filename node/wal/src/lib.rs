@@ -32,6 +32,7 @@ pub mod sim_disk;
 
 pub use disk::{Disk, File, StdDisk};
 pub use error::WalError;
+pub use record::FORMAT_VERSION;
 pub use recover::{Recovered, RecoveredGroup, TruncatedTail};
 pub use wal::{
     GroupWrite, KEPT_BYTES_MAX, KEPT_SEGMENTS_MAX, LAGGARD_SEGMENTS, Options, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN,

@@ -19,7 +19,7 @@ use althing_raft::ids::{GroupId, LogPosition};
 use bytes::{Buf, BufMut, Bytes};
 
 /// Segment format that this build writes. Builds must also read the previous version.
-pub(crate) const FORMAT_VERSION: u32 = 1;
+pub const FORMAT_VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"ALTHWAL\n";
 
 /// Bytes of a segment's header.

@@ -176,6 +176,7 @@ async fn status(State(here): State<Here>) -> Answer {
         version: group.versions.get(&here.ordinal).cloned().unwrap_or_default(),
         formats: group.oldest_reader.clone().map(|oldest_reader| Formats {
             volume: 1,
+            parts: BTreeMap::new(),
             protocol: 1,
             oldest_reader,
         }),
