@@ -1,4 +1,5 @@
-//! Builds the third-party programs from pinned Go modules (`e2e/cluster/*/go.mod`) into a cache outside the checkout.
+//! Provides the third-party programs, in a cache outside the checkout. They are [`prebuilt`] where a package can be had. Otherwise,
+//! and with `ALTHING_TOOLS=source`, they are built from pinned Go modules (`e2e/cluster/*/go.mod`), which are newer.
 //!
 //! There is one module per family of tools, because the versions of their dependencies conflict. A family is rebuilt
 //! only when its module, its linker flags or its sources change.
@@ -18,8 +19,9 @@ use sha2::{Digest, Sha256};
 
 use crate::command::{cargo, describe, go, run, tail};
 use crate::error::{Error, Result};
-use crate::paths;
+use crate::prebuilt::{self, Prebuilt};
 use crate::progress::Step;
+use crate::{host, paths};
 
 /// A Go package with a program.
 #[derive(Debug)]
@@ -42,6 +44,7 @@ pub struct Family {
     /// Linker flags that set the version, as upstream's own build does.
     link: &'static str,
     programs: &'static [Program],
+    prebuilt: Option<&'static Prebuilt>,
 }
 
 const fn program(package: &'static str, name: &'static str) -> Program {
@@ -60,6 +63,7 @@ pub const FAMILIES: [Family; 8] = [
     Family {
         name: "kubernetes",
         version: "1.36.3",
+        prebuilt: Some(&prebuilt::KUBERNETES),
         link: "-X k8s.io/component-base/version.gitVersion=v1.36.3 -X k8s.io/component-base/version.gitMajor=1 \
                -X k8s.io/component-base/version.gitMinor=36",
         programs: &[
@@ -77,6 +81,7 @@ pub const FAMILIES: [Family; 8] = [
     Family {
         name: "containerd",
         version: "2.4.2",
+        prebuilt: Some(&prebuilt::CONTAINERD),
         link: "-X github.com/containerd/containerd/v2/version.Version=v2.4.2",
         programs: &[
             program("github.com/containerd/containerd/v2/cmd/containerd", "containerd"),
@@ -90,6 +95,7 @@ pub const FAMILIES: [Family; 8] = [
     Family {
         name: "etcd",
         version: "3.7.3",
+        prebuilt: None,
         link: "",
         programs: &[
             Program {
@@ -105,30 +111,35 @@ pub const FAMILIES: [Family; 8] = [
     Family {
         name: BENCHMARK,
         version: "3.6.8",
+        prebuilt: None,
         link: "",
         programs: &[program("go.etcd.io/etcd/v3/tools/benchmark", "benchmark")],
     },
     Family {
         name: "coredns",
         version: "1.15.0",
+        prebuilt: Some(&prebuilt::COREDNS),
         link: "",
         programs: &[program(".", "coredns")],
     },
     Family {
         name: "helm",
         version: "4.3.1",
+        prebuilt: Some(&prebuilt::HELM),
         link: "-X helm.sh/helm/v4/internal/version.version=v4.3.1",
         programs: &[program("helm.sh/helm/v4/cmd/helm", "helm")],
     },
     Family {
         name: "provisioner",
         version: "1",
+        prebuilt: None,
         link: "",
         programs: &[program(".", "provisioner")],
     },
     Family {
         name: "pause",
         version: "1",
+        prebuilt: None,
         link: "",
         programs: &[program(".", "pause")],
     },
@@ -144,9 +155,12 @@ impl Binaries {
     /// Builds the programs of the bed that are not in the cache. Benchmarks build what only they use.
     ///
     /// # Errors
-    /// Go is missing, a module cannot be fetched, or a build fails. A failed build leaves nothing in the cache.
+    /// The set-up has not run, a download or a build fails. A failed build leaves nothing in the cache.
     pub fn build() -> Result<Self> {
-        Self::build_some(|family| family.name != BENCHMARK)
+        let runc = prebuilt::RUNC.installed()?;
+        let mut binaries = Self::build_some(|family| family.name != BENCHMARK)?;
+        binaries.folders.push(runc);
+        Ok(binaries)
     }
 
     /// As [`Binaries::build`], for one family.
@@ -175,7 +189,15 @@ impl Binaries {
         Ok(Some(Self { folders }))
     }
 
-    /// The pinned version of a family.
+    /// The programs of one family, for a test, which must not spend its time on a build.
+    ///
+    /// # Errors
+    /// They are not set up.
+    pub fn installed(name: &str) -> Result<Self> {
+        Self::already_built(name)?.ok_or_else(|| host::not_set_up(name))
+    }
+
+    /// The version of a family that is in use: the package's, or that of the source build.
     ///
     /// # Panics
     /// There is no such family; names are constants of this crate.
@@ -183,17 +205,22 @@ impl Binaries {
         let family = FAMILIES.iter().find(|family| family.name == name);
         family.map_or_else(
             || panic!("invariant: there is no family `{name}` of parts"),
-            |family| family.version,
+            |family| {
+                family
+                    .package()
+                    .ok()
+                    .flatten()
+                    .map_or(family.version, |package| package.version)
+            },
         )
     }
 
     fn build_some(wanted: impl Fn(&Family) -> bool) -> Result<Self> {
-        let (cache, _lock) = lock_cache()?;
         let sources = paths::checkout().join("e2e/cluster");
         let folders = FAMILIES
             .iter()
             .filter(|family| wanted(family))
-            .map(|family| family.ensure(&sources, &cache))
+            .map(|family| family.ensure(&sources))
             .collect::<Result<_>>()?;
         Ok(Self { folders })
     }
@@ -221,9 +248,21 @@ impl Binaries {
 }
 
 impl Family {
-    fn ensure(&self, sources: &Path, cache: &Path) -> Result<PathBuf> {
+    /// The package that is used in place of the source build.
+    fn package(&self) -> Result<Option<&'static Prebuilt>> {
+        match self.prebuilt {
+            Some(package) if package.replaces_source()? => Ok(Some(package)),
+            _ => Ok(None),
+        }
+    }
+
+    fn ensure(&self, sources: &Path) -> Result<PathBuf> {
+        if let Some(package) = self.package()? {
+            return package.fetched();
+        }
+        let (cache, _lock) = lock_cache()?;
         let source = sources.join(self.name);
-        let folder = self.folder(&source, cache)?;
+        let folder = self.folder(&source, &cache)?;
         if self.is_built(&folder) {
             return Ok(folder);
         }
@@ -240,6 +279,9 @@ impl Family {
 
     /// Where its programs are in the cache, once they are built.
     fn folder(&self, source: &Path, cache: &Path) -> Result<PathBuf> {
+        if let Some(package) = self.package()? {
+            return package.directory();
+        }
         let fingerprint = fingerprint(source, self.link)?;
         Ok(cache.join(format!("{}-{}-{fingerprint}", self.name, self.version)))
     }
@@ -502,6 +544,14 @@ mod tests {
                 path.display(),
                 family.version
             );
+        }
+    }
+
+    #[test]
+    fn a_package_has_the_same_programs_as_the_source_build_that_it_replaces() {
+        for (family, package) in FAMILIES.iter().filter_map(|family| Some((family, family.prebuilt?))) {
+            let built = family.programs.iter().map(|program| program.name);
+            assert!(package.binaries().eq(built), "{}", family.name);
         }
     }
 

@@ -11,9 +11,9 @@ use std::thread;
 use crate::binaries::{fill, fingerprint, go_build, lock_cache};
 use crate::command::{self, run};
 use crate::error::{Error, Result};
-use crate::npm;
-use crate::paths;
+use crate::prebuilt::OLD_ETCDCTL;
 use crate::progress::Step;
+use crate::{host, npm, paths};
 
 /// Time limit of a program, in seconds. Each takes some seconds.
 const LIMIT: &str = "60";
@@ -65,7 +65,10 @@ pub static CLIENTS: [Client; 7] = [
     },
     Client {
         name: "etcdctl-3.4",
-        build: |source, into| go(source, into, "go.etcd.io/etcd/etcdctl"),
+        build: |source, into| match OLD_ETCDCTL.path("etcdctl") {
+            Ok(prebuilt) => std::fs::hard_link(&prebuilt, into.join("etcdctl")).map_err(Error::io("link", &prebuilt)),
+            Err(_) => go(source, into, "go.etcd.io/etcd/etcdctl"),
+        },
         start: |source, built| Start {
             words: vec![source.join("client.sh")],
             finds: Some(("PATH", built.to_owned())),
@@ -183,6 +186,15 @@ impl Client {
         let source = paths::checkout().join("e2e/clients").join(self.name);
         let folder = cache.join(format!("client-{}-{}", self.name, fingerprint(&source, "")?));
         Ok((source, folder))
+    }
+
+    /// As [`Client::command`], for a test.
+    ///
+    /// # Errors
+    /// The client is not set up.
+    pub fn required_command(&self, endpoint: &str) -> Result<Command> {
+        let command = self.command(endpoint)?;
+        command.ok_or_else(|| host::not_set_up(&format!("the client {}", self.name)))
     }
 
     /// The command that uses the client with one endpoint (`HOST:PORT`). `None` if [`build`] has not built it.

@@ -164,7 +164,7 @@ pub(crate) fn start_error(command: &Command, source: std::io::Error) -> Error {
         "node" | "npm" => "install Node.js 20 or newer",
         "perf" => "install perf (Debian: linux-perf)",
         "valgrind" => "install valgrind",
-        _ => "run `cargo xtask cluster up` once to install and build what the bed needs",
+        _ => "run `cargo xtask setup`",
     };
     Error::Start { program, source, hint }
 }

@@ -1,11 +1,15 @@
-//! What the test bed needs from its host: root rights, Debian packages, a Rust target.
+//! What tests need from their host: root rights, Debian packages, toolchains.
+//!
+//! Only `cargo xtask setup` installs on the system. Other tasks call a `require_` function.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::command::run;
 use crate::error::{Error, Result};
+use crate::prebuilt;
 use crate::progress::Step;
 
 /// A Debian package, and a file that exists if it is installed.
@@ -14,17 +18,12 @@ struct Package {
     name: &'static str,
 }
 
-/// runc and the CNI plugins run pods. kubelet, kube-proxy, CNI and the bed call the others. `musl-tools` compiles the C
-/// code in our images (ring), `prometheus` evaluates the chart's queries, `lua5.4` the health check for Argo CD,
-/// `protobuf-compiler` is for a client that tests use, and `valgrind` counts instructions.
-const PACKAGES: [Package; 12] = [
+/// kubelet, kube-proxy, CNI and the bed call most of them. `lua5.4` evaluates the health check for Argo CD, and `protobuf-compiler`
+/// and `curl` are for clients that tests use. A package with a service belongs in [`prebuilt`].
+const PACKAGES: [Package; 10] = [
     Package {
-        proof: "/usr/sbin/runc",
-        name: "runc",
-    },
-    Package {
-        proof: "/usr/lib/cni/bridge",
-        name: "containernetworking-plugins",
+        proof: "/usr/bin/curl",
+        name: "curl",
     },
     Package {
         proof: "/usr/sbin/iptables",
@@ -46,14 +45,7 @@ const PACKAGES: [Package; 12] = [
         proof: "/sbin/ip",
         name: "iproute2",
     },
-    Package {
-        proof: "/usr/bin/musl-gcc",
-        name: "musl-tools",
-    },
-    Package {
-        proof: PROMETHEUS,
-        name: "prometheus",
-    },
+    MUSL,
     Package {
         proof: "/usr/bin/lua5.4",
         name: "lua5.4",
@@ -65,8 +57,40 @@ const PACKAGES: [Package; 12] = [
     VALGRIND,
 ];
 
-/// Where Debian installs Prometheus.
-pub(crate) const PROMETHEUS: &str = "/usr/bin/prometheus";
+/// Compiles the C code in our static binaries (ring).
+const MUSL: Package = Package {
+    proof: "/usr/bin/musl-gcc",
+    name: "musl-tools",
+};
+
+/// Installs the client for Python, unless the host has a Python with pip of its own.
+const PIP: Package = Package {
+    proof: "/usr/bin/pip3",
+    name: "python3-pip",
+};
+
+/// A toolchain that is too old in Debian 12. It comes from conda-forge if the host has none.
+struct Toolchain {
+    binaries: &'static [&'static str],
+    conda_package: &'static str,
+    requirement: &'static str,
+}
+
+const TOOLCHAINS: [Toolchain; 2] = [
+    Toolchain {
+        binaries: &["go"],
+        conda_package: "go-nocgo=1.26",
+        requirement: "Go 1.21 or newer",
+    },
+    Toolchain {
+        binaries: &["node", "npm"],
+        conda_package: "nodejs=22",
+        requirement: "Node.js 20.19 or newer",
+    },
+];
+
+/// Toolchains go into its `lib/althing`, with links in its `bin`.
+const LOCAL_PREFIX: &str = "/usr/local";
 
 /// Counts the instructions of fixed work.
 const VALGRIND: Package = Package {
@@ -126,7 +150,75 @@ pub fn require_root() -> Result<()> {
     Ok(())
 }
 
-/// Installs the Debian packages that are missing.
+/// The error for something that `cargo xtask setup` would have installed.
+pub fn not_set_up(what: &str) -> Error {
+    Error::refused(format!("not set up: {what}"), "run `cargo xtask setup`")
+}
+
+/// Checks that the packages of the test bed are installed.
+///
+/// # Errors
+/// The set-up has not run.
+pub fn require_packages() -> Result<()> {
+    require(&PACKAGES)
+}
+
+/// Checks that the C compiler for static binaries is installed.
+///
+/// # Errors
+/// The set-up has not run.
+pub fn require_musl() -> Result<()> {
+    require(&[MUSL])
+}
+
+/// Checks that valgrind is installed.
+///
+/// # Errors
+/// The set-up has not run.
+pub fn require_valgrind() -> Result<()> {
+    require(&[VALGRIND])
+}
+
+/// Checks that Chromium and its font are installed.
+///
+/// # Errors
+/// The set-up has not run.
+pub fn require_browser() -> Result<()> {
+    require(&BROWSER)
+}
+
+/// Checks that pngquant is installed.
+///
+/// # Errors
+/// The set-up has not run.
+pub fn require_pngquant() -> Result<()> {
+    require(&[PNGQUANT])
+}
+
+/// Checks that psql and the drivers for Python and Java are installed.
+///
+/// # Errors
+/// The set-up has not run.
+pub fn require_sql_clients() -> Result<()> {
+    require(&SQL_CLIENTS)
+}
+
+/// Installs all Debian packages and toolchains that are missing.
+///
+/// # Errors
+/// As [`install_packages`], or a toolchain is missing and so is micromamba.
+pub fn install_all() -> Result<()> {
+    install_packages()?;
+    install_browser()?;
+    install_pngquant()?;
+    install_sql_clients(true)?;
+    if !is_on_path("pip3") {
+        install(&[PIP])?;
+    }
+    TOOLCHAINS.iter().try_for_each(install_toolchain)
+}
+
+/// Installs the test bed's Debian packages that are missing.
 ///
 /// # Errors
 /// A package is missing and this is not root on a Debian-like system, or apt fails.
@@ -199,32 +291,82 @@ pub fn has_jdbc() -> bool {
     SQL_CLIENTS[2..].iter().all(|package| Path::new(package.proof).exists())
 }
 
+fn missing(packages: &[Package]) -> Vec<&'static str> {
+    let absent = packages.iter().filter(|package| !Path::new(package.proof).exists());
+    absent.map(|package| package.name).collect()
+}
+
+fn require(packages: &[Package]) -> Result<()> {
+    match missing(packages).as_slice() {
+        [] => Ok(()),
+        names => Err(not_set_up(&names.join(", "))),
+    }
+}
+
 fn install(packages: &[Package]) -> Result<()> {
-    let missing: Vec<&str> = packages
-        .iter()
-        .filter(|package| !Path::new(package.proof).exists())
-        .map(|package| package.name)
-        .collect();
+    let missing = missing(packages);
     if missing.is_empty() {
         return Ok(());
     }
     if !is_root() || !Path::new("/usr/bin/apt-get").exists() {
         return Err(Error::refused(
             format!("these Debian packages are missing: {}", missing.join(" ")),
-            "install them (on other systems, the packages that hold the same programs)",
+            "run `cargo xtask setup` as root, or install them yourself",
         ));
     }
     let step = Step::begin(format!("apt-get install {}", missing.join(" ")));
-    run(apt().arg("update"))?;
-    // Without recommended packages: prometheus would install and start exporters that the bed does not need.
+    update_package_lists()?;
     run(apt().args(["install", "-y", "--no-install-recommends"]).args(&missing))?;
     step.done();
     Ok(())
 }
 
-fn apt() -> Command {
+/// Runs `apt-get update` once per process. Without root, the present lists have to do.
+pub(crate) fn update_package_lists() -> Result<()> {
+    static UPDATED: AtomicBool = AtomicBool::new(false);
+    if !is_on_path("apt-get") {
+        return Err(Error::refused("the set-up needs apt", "run it on Debian or Ubuntu"));
+    }
+    if is_root() && !UPDATED.swap(true, Ordering::Relaxed) {
+        run(apt().arg("update"))?;
+    }
+    Ok(())
+}
+
+pub(crate) fn is_on_path(binary: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).any(|directory| directory.join(binary).is_file())
+}
+
+fn install_toolchain(toolchain: &Toolchain) -> Result<()> {
+    if toolchain.binaries.iter().all(|binary| is_on_path(binary)) {
+        return Ok(());
+    }
+    if !is_root() || !prebuilt::has_conda() {
+        return Err(Error::refused(
+            format!("PATH must have {}", toolchain.binaries.join(" and ")),
+            format!(
+                "install {}, or run this as root with micromamba on PATH",
+                toolchain.requirement
+            ),
+        ));
+    }
+    let step = Step::begin(format!("installing {} in {LOCAL_PREFIX}", toolchain.conda_package));
+    let prefix = Path::new(LOCAL_PREFIX).join("lib/althing").join(toolchain.binaries[0]);
+    run(prebuilt::conda_create(&prefix).arg(toolchain.conda_package))?;
+    for binary in toolchain.binaries {
+        let link = Path::new(LOCAL_PREFIX).join("bin").join(binary);
+        std::os::unix::fs::symlink(prefix.join("bin").join(binary), &link).map_err(Error::io("create", &link))?;
+    }
+    step.done();
+    Ok(())
+}
+
+pub(crate) fn apt() -> Command {
     let mut command = Command::new("apt-get");
     command.arg("-qq").env("DEBIAN_FRONTEND", "noninteractive");
+    // With these, neither systemd nor SysV init starts the service of a dependency, such as Chromium's D-Bus.
+    command.env("SYSTEMD_OFFLINE", "1").env("RUNLEVEL", "1");
     command
 }
 

@@ -38,12 +38,13 @@ pub mod host;
 mod http;
 pub mod image;
 pub mod machine;
-mod npm;
+pub mod npm;
 #[cfg(feature = "observability")]
 pub mod observability;
 pub mod paths;
 pub mod pictures;
 mod ports;
+pub mod prebuilt;
 mod preload;
 pub mod process;
 pub mod progress;

@@ -19,7 +19,10 @@ pub(crate) fn install(source: &Path, into: &Path) -> Result<()> {
 }
 
 /// The folder with the packages for `e2e/NAME/library`. They are fetched if the cache lacks them.
-pub(crate) fn library(name: &str) -> Result<PathBuf> {
+///
+/// # Errors
+/// npm is missing or fails.
+pub fn library(name: &str) -> Result<PathBuf> {
     let source = paths::checkout().join("e2e").join(name).join("library");
     let folder = format!("{name}-{}", fingerprint(&source, "")?);
     let doing = format!("fetching the packages for {name}");

@@ -14,10 +14,10 @@ use crate::background::{Background, bound};
 use crate::browser::run_script;
 use crate::command::wait_until;
 use crate::error::Result;
-use crate::host::PROMETHEUS;
 use crate::http::call;
 use crate::npm;
 use crate::ports::free_addresses;
+use crate::prebuilt::PROMETHEUS;
 
 /// The variable that names the folder for a recording. The test that makes it does nothing without.
 pub const RECORDING: &str = "ALTHING_RECORDING";
@@ -38,7 +38,8 @@ pub fn draw(recording: &Path, folder: &Path) -> Result<()> {
     let [address, ..] = free_addresses(Ipv4Addr::LOCALHOST)?;
     let mut command = bound();
     command
-        .args([PROMETHEUS, "--config.file=/dev/null"])
+        .arg(PROMETHEUS.path("prometheus")?)
+        .arg("--config.file=/dev/null")
         .arg(format!("--storage.tsdb.path={}", recording.join(DATABASE).display()))
         .arg(format!("--web.listen-address={address}"));
     let prometheus = Background::start(&mut command, &recording.join("prometheus.log"))?;

@@ -17,9 +17,9 @@ use crate::chart::Monitor;
 use crate::command::{run, wait_until};
 use crate::discovery::{Watch, scrapes};
 use crate::error::{Error, Result};
-use crate::host::PROMETHEUS;
 use crate::http::call;
 use crate::machine::check_alive;
+use crate::prebuilt::PROMETHEUS;
 use crate::process::ProcessId;
 use crate::testbed::Testbed;
 
@@ -98,7 +98,7 @@ impl Prometheus {
             "prometheus",
             &log,
             testbed.search_path(),
-            Path::new(PROMETHEUS),
+            &PROMETHEUS.path("prometheus")?,
             &args,
         )?;
         Self {
@@ -120,7 +120,7 @@ impl Prometheus {
         let log = folder.join("prometheus.log");
         let (address, args) = prepare(folder, scrapes, rules)?;
         let mut command = bound();
-        command.arg(PROMETHEUS).args(&args);
+        command.arg(PROMETHEUS.path("prometheus")?).args(&args);
         let child = Background::start(&mut command, &log)?;
         let process = ProcessId::of(child.id())
             .ok_or_else(|| Error::refused("prometheus ended at once", format!("look at {}", log.display())))?;

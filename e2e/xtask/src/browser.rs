@@ -32,7 +32,7 @@ enum Page {
 /// # Errors
 /// The browser cannot be had, or the page does not do what it should.
 pub(crate) fn check(node: &Path) -> Result<()> {
-    host::install_browser()?;
+    host::require_browser()?;
     browser::use_admin_page(node, &paths::cache()?, 0)
 }
 
@@ -42,12 +42,12 @@ pub(crate) fn check(node: &Path) -> Result<()> {
 /// The browser or a page cannot be had, or a page does not do what it should.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let is_asked = |page| options.page.is_none_or(|only| only == page);
-    host::install_browser()?;
+    host::require_browser()?;
     let pictures = paths::checkout().join(FOLDER);
     if is_asked(Page::Admin) && options.minutes == 0 {
         check(&build_node(OWN_PROFILE)?)?;
     } else if is_asked(Page::Admin) {
-        host::install_pngquant()?;
+        host::require_pngquant()?;
         browser::use_admin_page(&build_node(OWN_PROFILE)?, &pictures, options.minutes)?;
     }
     if is_asked(Page::Playground) {

@@ -92,7 +92,7 @@ pub(crate) fn run(task: Task) -> Result<ExitCode> {
 fn up(name: &TestbedName, storage: &Storage) -> Result<()> {
     let store = storage.store()?.unwrap_or_default();
     host::require_root()?;
-    host::install_packages()?;
+    host::require_packages()?;
     let binaries = Binaries::build()?;
     match store {
         Store::Etcd => {}

@@ -24,6 +24,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(file) = &options.out {
         return fs::copy(component, file).map(drop).map_err(Error::io("write", file));
     }
-    host::install_browser()?;
+    host::require_browser()?;
     edge::try_out(&build_node(OWN_PROFILE)?, &component)
 }

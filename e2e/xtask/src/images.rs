@@ -12,7 +12,7 @@ use crate::cluster::Which;
 /// # Errors
 /// A build or an import fails.
 pub(crate) fn run(which: &Which) -> Result<ExitCode> {
-    host::install_packages()?;
+    host::require_musl()?;
     let images = image::build()?;
     let testbed = Testbed::find(&which.name)?;
     for image in &images {

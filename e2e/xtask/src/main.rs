@@ -18,9 +18,11 @@ mod durability;
 mod e2e;
 mod edge;
 mod images;
+mod lint;
 mod manifests;
 mod pictures;
 mod playground;
+mod setup;
 mod sim;
 mod sql;
 mod test_programs;
@@ -50,6 +52,10 @@ enum Task {
     Images(cluster::Which),
     /// Install what is missing, then run every check, from formatting to tests on a real Kubernetes.
     Test(tests::Options),
+    /// Install what the checks need besides Rust: Kubernetes, etcd, clients, Chromium, linters. Starts no service.
+    Setup,
+    /// Check the GitHub workflows and the JavaScript files.
+    Lint,
     /// Run benchmarks.
     #[command(subcommand)]
     Bench(bench::Task),
@@ -142,6 +148,8 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         } else {
             ExitCode::FAILURE
         }),
+        Task::Setup => done(setup::run()),
+        Task::Lint => done(lint::workflows().and_then(|()| lint::javascript())),
         Task::E2e(options) => end_to_end(&options).map_err(Into::into),
         Task::Chaos(options) => done(chaos::run(&options)),
         Task::Alerts(options) => done(alerts::run(options)),

@@ -26,8 +26,8 @@ pub(crate) struct Options {
 /// # Errors
 /// There is no real Kubernetes here, or the panel library cannot be fetched.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    host::install_browser()?;
-    host::install_pngquant()?;
+    host::require_browser()?;
+    host::require_pngquant()?;
     let recording = match &options.recording {
         Some(folder) => folder.clone(),
         None => record()?,

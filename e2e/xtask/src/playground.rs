@@ -98,7 +98,7 @@ pub(crate) fn draw(pictures: &Path) -> Result<()> {
 
 /// Builds the page, and runs a script of `e2e/browser` with it.
 fn in_browser(script: &str, pictures: &Path, more: &[&OsStr]) -> Result<()> {
-    host::install_browser()?;
+    host::require_browser()?;
     let page = page()?;
     run_script(
         &format!("browser/{script}"),

@@ -42,7 +42,7 @@ fn main() -> ExitCode {
 
 /// Returns what is wrong with the alerts.
 fn run(cli: Cli) -> Result<Vec<String>> {
-    host::install_packages()?;
+    host::require_packages()?;
     let programs = Programs {
         node: cli.node,
         operator: cli.operator,

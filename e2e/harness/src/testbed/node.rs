@@ -10,19 +10,18 @@ use serde_json::json;
 use super::Site;
 use super::control::{config_file, flag};
 use super::layout::{DNS_SERVICE, Node, PODS};
+use crate::binaries::Binaries;
 use crate::cgroup::Cgroup;
 use crate::command::{run, wait_until};
 use crate::error::{Error, Result};
 use crate::machine::Machine;
+use crate::prebuilt::CNI_PLUGINS;
 
 /// Time limit until containerd answers. It needs a second, and more if two cores are busy.
 const CONTAINERD_LIMIT: Duration = Duration::from_secs(60);
 
 /// The image of every pod's sandbox.
 const PAUSE_IMAGE: &str = "localhost/pause:1";
-
-/// Folder of the CNI plugins in Debian.
-const CNI_PLUGINS: &str = "/usr/lib/cni";
 
 /// Starts the node's processes. `images` are imported before kubelet starts, because they cannot be pulled.
 ///
@@ -44,7 +43,7 @@ pub(super) fn start(node: Node, machine: &mut Machine, site: &Site<'_>, images: 
         fs::create_dir_all(made).map_err(Error::io("create", made))?;
     }
     config_file(cni.join("10-bed.conflist"), &format!("{:#}\n", network(node)))?;
-    let containerd = config_file(own("containerd.toml"), &containerd(&cni))?;
+    let containerd = config_file(own("containerd.toml"), &containerd(&CNI_PLUGINS.installed()?, &cni))?;
     let kubelet_config = config_file(own("kubelet.json"), &format!("{:#}\n", kubelet(node, site)))?;
 
     let mut start = |name: &str, args: Vec<String>| -> Result<()> {
@@ -118,19 +117,31 @@ fn network(node: Node) -> serde_json::Value {
     })
 }
 
-fn containerd(cni: &Path) -> String {
+/// With `restrict_oom_score_adj`, because we may not lower a score that the host has set.
+fn containerd(plugins: &Path, cni: &Path) -> String {
+    let (plugins, cni) = (plugins.display(), cni.display());
+    if Binaries::version("containerd").starts_with("1.") {
+        return format!(
+            r#"version = 2
+[plugins.'io.containerd.grpc.v1.cri']
+  sandbox_image = "{PAUSE_IMAGE}"
+  restrict_oom_score_adj = true
+[plugins.'io.containerd.grpc.v1.cri'.cni]
+  bin_dir = "{plugins}"
+  conf_dir = "{cni}"
+"#
+        );
+    }
     format!(
         r#"version = 3
 [plugins.'io.containerd.cri.v1.images'.pinned_images]
   sandbox = "{PAUSE_IMAGE}"
 [plugins.'io.containerd.cri.v1.runtime']
-  # We may not lower a score that the host has set.
   restrict_oom_score_adj = true
 [plugins.'io.containerd.cri.v1.runtime'.cni]
-  bin_dirs = ["{CNI_PLUGINS}"]
-  conf_dir = "{}"
-"#,
-        cni.display()
+  bin_dirs = ["{plugins}"]
+  conf_dir = "{cni}"
+"#
     )
 }
 

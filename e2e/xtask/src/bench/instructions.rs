@@ -27,7 +27,7 @@ pub(crate) struct Args {
 }
 
 pub(super) fn run(args: Args) -> Result<()> {
-    host::install_valgrind()?;
+    host::require_valgrind()?;
     let program = args.program.map_or_else(build_program, Ok)?;
     let (file, conditions) = (file(), instructions::conditions()?);
     let recorded: Option<Recorded> = read_json(&file)?;

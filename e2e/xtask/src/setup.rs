@@ -1,0 +1,46 @@
+//! `cargo xtask setup`: installs what the checks need besides Rust and a C compiler. No other task changes the system.
+
+use althing_e2e::binaries::Binaries;
+use althing_e2e::command::{self, run as run_program};
+use althing_e2e::{Error, Result, clients, host, npm, paths};
+
+use crate::tool;
+
+/// For static binaries and for the playground.
+const RUST_TARGETS: [&str; 2] = [host::IMAGE_TARGET, "wasm32-unknown-unknown"];
+
+/// The directories below `e2e` whose npm packages a check uses.
+const NPM_LIBRARIES: [&str; 3] = ["browser", "lint", "schema"];
+
+/// Hold the objects that the tests of SQL decode.
+const KUBERNETES_MODULES: [&str; 2] = ["k8s.io/api", "k8s.io/apimachinery"];
+
+/// Installs what is missing. Needs root only if a system package is.
+///
+/// # Errors
+/// A download or a build fails, or a package cannot be installed.
+pub(crate) fn run() -> Result<()> {
+    host::install_all()?;
+    for target in RUST_TARGETS {
+        host::install_target(paths::checkout(), target)?;
+    }
+    tool::install()?;
+    for library in NPM_LIBRARIES {
+        npm::library(library)?;
+    }
+    Binaries::build()?;
+    let mut download = command::go();
+    download.args(["mod", "download"]).args(KUBERNETES_MODULES);
+    run_program(download.current_dir(paths::checkout().join("e2e/cluster/kubernetes")))?;
+    let missing = clients::build()?;
+    if !missing.is_empty() {
+        return Err(Error::refused(
+            format!("these clients cannot be built: {}", missing.join(", ")),
+            "put what they need on PATH",
+        ));
+    }
+    let versions = ["kubernetes", "containerd", "coredns", "helm", "etcd"];
+    let versions = versions.map(|family| format!("{family} {}", Binaries::version(family)));
+    println!("Set up in {}: {}", paths::cache()?.display(), versions.join(", "));
+    Ok(())
+}
