@@ -177,10 +177,7 @@ fn a_partitioned_node_and_one_without_kubelet_are_lost_until_they_return_and_pod
 #[test]
 #[ignore = "needs the bed: cargo xtask e2e"]
 fn etcd_itself_passes_the_workload_and_the_judge() {
-    if testbed().store() != Store::Etcd {
-        println!("skipped: this bed has no etcd");
-        return;
-    }
+    assert_eq!(testbed().store(), Store::Etcd, "this test needs the bed with etcd");
     // The apiserver's own etcd. It does not use keys below /workload.
     let load = Workload::start(Plan::new(["http://127.0.0.1:2379".to_owned()])).unwrap();
     load.wait_for_writes(500, LIMIT).unwrap();

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::process::Command;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use althing_e2e::command::{run, run_with_input, wait_until};
@@ -12,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::handed_on::delete_handed_on;
+use crate::shared_state::SharedValue;
 
 /// Time limit until a new cluster with three members is ready.
 pub(crate) const READY_LIMIT: Duration = Duration::from_secs(60);
@@ -30,18 +30,18 @@ pub(crate) fn testbed() -> Testbed {
     Testbed::from_environment().unwrap()
 }
 
-/// The values of the operator's last installation. All scenarios run in one process, one after another.
-static INSTALLED: Mutex<Option<Vec<String>>> = Mutex::new(None);
+/// The values of the operator's last installation, and the test run that made it: the chart may change between two runs.
+const INSTALLED: SharedValue = SharedValue("installed");
 
 /// Installs the chart, or resets it to its defaults, unless the last scenario has left it so. `values` are further arguments
 /// of `--set`.
 pub(crate) fn install_operator(testbed: &Testbed, values: &[&str]) {
-    // Taken, so that the next scenario installs again if this fails.
-    let last = INSTALLED.lock().unwrap().take();
-    if last.is_none_or(|last| last != values) {
+    let test_run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
+    let wanted = json!({"run": test_run, "values": values});
+    if INSTALLED.take(testbed) != wanted {
         install(testbed, RELEASE, OPERATOR_NAMESPACE, values);
     }
-    *INSTALLED.lock().unwrap() = Some(values.iter().map(|value| (*value).to_owned()).collect());
+    INSTALLED.set(testbed, &wanted);
 }
 
 /// Installs or updates any release of the chart.
@@ -327,8 +327,8 @@ impl<'a> Cluster<'a> {
     pub(crate) fn wait_ready(&self, members: u32, limit: Duration) -> Duration {
         let begun = Instant::now();
         wait_until(&format!("{} is Ready with {members} members", self.name), limit, || {
-            let ready = self.condition("Ready");
             let status = self.status();
+            let ready = condition_of(&status, "Ready");
             let count = status["status"]["readyMembers"].as_u64();
             match &ready {
                 Some((is, _, _)) if is == "True" && count == Some(u64::from(members)) => Ok(()),

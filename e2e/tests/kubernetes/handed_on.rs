@@ -1,41 +1,41 @@
 //! Scenarios of faults hand a healthy cluster on to each other, because a new one takes longer than most faults.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use althing_e2e::testbed::Testbed;
 use serde_json::json;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator};
+use crate::shared_state::SharedValue;
 
 const MEMBERS: u32 = 3;
 
-/// Name and number of shards of the cluster that the last scenario has handed on. All run in one process, one after
-/// another.
-static HANDED_ON: Mutex<Option<(String, u32)>> = Mutex::new(None);
+/// Name and number of shards of the cluster that the last scenario has handed on.
+const HANDED_ON: SharedValue = SharedValue("handed-on");
 
 /// Number of clusters that [`Cluster::take_over`] has made. Each has a new name, because a failed scenario leaves its
 /// cluster as it is.
-static MADE: AtomicU32 = AtomicU32::new(0);
+const MADE: SharedValue = SharedValue("made");
 
 impl<'a> Cluster<'a> {
     /// The cluster of three members that the last scenario has handed on, or a new one.
     pub(crate) fn take_over(testbed: &'a Testbed, shards: u32) -> Self {
-        // One shard can be split for this scenario.
-        let is_of_use = |(_, found): &mut (String, u32)| *found == 1 || *found == shards;
-        let found = HANDED_ON.lock().unwrap().take_if(is_of_use);
-        let cluster = match found {
-            Some((name, shards)) => {
+        let cluster = match take_handed_on(testbed) {
+            // One shard can be split for this scenario.
+            Some((name, found)) if found == 1 || found == shards => {
                 println!("{name}: healthy since the scenario before");
                 Self {
-                    shards,
+                    shards: found,
                     ..Self::named(testbed, &name)
                 }
             }
-            None => {
+            unsuitable => {
+                if let Some((name, _)) = unsuitable {
+                    Self::named(testbed, &name).delete();
+                }
                 install_operator(testbed, &[]);
-                let number = MADE.fetch_add(1, Ordering::Relaxed) + 1;
+                let number = MADE.get(testbed).as_u64().unwrap_or_default() + 1;
+                MADE.set(testbed, &json!(number));
                 Self::create(testbed, &format!("faults-{number}"), MEMBERS)
             }
         };
@@ -58,14 +58,17 @@ impl<'a> Cluster<'a> {
         let node = |pod: String| self.testbed.node_of(&self.namespace, &pod).unwrap();
         let nodes = BTreeSet::from(self.three().map(node));
         assert_eq!(nodes.len(), 3, "the loss of one of {nodes:?} would cost the quorum");
-        *HANDED_ON.lock().unwrap() = Some((self.name, self.shards));
+        HANDED_ON.set(self.testbed, &json!([self.name, self.shards]));
     }
+}
+
+fn take_handed_on(testbed: &Testbed) -> Option<(String, u32)> {
+    serde_json::from_value(HANDED_ON.take(testbed)).unwrap()
 }
 
 /// Deletes the cluster that was handed on, if there is one. Call this before a scenario makes its own.
 pub(crate) fn delete_handed_on(testbed: &Testbed) {
-    let found = HANDED_ON.lock().unwrap().take();
-    if let Some((name, _)) = found {
+    if let Some((name, _)) = take_handed_on(testbed) {
         Cluster::named(testbed, &name).delete();
     }
 }

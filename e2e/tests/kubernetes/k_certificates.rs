@@ -73,7 +73,7 @@ fn an_authority_follows_another_under_load_and_no_connection_is_refused() {
             .map(|client| scope.spawn(move || write(cluster, &format!("client-{client}"), endpoint, ends)))
             .collect();
         cluster.edit(&json!({"tls": {"authorityRenewedAt": "now"}}));
-        // kubelets carry new files to the members twice, and each time that takes up to a minute or two.
+        // kubelets carry new files to the members twice, and each time that takes up to half a minute.
         wait_until("clients trust the new authority alone", CHANGE_LIMIT * 2, || {
             let now = authorities();
             let count = now.matches("BEGIN CERTIFICATE").count();

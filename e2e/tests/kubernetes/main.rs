@@ -10,6 +10,7 @@
 )]
 
 mod a_install;
+mod a_quickstart;
 mod b_scale;
 mod c_faults;
 mod d_operator_killed;
@@ -26,3 +27,4 @@ mod l_hosted;
 mod m_charts;
 mod m_lost_data;
 mod n_pictures;
+mod shared_state;

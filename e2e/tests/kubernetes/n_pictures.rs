@@ -80,12 +80,9 @@ fn leases_and_watches(cluster: &Cluster<'_>, endpoint: &str, count: usize) -> Ve
 }
 
 #[test]
-#[ignore = "needs the bed: cargo xtask e2e"]
+#[ignore = "needs the bed and a directory for the recording: cargo xtask pictures"]
 fn the_dashboards_of_a_cluster_are_recorded_if_pictures_are_wanted() {
-    let Some(folder) = std::env::var_os(RECORDING) else {
-        println!("SKIPPED: `cargo xtask pictures` runs it");
-        return;
-    };
+    let folder = std::env::var_os(RECORDING).expect("`cargo xtask pictures` runs this, and names a directory");
     let testbed = testbed();
     install_operator(&testbed, &[]);
     let cluster = Cluster::create(&testbed, "orders", 3);

@@ -170,6 +170,9 @@ fn kubelet(node: Node, site: &Site<'_>) -> serde_json::Value {
         "failCgroupV1": false,
         "enforceNodeAllocatable": [],
         "failSwapOn": false,
+        // A changed Secret reaches a pod within 30 s instead of 90. That is still longer than the operator's 10 s between two
+        // reconciliations, so an operator that did not wait for the files would be caught.
+        "syncFrequency": "20s",
         // Images are imported once and cannot be pulled again, so kubelet must not delete them when the host's disk is
         // full.
         "imageGCHighThresholdPercent": 100,
