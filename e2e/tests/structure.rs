@@ -11,7 +11,7 @@ use althing_e2e::paths::checkout;
 use serde_json::Value;
 
 /// For each crate, the crates of ours that its shipped code uses. A new arrow needs a reason first. ARCHITECTURE.md has the same list.
-const ARROWS: [(&str, &[&str]); 27] = [
+const ARROWS: [(&str, &[&str]); 28] = [
     ("althing-crds", &["althing-admin"]),
     ("althing-raft", &[]),
     ("althing-admin", &[]),
@@ -87,6 +87,7 @@ const ARROWS: [(&str, &[&str]); 27] = [
         ],
     ),
     ("althing-start", &[]),
+    ("althing-manual", &[]),
     // A workspace of its own, which reads the store as any client does. The admin API knows shards and the revisions of times.
     ("althing-sql", &["althing-proto", "althing-admin", "althing-backup"]),
     // As a client, for what changed at members, and for the checker of histories; never to run members.

@@ -1,0 +1,117 @@
+# The meanings in docs/reference/conditions.md. src/reasons.rs compares the names with the operator's sources.
+sections:
+  - title: Condition types
+    names:
+      Ready: The object is as declared.
+      Progressing: The operator is taking a step, or waiting for one.
+      Degraded: A member is missing, or the operator is blocked.
+      Available: The cluster serves clients.
+      QuorumHealthy: The meta group and every shard have a quorum.
+      Spread: Losing one Kubernetes node would not cost the quorum.
+      EnoughSpace: No volume is forecast to fill within a day.
+      CertificatesValid: No certificate is near expiry. Only with TLS.
+  - title: Reasons of several kinds
+    names:
+      AsDeclared NoDamage: Healthy.
+      NotAsDeclared: The message says what differs from the spec.
+      Invalid: The spec is refused. Correct it at once; lost pods of an invalid RaftCluster are not recreated.
+      Paused: The cluster or schedule is paused.
+      Hibernating: "`spec.members` is 0."
+      NotBootstrapped: The cluster has not formed yet.
+      NoLeader: The meta group or a shard has no leader.
+      NotObserved: The operator could not read the current state.
+      ClusterNotFound ClusterDeleting: The referenced RaftCluster is missing, or being deleted.
+      NotSupported: The members are too old for this; raise `spec.version`.
+      Refused Conflict: The members rejected the request as invalid, or as conflicting with their current state.
+      StepFailed StepRefused: The API server or a member rejected a step.
+      NameTaken: An object that the operator needs to create belongs to another owner.
+      Creating Dropping: The keyspace is being created, or deleted.
+  - title: RaftCluster
+    names:
+      Serving QuorumHolds SpaceLasts: Healthy.
+      NoSpareVoter: One more failure would cost the quorum.
+      QuorumLost: A majority of a group's voters is unreachable.
+      DataLost: The cluster existed, and no volume has its data.
+      LastVoter: The only voter has lost its volume. Bring it back, or restore a backup.
+      NoMemberReady: There is a leader, but no member serves yet.
+      FirstMember: Bootstrap waits for the first member to run.
+      MemberStarting MemberTerminating: A pod is starting, or stopping.
+      MemberPending: A pod cannot be scheduled or started.
+      MemberFailing: A member exits or crashes.
+      MemberSilent: A running member does not respond on its admin port.
+      MemberNotReady: A member does not serve.
+      MembersMissing: There are fewer voters than declared.
+      NodeLost: A member's Kubernetes node is unreachable.
+      LearnerBehind LearnerSilent: A new member is catching up, or does not respond to the leader.
+      Draining NoHome: A leaving member is handing over its replicas, or no member can take them yet.
+      FinishingGrowth: A member leaves only after new ones have joined.
+      NoSuccessor: No voter has caught up to take over leadership.
+      RestartPending: A member waits for its turn in a rolling restart.
+      WouldLoseQuorum ShardAtRisk: The next step would endanger the meta group, or a shard.
+      UnknownMember: A Raft member is none of this cluster's pods.
+      OtherCluster: A volume belongs to another cluster.
+      RetainedVolume: A volume from an earlier cluster or member is in the way.
+      VolumeGrowing VolumeTerminating: A volume is being expanded, or deleted.
+      VolumesDeleted: Claims were deleted while their members still hold the data.
+      VersionRefused VersionPending: The declared version cannot follow the running one, or waits for the current rollout.
+      PodSpecRefused: "`spec.podTemplate.spec` is ignored because of `allowPodSpec: false`."
+      WritesRefused: A member is out of space or memory, or a keyspace is at its quota.
+      FullSoon: A volume is forecast to fill within a day.
+      NoMemberAnswers: Free space is unknown.
+      NodeEach NodeShared OneVoter: Each voter has its own node; some share one safely; there is nothing to spread.
+      OneNodeHoldsQuorum: Losing one node would cost the quorum.
+      NoVoterSeen VotersUnknown: The placement of voters is unknown.
+      Deleting: The cluster is being deleted.
+  - title: Certificates
+    names:
+      Valid: Healthy.
+      NotSigned CertificatePending: The operator, or cert-manager, has not issued certificates yet.
+      EndsSoon Ended: A certificate or its CA expires soon, or has expired.
+      AuthorityChanges: A CA rotation is in progress.
+      ClientsMove: Clients must now switch to certificates of the new TLS mode.
+      CertificateRefused: A certificate is unsuitable; members keep the previous one.
+      SecretUnavailable: A Secret cannot be read, or has another owner.
+      TlsHeld: TLS can be switched on or off only with all members stopped.
+  - title: ShardLayout
+    names:
+      Sequencing Splitting Merging Moving: An operation on shards is in progress.
+      Resharding: The number of shards is not as declared, for example for lack of keys to split at.
+      Loading: A restore or import is in progress; clients are refused.
+      QuotaExceeded: The keyspace refuses puts.
+      TooFewMembers: "`spec.replicas` exceeds the number of members."
+      KeyspaceTaken PortTaken: An older layout has this keyspace, or port.
+      PartitioningDiffers: The existing keyspace has another partitioning, which cannot change.
+      ClientCARefused: The Secret of `spec.tls.clientCA` cannot be used.
+      PortNotServed: No member listens on `spec.port`. Only with `althing up`.
+  - title: Backups and restores
+    names:
+      Waiting Running Complete Failed: The phases of a run; the last two are final.
+      Following: Continuous backup is running.
+      JobRefused JobFailing: The Job cannot be created, or cannot work.
+      AnotherRestore: Another RaftRestore targets this keyspace first. Delete the unwanted one.
+      NoRoom: A restore test waits for free space.
+      Stopping: A deleted restore test waits for its Job to end.
+      BackedUp NoBackup: The schedule has a complete full backup, or none yet.
+      Idle: The schedule has no run in progress.
+      BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
+  - title: Steps and Events
+    names:
+      RecordClusterId Bootstrap RecordBootstrapped AdoptCluster: Form a cluster, or adopt the one on retained volumes.
+      CreateVolume GrowVolume KeepVolume DeleteVolume: Manage a member's claim.
+      StartMember StopMember KeepPod AbandonMember: Manage a member's pod.
+      RecordTrial: Record the canary of a rollout.
+      AddLearner Promote TransferLeader Drain Undrain RemoveMember: Change membership or leadership.
+      ApplyServiceAccount ApplyConfigMap ApplyPeerService ApplyClientService ApplyDisruptionBudget ApplyNetworkPolicy TakeName: Write the cluster's other objects.
+      CreateAuthority PrepareAuthority TrustAuthority SwitchAuthority ForgetAuthority: Create or rotate the CA.
+      SignCertificates SignForKeyspace RestoreSecret: Write certificates.
+      ReadLayouts PutKeyspace CloseKeyspace DropKeyspace: Manage keyspaces.
+      StartJob StopJob: Manage the Job of a backup or restore.
+      AddFinalizer RemoveFinalizer: Delay deletion until cleanup is done.
+      RevisionsSequenced ShardSplit ShardMerged ShardMoved ShardsChanged: An operation on shards has completed.
+      OperatorChanged TakeCluster: Another installation of the operator has taken over the cluster.
+
+# Statuses, roles, kinds, and words of Kubernetes and cert-manager.
+notReasons: >-
+  True False Unknown Leader Voter Learner None Backup Follow Restore RestoreTest Dense Sequenced Starting Behind Move
+  ContainerCreating PodInitializing Unschedulable CrashLoopBackOff FallbackToLogsOnError Never OnFailure Always Opaque
+  RaftBackup RaftRestore PersistentVolumeClaim Secret Certificate Issuing ManuallyTriggered

@@ -1,0 +1,69 @@
+//! The reference of conditions and reasons.
+//!
+//! The operator has them as plain strings, so [`CATALOG`] supplies their meanings. It must name exactly the CamelCase
+//! string literals of the operator's sources: a reason cannot be added, renamed or removed without it.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, ensure};
+use regex::Regex;
+
+use crate::checkout;
+use crate::table::table;
+
+const CATALOG: &str = "e2e/manual/reasons.yaml";
+const SOURCES: [&str; 4] = [
+    "operator/src",
+    "operator/plan/src",
+    "operator/cli/src/local/layouts.rs",
+    "crds/src/names.rs",
+];
+/// Modules that write no status; their literals are Kubernetes' own.
+const SKIPPED: [&str; 4] = [
+    "operator/src/build",
+    "operator/src/observe",
+    "operator/src/settings.rs",
+    "operator/src/tests",
+];
+
+pub(crate) fn reference() -> Result<String> {
+    let catalog = checkout::read_yaml(CATALOG)?;
+    let others = catalog["notReasons"].as_str().context("the catalog lacks notReasons")?;
+    let mut listed: BTreeSet<String> = others.split_whitespace().map(str::to_owned).collect();
+    let mut text = String::new();
+    for section in catalog["sections"].as_array().context("the catalog lacks sections")? {
+        let title = section["title"].as_str().context("a section lacks its title")?;
+        let mut rows = Vec::new();
+        for (names, meaning) in section["names"]
+            .as_object()
+            .with_context(|| format!("{title} lacks names"))?
+        {
+            listed.extend(names.split(' ').map(str::to_owned));
+            let meaning = meaning.as_str().with_context(|| format!("{names} lacks a meaning"))?;
+            rows.push(vec![format!("`{}`", names.replace(' ', "`, `")), meaning.to_owned()]);
+        }
+        rows.sort();
+        text += &format!("## {title}\n\n{}", table(&["name", "meaning"], &rows));
+    }
+    let used = literals()?;
+    let (new, gone) = (&used - &listed, &listed - &used);
+    ensure!(
+        used == listed,
+        "{CATALOG} differs from the operator's sources: add {new:?}, remove {gone:?}"
+    );
+    Ok(text)
+}
+
+fn literals() -> Result<BTreeSet<String>> {
+    let literal = Regex::new(r#""([A-Z][a-z][A-Za-z]*)""#)?;
+    let mut found = BTreeSet::new();
+    for directory in SOURCES {
+        for file in checkout::files(directory)? {
+            if !file.ends_with("tests.rs") && !SKIPPED.iter().any(|skipped| file.starts_with(skipped)) {
+                let source = checkout::read_without_tests(file)?;
+                found.extend(literal.captures_iter(&source).map(|name| name[1].to_owned()));
+            }
+        }
+    }
+    Ok(found)
+}
