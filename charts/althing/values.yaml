@@ -1,21 +1,24 @@
 # The operator's image. It is not in a public registry yet; docs/deploy/install.md says how to build the images and push them to
 # your own registry.
 image:
+  # Image name without tag.
   repository: localhost/althing-operator
   tag: ""            # the chart's appVersion
   digest: ""         # sha256:...; pins the image even if the tag moves
-  pullPolicy: IfNotPresent
+  pullPolicy: IfNotPresent  # image pull policy
 
 # The members' image, unless a RaftCluster names another one. Its tag is the cluster's spec.version.
 nodeImage:
+  # Image name without tag.
   repository: localhost/althing-node
   digests: {}        # by tag, such as {"0.1.0": sha256:...}
-  pullPolicy: IfNotPresent
+  pullPolicy: IfNotPresent  # image pull policy
   pullSecrets: []    # names of secrets, which must be in every cluster's namespace; spec.image.pullSecrets adds to them
   user: auto         # fixed: 65532; assigned: the platform assigns users per namespace, as OpenShift does; auto: detect
 
 # The image of the command line, which saves and restores keyspaces. Its pull policy and secrets are those of `nodeImage`.
 cliImage:
+  # Image name without tag.
   repository: localhost/althing
   tag: ""            # the chart's appVersion
   digest: ""         # sha256:...; pins the image even if the tag moves
@@ -32,61 +35,62 @@ watchNamespaces: []
 # The definitions of Althing's objects, such as RaftCluster, and users' rights on them. A Kubernetes cluster has them once, so set
 # `false` in all releases but one. `helm upgrade` upgrades them. `helm uninstall` keeps them, and so all clusters.
 crds:
-  install: true
+  install: true  # whether this release owns the CRDs
 
 # Whether spec.podTemplate.spec of a RaftCluster applies. With `false`, the right to write RaftClusters is no way to run more containers, mount
 # host paths or use other service accounts.
 allowPodSpec: true
 
 serviceAccount:
-  create: true
+  create: true  # whether to create the operator's ServiceAccount
   name: ""           # default: the release's name with the suffix -operator
-  annotations: {}
+  annotations: {}  # extra annotations
 
 # A NetworkPolicy for each cluster; the Kubernetes network must enforce it. The client ports are open to all, and the peer
 # port to the cluster's own members. The admin port has the metrics, which need no certificate, so it is open only to the
 # operator and to the pods in `admins`.
 networkPolicy:
-  enabled: true
+  enabled: true  # whether to create NetworkPolicies
   openClientPorts: true   # false: your own policies name the clients. Policies add up, so this one would admit all clients
+  # NetworkPolicy peers that may reach the admin port.
   admins:
     - namespaceSelector: {}
       podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}}
 
 log:
-  format: json
-  filter: info
+  format: json  # json or text
+  filter: info  # a tracing filter, such as info or debug
 
 # Further environment variables of the operator, as a list of {name, value}.
 extraEnv: []
 
-# The operator needed 252 MiB for 500 clusters without TLS. With more clusters, raise the limit to 1Mi for each.
+# The limit is enough for 500 clusters. With more, raise the limit to 1Mi for each.
 resources:
-  requests: {cpu: 50m, memory: 64Mi}
-  limits: {memory: 512Mi}
+  requests: {cpu: 50m, memory: 64Mi}  # resource requests
+  limits: {memory: 512Mi}  # resource limits
 
-nodeSelector: {}
-tolerations: []      # besides 30 s for a node that does not answer
-affinity: {}
+nodeSelector: {}  # labels that a node must have
+tolerations: []      # besides 30 s for a node that is unreachable
+affinity: {}  # node and pod affinity
 topologySpreadConstraints: []   # empty: replicas on different nodes, if there are several
-priorityClassName: ""
-podAnnotations: {}
+priorityClassName: ""  # priority class of the pods
+podAnnotations: {}  # extra pod annotations
 
 monitoring:
   # Needs the Prometheus operator's CRDs (ServiceMonitor, PrometheusRule).
   serviceMonitor:
-    enabled: false
-    interval: 15s
-    labels: {}
+    enabled: false  # scrape the operator and the members
+    interval: 15s  # scrape interval
+    labels: {}  # extra labels
   prometheusRule:
-    enabled: false
-    labels: {}
+    enabled: false  # install the alerts
+    labels: {}  # extra labels
     # Address of the alerts' runbooks.
     runbookBaseUrl: https://github.com/althing-dev/althing/blob/main/docs/runbooks
     # Address of Grafana, for the alerts' links to dashboards. Without it, the links work where Grafana shows the alerts.
     grafanaUrl: ""
   # Grafana's sidecar finds ConfigMaps by this label.
   dashboards:
-    enabled: true
-    labels: {grafana_dashboard: "1"}
-    annotations: {}
+    enabled: true  # install the dashboards
+    labels: {grafana_dashboard: "1"}  # extra labels
+    annotations: {}  # extra annotations
