@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use althing_e2e::command::{run, wait_until};
-use althing_e2e::testbed::layout::Node;
-use althing_e2e::testbed::{Store, Testbed};
-use althing_e2e::workload::{Plan, Workload};
+use althing_harness::command::{run, wait_until};
+use althing_harness::testbed::layout::Node;
+use althing_harness::testbed::{Store, Testbed};
+use althing_harness::workload::{Plan, Workload};
 
 /// Time limit for changes that take a few seconds on an idle machine.
 const LIMIT: Duration = Duration::from_secs(90);

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use althing_e2e::binaries::{OWN_PROFILE, build_node};
-use althing_e2e::chaos::fault::{Cut, Fault, Planned, Target};
-use althing_e2e::chaos::plan::{Abilities, FaultPlan};
-use althing_e2e::chaos::{Options, Report, abilities, run};
-use althing_e2e::workload::Reads;
+use althing_harness::binaries::{OWN_PROFILE, build_node};
+use althing_harness::chaos::fault::{Cut, Fault, Planned, Target};
+use althing_harness::chaos::plan::{Abilities, FaultPlan};
+use althing_harness::chaos::{Options, Report, abilities, run};
+use althing_harness::workload::Reads;
 
 /// Lets one cluster run at a time, so that elections are not delayed by another cluster's use of the processor.
 fn alone() -> MutexGuard<'static, ()> {

@@ -6,12 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use althing_e2e::command::run;
-use althing_e2e::paths::checkout;
+use althing_harness::command::run;
+use althing_harness::paths::checkout;
 use serde_json::Value;
 
 /// For each crate, the crates of ours that its shipped code uses. A new arrow needs a reason first. ARCHITECTURE.md has the same list.
-const ARROWS: [(&str, &[&str]); 28] = [
+const ARROWS: &[(&str, &[&str])] = &[
     ("althing-crds", &["althing-admin"]),
     ("althing-raft", &[]),
     ("althing-admin", &[]),
@@ -90,12 +90,27 @@ const ARROWS: [(&str, &[&str]); 28] = [
     ("althing-manual", &[]),
     // A workspace of its own, which reads the store as any client does. The admin API knows shards and the revisions of times.
     ("althing-sql", &["althing-proto", "althing-admin", "althing-backup"]),
-    // As a client, for what changed at members, and for the checker of histories; never to run members.
+    // As clients, for what changed at members, and for the checker of histories; never to run members.
+    ("althing-launcher", &[]),
     (
-        "althing-e2e",
-        &["althing-admin", "althing-api", "althing-insight", "althing-sim"],
+        "althing-harness",
+        &["althing-admin", "althing-launcher", "althing-lincheck", "althing-proto"],
     ),
-    ("xtask", &["althing-e2e"]),
+    (
+        "althing-bench",
+        &[
+            "althing-admin",
+            "althing-harness",
+            "althing-insight",
+            "althing-launcher",
+            "althing-lincheck",
+            "althing-proto",
+        ],
+    ),
+    ("althing-dashboards", &[]),
+    ("althing-dist", &["althing-dashboards", "althing-harness"]),
+    ("althing-e2e", &["althing-bench", "althing-harness"]),
+    ("xtask", &["althing-harness"]),
 ];
 
 /// The cells of all tables in a page, row by row.
@@ -186,7 +201,7 @@ fn dependencies(package: &Value) -> BTreeSet<String> {
 
 #[test]
 fn dependencies_point_one_way() {
-    let allowed: BTreeMap<&str, &[&str]> = ARROWS.into_iter().collect();
+    let allowed: BTreeMap<&str, &[&str]> = ARROWS.iter().copied().collect();
     let packages = packages();
     let ours: BTreeSet<&str> = packages
         .iter()
@@ -203,6 +218,76 @@ fn dependencies_point_one_way() {
         assert_eq!(
             used, allowed,
             "{name} uses the crates on the left, and ARROWS has those on the right"
+        );
+    }
+}
+
+/// The engine, and the crates that only members and the simulator are built with.
+const ENGINE: [&str; 7] = [
+    "althing-raft",
+    "althing-wal",
+    "althing-store",
+    "althing-shard",
+    "althing-routing",
+    "althing-sim",
+    "althing-api",
+];
+
+/// These crates, and all that crates of ours among them depend on, directly or not.
+fn built_with(packages: &[Value], crates: BTreeSet<String>) -> BTreeSet<String> {
+    let mut pending = Vec::from_iter(crates);
+    let mut reached = BTreeSet::new();
+    while let Some(name) = pending.pop() {
+        let package = packages.iter().find(|package| package["name"] == name);
+        if reached.insert(name) {
+            pending.extend(package.into_iter().flat_map(dependencies));
+        }
+    }
+    reached
+}
+
+#[test]
+fn a_change_of_the_engine_rebuilds_no_crate_and_no_test_in_e2e() {
+    let packages = packages();
+    let e2e = checkout().join("e2e");
+    let is_in_e2e = |package: &&Value| Path::new(package["manifest_path"].as_str().unwrap()).starts_with(&e2e);
+    let in_e2e: Vec<&Value> = packages.iter().filter(is_in_e2e).collect();
+    assert!(!in_e2e.is_empty(), "no crate is in {}", e2e.display());
+    for package in in_e2e {
+        let direct = package["dependencies"].as_array().unwrap().iter();
+        let direct = direct.map(|dependency| dependency["name"].as_str().unwrap().to_owned());
+        let used = built_with(&packages, direct.collect());
+        for engine in ENGINE {
+            assert!(
+                !used.contains(engine),
+                "{} is built with {engine}: use althing-proto or althing-lincheck, or run the binary",
+                package["name"]
+            );
+        }
+    }
+}
+
+#[test]
+fn a_change_of_the_store_rebuilds_neither_api_nor_auth_nor_backup() {
+    let packages = packages();
+    for name in ["althing-api", "althing-auth", "althing-backup"] {
+        let used = built_with(&packages, [name.to_owned()].into());
+        assert!(
+            used.contains("althing-kv") && !used.contains("althing-store"),
+            "{name} must take its types from althing-kv, without althing-store: {used:?}"
+        );
+    }
+}
+
+#[test]
+fn end_to_end_tests_import_nothing_from_the_benchmarks() {
+    for file in sources(&checkout().join("e2e/tests")) {
+        let source = fs::read_to_string(&file).unwrap();
+        // In two parts, so that this file does not match.
+        assert!(
+            !source.contains(concat!("bench", "::")),
+            "{} uses the benchmarks: move what it needs to the harness",
+            file.display()
         );
     }
 }
@@ -231,7 +316,7 @@ fn documented_arrows() -> BTreeMap<String, BTreeSet<String>> {
 
 #[test]
 fn the_code_map_has_every_arrow() {
-    let arrows = ARROWS.into_iter().map(|(name, uses)| {
+    let arrows = ARROWS.iter().copied().map(|(name, uses)| {
         let uses = uses.iter().map(|used| (*used).to_owned());
         (name.to_owned(), uses.collect::<BTreeSet<_>>())
     });

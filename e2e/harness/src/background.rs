@@ -12,7 +12,7 @@ const LOG_TAIL: usize = 2000;
 
 /// Begins a command; the caller adds the program. The kernel kills that program when the thread that started it ends, also if
 /// this process is killed.
-pub(crate) fn bound() -> Command {
+pub fn bound() -> Command {
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL"]);
     command
@@ -39,7 +39,7 @@ pub(crate) fn end_of(log: &Path) -> String {
 
 /// A program that was started. It is killed on drop.
 #[derive(Debug)]
-pub(crate) struct Background {
+pub struct Background {
     process: Child,
     log: PathBuf,
 }
@@ -54,7 +54,7 @@ impl Drop for Background {
 
 impl Background {
     /// Starts a program that writes to this log. `command` is [`bound`], so that the program ends with this process too.
-    pub(crate) fn start(command: &mut Command, log: &Path) -> Result<Self> {
+    pub fn start(command: &mut Command, log: &Path) -> Result<Self> {
         write_to(command, log)?;
         let process = command.spawn().map_err(|source| start_error(command, source))?;
         Ok(Self {
@@ -63,32 +63,29 @@ impl Background {
         })
     }
 
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.process.id()
     }
 
     /// The end of its log.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         end_of(&self.log)
     }
 
     /// How it has ended; `None` while it runs.
-    pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
+    pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         let ended = self.process.try_wait();
         ended.map_err(Error::io("wait for the program of", &self.log))
     }
-}
 
-#[cfg(feature = "workload")]
-impl Background {
     /// Kills it with SIGKILL, and waits until it has ended.
-    pub(crate) fn kill(&mut self) -> Result<()> {
+    pub fn kill(&mut self) -> Result<()> {
         let killed = self.process.kill().and_then(|()| self.process.wait());
         killed.map(drop).map_err(Error::io("kill the program of", &self.log))
     }
 
     /// An error with the end of its log. `name` says in the error which program it is.
-    pub(crate) fn blame(&self, name: &str, what: &str) -> Error {
+    pub fn blame(&self, name: &str, what: &str) -> Error {
         Error::refused(format!("{what}\n{}", self.log()), format!("read {name}'s log above"))
     }
 }

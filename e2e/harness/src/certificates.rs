@@ -13,17 +13,17 @@ use rcgen::{
 use crate::error::{Error, Result};
 
 /// The subject of a certificate: Kubernetes reads the user from CN and the groups from O.
-pub(crate) struct Identity {
+pub struct Identity {
     /// Name of the files with the certificate and the key, without `.crt` and `.key`.
-    pub(crate) file: String,
-    pub(crate) user: String,
-    pub(crate) group: Option<&'static str>,
+    pub file: String,
+    pub user: String,
+    pub group: Option<&'static str>,
     /// Host names and addresses.
-    pub(crate) names: Vec<String>,
+    pub names: Vec<String>,
 }
 
 /// Signs certificates, and writes them with their keys into its folder.
-pub(crate) struct Authority {
+pub struct Authority {
     folder: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -33,7 +33,7 @@ impl Authority {
     ///
     /// # Errors
     /// The certificate cannot be made, or a file cannot be written.
-    pub(crate) fn create(folder: &Path, name: &str) -> Result<Self> {
+    pub fn create(folder: &Path, name: &str) -> Result<Self> {
         fs::create_dir_all(folder).map_err(Error::io("create", folder))?;
         let failed = || certificate_error(name);
         let mut params = CertificateParams::default();
@@ -54,7 +54,7 @@ impl Authority {
     ///
     /// # Errors
     /// As [`Authority::create`].
-    pub(crate) fn issue(&self, identity: &Identity) -> Result<()> {
+    pub fn issue(&self, identity: &Identity) -> Result<()> {
         self.issue_until(identity, CertificateParams::default().not_after.into())
     }
 
@@ -62,7 +62,7 @@ impl Authority {
     ///
     /// # Errors
     /// As [`Authority::create`].
-    pub(crate) fn issue_until(&self, identity: &Identity, ends: SystemTime) -> Result<()> {
+    pub fn issue_until(&self, identity: &Identity, ends: SystemTime) -> Result<()> {
         let failed = || certificate_error(&identity.user);
         let mut params = CertificateParams::new(identity.names.clone()).map_err(failed())?;
         params.not_after = ends.into();
@@ -83,7 +83,7 @@ impl Authority {
 }
 
 /// Writes a file that only its owner may read.
-pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
+pub fn write(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).map_err(Error::io("write", path))?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).map_err(Error::io("protect", path))
 }

@@ -29,6 +29,26 @@ pub fn cargo() -> Command {
     cargo
 }
 
+/// As [`cargo`], with Clippy as the compiler of the workspace's crates, so that one pass builds and lints. All builds
+/// for tests use it: Cargo does not share those crates between builds with and without it.
+#[must_use]
+pub fn linting_cargo() -> Command {
+    let mut cargo = cargo();
+    cargo.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    cargo
+}
+
+/// A command that builds a binary of the workspace in a Cargo profile, and runs it. The caller adds the arguments.
+#[must_use]
+pub fn cargo_run(package: &str, binary: &str, profile: &str) -> Command {
+    let mut cargo = cargo();
+    cargo
+        .args(["run", "--quiet", "--locked", "--profile", profile, "--manifest-path"])
+        .arg(crate::paths::checkout().join("Cargo.toml"))
+        .args(["--package", package, "--bin", binary, "--"]);
+    cargo
+}
+
 /// A `go` command for programs without C code.
 #[must_use]
 pub fn go() -> Command {
@@ -139,7 +159,7 @@ pub(crate) fn tail(text: &str, limit: usize) -> &str {
 ///
 /// # Errors
 /// It has failed.
-pub(crate) fn finish(command: &Command, output: Output) -> Result<String> {
+pub fn finish(command: &Command, output: Output) -> Result<String> {
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         return Ok(stdout);
@@ -153,7 +173,7 @@ pub(crate) fn finish(command: &Command, output: Output) -> Result<String> {
 }
 
 /// Why a program cannot be started, and how to install it.
-pub(crate) fn start_error(command: &Command, source: std::io::Error) -> Error {
+pub fn start_error(command: &Command, source: std::io::Error) -> Error {
     let program = command.get_program().to_string_lossy().into_owned();
     let hint = match program.as_str() {
         "go" => "install Go 1.21 or newer (it fetches the exact version that go.mod asks for)",

@@ -75,7 +75,7 @@ fn write(testbed: &Testbed, file: &Path) -> Result<()> {
 }
 
 /// Writes the [`targets`] of a list into a new file and renames it, so that Prometheus never reads a part of them.
-pub(crate) fn publish(list: &Value, file: &Path) -> Result<()> {
+pub fn publish(list: &Value, file: &Path) -> Result<()> {
     let found = targets(list);
     let partial = file.with_extension("partial");
     fs::write(&partial, found.to_string()).map_err(Error::io("write", &partial))?;

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// Time limit of a call. A membership change may wait this long for a quorum.
-pub(crate) const CALL_LIMIT: Duration = Duration::from_secs(10);
+pub const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// Most bytes of an answer. A status has some kilobytes, a layout some hundred bytes for each of at most 16384 shards.
 const ANSWER_LIMIT: u64 = 16 << 20;
 
@@ -13,7 +13,7 @@ const ANSWER_LIMIT: u64 = 16 << 20;
 ///
 /// # Errors
 /// There is no connection, or the member refuses; the text has the status and body of the refusal.
-pub(crate) fn call(method: &str, addr: SocketAddr, path: &str, body: &str) -> Result<String, String> {
+pub fn call(method: &str, addr: SocketAddr, path: &str, body: &str) -> Result<String, String> {
     let exchange = || {
         let mut socket = TcpStream::connect_timeout(&addr, CALL_LIMIT)?;
         socket.set_read_timeout(Some(CALL_LIMIT))?;

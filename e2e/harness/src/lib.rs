@@ -1,22 +1,25 @@
-//! Tests of Althing with real processes and a real Kubernetes, and their tools: a test bed ([`testbed`]) that boots
-//! Kubernetes on one machine from pinned third-party programs ([`binaries`]), container images built without a Docker
-//! daemon ([`image`]), faults ([`testbed::faults`]), and clients whose recorded history is checked (`workload`).
-//! `chaos`, `differential` and [`mod@bench`] need no Kubernetes: `chaos` runs real members on loopback under faults,
-//! `differential` compares their answers with etcd's, and [`mod@bench`] their speed. `apiserver` runs kube-apiserver's
-//! own tests with them, and `control_plane` moves the state of a running one from store to store.
+//! What tests with real processes and a real Kubernetes are made of: a test bed ([`testbed`]) that boots Kubernetes on
+//! one machine from pinned third-party programs ([`binaries`]), container images built without a Docker daemon
+//! ([`image`]), faults ([`testbed::faults`]), and clients whose recorded history is checked (`workload`).
+//! `chaos` and `differential` need no Kubernetes: `chaos` runs real members on loopback under faults, and
+//! `differential` compares their responses with etcd's. `apiserver` runs kube-apiserver's own tests with them, and
+//! `control_plane` moves the state of a running one from store to store.
 //!
 //! This crate may read clocks, wait and start processes. It is part of no shipped program, and uses Althing only from
 //! outside.
 #![allow(clippy::disallowed_methods, reason = "a test bed waits for real processes")]
+#![allow(
+    missing_docs,
+    reason = "an internal crate: a comment stands only where the name is not enough"
+)]
 
 #[cfg(feature = "workload")]
 pub mod apiserver;
 pub mod applications;
-mod background;
-pub mod bench;
+pub mod background;
 pub mod binaries;
 pub mod browser;
-mod certificates;
+pub mod certificates;
 mod cgroup;
 #[cfg(feature = "workload")]
 pub mod chaos;
@@ -35,7 +38,7 @@ pub mod edge;
 pub mod error;
 mod etcd_flags;
 pub mod host;
-mod http;
+pub mod http;
 pub mod image;
 pub mod machine;
 pub mod npm;
@@ -43,21 +46,24 @@ pub mod npm;
 pub mod observability;
 pub mod paths;
 pub mod pictures;
-mod ports;
+pub mod ports;
 pub mod prebuilt;
-mod preload;
+pub mod preload;
 pub mod process;
 pub mod progress;
 #[cfg(feature = "observability")]
 pub mod prometheus;
 #[cfg(feature = "observability")]
 pub mod promql;
+pub mod scrape;
 mod script_cluster;
 #[cfg(feature = "workload")]
 pub mod single;
 #[cfg(feature = "workload")]
 pub mod sql;
+pub mod system;
 pub mod testbed;
+pub mod usage;
 #[cfg(feature = "workload")]
 pub mod workload;
 

@@ -25,8 +25,14 @@ pub fn state() -> Result<PathBuf> {
 /// The folder of the checkout that this program was built from.
 pub fn checkout() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
-        .expect("invariant: e2e/ lies in the checkout")
+        .ancestors()
+        .nth(2)
+        .expect("invariant: e2e/harness lies in the checkout")
+}
+
+/// Cargo's target directory.
+pub fn target() -> PathBuf {
+    checkout().join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
 fn root(own: &str, xdg: &str, below_home: &str) -> Result<PathBuf> {

@@ -16,7 +16,7 @@ const TRIES_MAX: u32 = PROGRAMS_MAX;
 
 /// Addresses for a program whose ports were free a moment ago. Linux gives none of them to a client's connection, and this
 /// process gives them to no other program, so they are still free when the program listens there.
-pub(crate) fn free_addresses(host: Ipv4Addr) -> Result<[SocketAddr; 3]> {
+pub fn free_addresses(host: Ipv4Addr) -> Result<[SocketAddr; 3]> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     for _ in 0..TRIES_MAX {
         let number = NEXT.fetch_add(1, Ordering::Relaxed) % PROGRAMS_MAX;

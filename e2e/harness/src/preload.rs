@@ -9,7 +9,7 @@ use crate::command::run;
 use crate::error::{Error, Result};
 
 /// Makes the program of `command` load this library, besides those that it loads already.
-pub(crate) fn add(command: &mut Command, library: &Path) {
+pub fn add(command: &mut Command, library: &Path) {
     let name = OsStr::new("LD_PRELOAD");
     let before = command
         .get_envs()
@@ -31,7 +31,7 @@ pub(crate) fn add(command: &mut Command, library: &Path) {
 ///
 /// # Errors
 /// There is no C compiler.
-pub(crate) fn compile(folder: &Path, name: &str, source: &str) -> Result<PathBuf> {
+pub fn compile(folder: &Path, name: &str, source: &str) -> Result<PathBuf> {
     let (text, library) = (folder.join(format!("{name}.c")), folder.join(format!("{name}.so")));
     fs::write(&text, source).map_err(Error::io("write", &text))?;
     let mut compiler = Command::new("cc");

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use althing_admin::client::AdminClient;
 use althing_admin::{KeyspaceRequest, Partitioning};
-use althing_api::pb::etcdserverpb::RangeRequest;
-use althing_api::pb::etcdserverpb::kv_client::KvClient;
+use althing_proto::etcdserverpb::RangeRequest;
+use althing_proto::etcdserverpb::kv_client::KvClient;
 use tokio::runtime::Runtime;
 
 use crate::background::Background;
-use crate::bench::report::System;
 use crate::binaries::{OWN_PROFILE, build_node};
 use crate::command::wait_until;
 use crate::error::{Error, Result};
 use crate::etcd_flags::Place;
 use crate::ports::free_addresses;
+use crate::system::System;
 
 /// Time limit until a member serves, or has its shards. Both take seconds on an idle machine.
 const READY_LIMIT: Duration = Duration::from_secs(60);
@@ -114,7 +114,7 @@ impl Member {
         format!("http://{}", self.admin)
     }
 
-    pub(crate) fn admin(&self) -> SocketAddr {
+    pub fn admin(&self) -> SocketAddr {
         self.admin
     }
 
@@ -139,7 +139,7 @@ impl Member {
     }
 
     /// As [`Self::split`], and the keyspace retains its history for this time.
-    pub(crate) fn lay_out(&self, keys: &[&str], retention: Option<Duration>) -> Result<()> {
+    pub fn lay_out(&self, keys: &[&str], retention: Option<Duration>) -> Result<()> {
         let wanted = KeyspaceRequest {
             shards: u32::try_from(keys.len() + 1).unwrap_or(u32::MAX),
             partitioning: Some(Partitioning::Range {

@@ -6,11 +6,11 @@ use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use althing_e2e::bench::report::System;
-use althing_e2e::binaries::{Binaries, build_cli};
-use althing_e2e::command::run;
-use althing_e2e::control_plane::ControlPlane;
-use althing_e2e::single::Member;
+use althing_harness::binaries::{Binaries, build_cli};
+use althing_harness::command::run;
+use althing_harness::control_plane::ControlPlane;
+use althing_harness::single::Member;
+use althing_harness::system::System;
 use serde_json::Value;
 
 use crate::etcdctl::{Running, lines};

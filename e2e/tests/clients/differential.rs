@@ -4,13 +4,13 @@
 use std::fs;
 use std::process::Command;
 
-use althing_e2e::bench::report::System;
-use althing_e2e::binaries::Binaries;
-use althing_e2e::command::run;
-use althing_e2e::differential::Pair;
-use althing_e2e::differential::text::Program;
-use althing_e2e::paths::checkout;
-use althing_e2e::single::Member;
+use althing_harness::binaries::Binaries;
+use althing_harness::command::run;
+use althing_harness::differential::Pair;
+use althing_harness::differential::text::Program;
+use althing_harness::paths::checkout;
+use althing_harness::single::Member;
+use althing_harness::system::System;
 use serde_json::Value;
 
 /// An etcd and a member of Althing; `None` if this machine has no etcd.

@@ -6,9 +6,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
-use althing_e2e::binaries::Binaries;
-use althing_e2e::command::{run, wait_until};
-use althing_e2e::single;
+use althing_harness::binaries::Binaries;
+use althing_harness::command::{run, wait_until};
+use althing_harness::single;
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Longest wait for what takes at most seconds on an idle machine.

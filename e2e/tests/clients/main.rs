@@ -9,11 +9,11 @@ mod sql;
 
 use std::process::Command;
 
-use althing_e2e::Error;
-use althing_e2e::clients::CLIENTS;
-use althing_e2e::command::run;
-use althing_e2e::paths::checkout;
-use althing_e2e::single::Member;
+use althing_harness::Error;
+use althing_harness::clients::CLIENTS;
+use althing_harness::command::run;
+use althing_harness::paths::checkout;
+use althing_harness::single::Member;
 
 #[test]
 fn programs_that_use_clients_of_etcd_run_with_althing() {

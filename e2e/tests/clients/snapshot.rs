@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use althing_api::pb::etcdserverpb::PutRequest;
-use althing_api::pb::etcdserverpb::kv_client::KvClient;
-use althing_e2e::bench::report::System;
-use althing_e2e::binaries::Binaries;
-use althing_e2e::command::run;
-use althing_e2e::single::Member;
+use althing_harness::binaries::Binaries;
+use althing_harness::command::run;
+use althing_harness::single::Member;
+use althing_harness::system::System;
+use althing_proto::etcdserverpb::PutRequest;
+use althing_proto::etcdserverpb::kv_client::KvClient;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 

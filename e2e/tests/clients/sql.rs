@@ -1,7 +1,7 @@
 //! Clients of Postgres ask `althing-sql` about the keyspace of a kube-apiserver.
 
-use althing_e2e::binaries::{Binaries, OWN_PROFILE, build_cli, build_node};
-use althing_e2e::sql::{Programs, check};
+use althing_harness::binaries::{Binaries, OWN_PROFILE, build_cli, build_node};
+use althing_harness::sql::{Programs, check};
 
 #[test]
 #[ignore = "`cargo xtask sql` builds althing-sql, and runs this"]

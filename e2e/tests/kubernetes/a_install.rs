@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use althing_e2e::command::{run, run_with_input};
+use althing_harness::command::{run, run_with_input};
 use serde_json::Value;
 
 use crate::fixtures::{Cluster, READY_LIMIT, install_operator, testbed};
@@ -18,7 +18,7 @@ fn helm_install_and_kubectl_apply_give_a_cluster_that_etcdctl_uses() {
     install_operator(&testbed, &[]);
     let begun = Instant::now();
     let sample =
-        std::fs::read_to_string(althing_e2e::paths::checkout().join("manifests/samples/quickstart.yaml")).unwrap();
+        std::fs::read_to_string(althing_harness::paths::checkout().join("manifests/samples/quickstart.yaml")).unwrap();
     testbed.apply(&sample).unwrap();
     let cluster = Cluster {
         testbed: &testbed,

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use althing_e2e::command::run;
-use althing_e2e::paths::checkout;
+use althing_harness::command::run;
+use althing_harness::paths::checkout;
 
 use crate::fixtures::{CHANGE_LIMIT, install_operator, kubectl, testbed};
 

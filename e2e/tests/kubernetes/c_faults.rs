@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use althing_e2e::command::wait_until;
+use althing_harness::command::wait_until;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, judge, pod_uid, pod_uids, testbed, wait_for_new_pod};
 

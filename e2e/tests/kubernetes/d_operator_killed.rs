@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use althing_e2e::command::wait_until;
+use althing_harness::command::wait_until;
 
 use crate::fixtures::{
     CHANGE_LIMIT, Cluster, end_operator_lease, install_operator, judge, operator_restarts, replace_operator_pods,

@@ -1,6 +1,6 @@
 //! Declarations that cannot be carried out are reported clearly, lose no data, and do not affect other clusters.
 
-use althing_e2e::command::wait_until;
+use althing_harness::command::wait_until;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator, kubectl, testbed};
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use althing_e2e::chart::{MONITORING, Monitoring, render};
-use althing_e2e::command::wait_until;
-use althing_e2e::observability::{
+use althing_harness::chart::{MONITORING, Monitoring, render};
+use althing_harness::command::wait_until;
+use althing_harness::observability::{
     Scope, check_alerts, check_metrics, check_panels, impatient, wait_for_alert, wait_for_resolved,
 };
-use althing_e2e::prometheus::Prometheus;
+use althing_harness::prometheus::Prometheus;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, RELEASE, install_operator, kubectl, testbed};
 

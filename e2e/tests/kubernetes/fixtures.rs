@@ -4,9 +4,9 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use althing_e2e::command::{run, run_with_input, wait_until};
-use althing_e2e::testbed::Testbed;
-use althing_e2e::workload::{Plan, Summary, Workload};
+use althing_harness::command::{run, run_with_input, wait_until};
+use althing_harness::testbed::Testbed;
+use althing_harness::workload::{Plan, Summary, Workload};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -46,7 +46,7 @@ pub(crate) fn install_operator(testbed: &Testbed, values: &[&str]) {
 
 /// Installs or updates any release of the chart.
 pub(crate) fn install(testbed: &Testbed, release: &str, namespace: &str, values: &[&str]) {
-    let chart = althing_e2e::paths::checkout().join("charts/althing");
+    let chart = althing_harness::paths::checkout().join("charts/althing");
     let mut helm = testbed.helm().unwrap();
     helm.args(["upgrade", "--install", release]).arg(chart);
     helm.args([
@@ -74,12 +74,12 @@ pub(crate) fn kubectl(testbed: &Testbed, args: &[&str]) {
 
 /// A file of `manifests/samples`.
 pub(crate) fn sample(file: &str) -> String {
-    let samples = althing_e2e::paths::checkout().join("manifests/samples");
+    let samples = althing_harness::paths::checkout().join("manifests/samples");
     fs::read_to_string(samples.join(file)).unwrap()
 }
 
 /// Tries until it succeeds, and returns the answer. A request that is under way when a member dies fails, as with etcd.
-pub(crate) fn insist(what: &str, mut attempt: impl FnMut() -> althing_e2e::Result<String>) -> String {
+pub(crate) fn insist(what: &str, mut attempt: impl FnMut() -> althing_harness::Result<String>) -> String {
     wait_until(what, CHANGE_LIMIT, || attempt().map_err(|error| error.to_string())).unwrap()
 }
 

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use althing_e2e::command::wait_until;
-use althing_e2e::workload::{Plan, Workload};
+use althing_harness::command::wait_until;
+use althing_harness::workload::{Plan, Workload};
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator, judge, pod_uid, testbed, wait_for_new_pod};
 

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use althing_e2e::command::run;
-use althing_e2e::testbed::layout::Node;
+use althing_harness::command::run;
+use althing_harness::testbed::layout::Node;
 use serde_json::json;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, install_operator, judge, kubectl, pod_uids, testbed};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use althing_e2e::testbed::Testbed;
+use althing_harness::testbed::Testbed;
 use serde_json::json;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use althing_e2e::command::run;
+use althing_harness::command::run;
 
 use crate::fixtures::{
     CHANGE_LIMIT, Cluster, install, install_operator, judge, kubectl, pod_uid, testbed, wait_for_new_pod,

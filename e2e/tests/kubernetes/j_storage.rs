@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use althing_e2e::command::{run, wait_until};
-use althing_e2e::testbed::{StoreMember, Testbed};
+use althing_harness::command::{run, wait_until};
+use althing_harness::testbed::{StoreMember, Testbed};
 
 use crate::fixtures::{CHANGE_LIMIT, insist, testbed};
 

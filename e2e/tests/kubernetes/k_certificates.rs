@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use althing_e2e::command::{run, wait_until};
+use althing_harness::command::{run, wait_until};
 use serde_json::json;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator, pod_uids, testbed, with_files};

@@ -3,9 +3,9 @@
 
 use std::time::Instant;
 
-use althing_e2e::command::run;
-use althing_e2e::paths::checkout;
-use althing_e2e::testbed::{HostedControlPlane, Testbed};
+use althing_harness::command::run;
+use althing_harness::paths::checkout;
+use althing_harness::testbed::{HostedControlPlane, Testbed};
 use tempfile::TempDir;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, insist, install_operator, kubectl, pod_uid, testbed, wait_for_new_pod};

@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use althing_e2e::command::run;
-use althing_e2e::paths::checkout;
-use althing_e2e::testbed::Testbed;
+use althing_harness::command::run;
+use althing_harness::paths::checkout;
+use althing_harness::testbed::Testbed;
 
 use crate::fixtures::{OPERATOR_NAMESPACE, RELEASE, insist, install_operator, kubectl, testbed};
 

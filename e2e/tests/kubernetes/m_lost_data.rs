@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Instant;
 
-use althing_e2e::command::{run, run_with_input};
-use althing_e2e::testbed::Testbed;
+use althing_harness::command::{run, run_with_input};
+use althing_harness::testbed::Testbed;
 use serde_json::{Value, json};
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, condition_of, insist, install_operator, kubectl, sample, testbed};

@@ -7,11 +7,11 @@ use std::process::{Child, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use althing_e2e::chart::{MONITORING, Monitoring, render};
-use althing_e2e::observability::Scope;
-use althing_e2e::pictures::{DATABASE, RECORDING, VIEW};
-use althing_e2e::prometheus::Prometheus;
-use althing_e2e::workload::{Plan, Workload};
+use althing_harness::chart::{MONITORING, Monitoring, render};
+use althing_harness::observability::Scope;
+use althing_harness::pictures::{DATABASE, RECORDING, VIEW};
+use althing_harness::prometheus::Prometheus;
+use althing_harness::workload::{Plan, Workload};
 use serde_json::json;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, RELEASE, insist, install_operator, testbed};
@@ -70,7 +70,7 @@ fn leases_and_watches(cluster: &Cluster<'_>, endpoint: &str, count: usize) -> Ve
     let etcdctl = || cluster.testbed.etcdctl(endpoint).unwrap();
     let one = |_| {
         insist("a lease is granted", || {
-            althing_e2e::command::run(etcdctl().args(["lease", "grant", "3600"]))
+            althing_harness::command::run(etcdctl().args(["lease", "grant", "3600"]))
         });
         let mut watch = etcdctl();
         watch.args(["watch", "--prefix", ""]).stdout(Stdio::null());

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use althing_e2e::testbed::Testbed;
+use althing_harness::testbed::Testbed;
 use serde_json::Value;
 
 /// A JSON value, by its name. It is null until it is set.

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use althing_e2e::command::run;
+use althing_harness::command::run;
 use serde_json::{Value, json};
 
 use crate::{debian, read};

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_e2e::chart::Dashboard;
-use althing_e2e::dashboard_schema;
-use althing_e2e::observability::{MEMBER_METRICS, Metric, OPERATOR_METRICS, all_series, legend_labels};
-use althing_e2e::paths::checkout;
-use althing_e2e::promql::{metric, selectors};
+use althing_harness::chart::Dashboard;
+use althing_harness::dashboard_schema;
+use althing_harness::observability::{MEMBER_METRICS, Metric, OPERATOR_METRICS, all_series, legend_labels};
+use althing_harness::paths::checkout;
+use althing_harness::promql::{metric, selectors};
 use serde_json::Value;
 
 use crate::{debian, monitoring, read};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
-use althing_e2e::observability::{Kind, Metric, series};
+use althing_harness::observability::{Kind, Metric, series};
 
 /// Exports some metrics. Its counters and histograms grow with each scrape.
 pub(crate) struct Exporter {

@@ -14,8 +14,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use althing_e2e::chart::{self, Monitoring};
-use althing_e2e::paths::{cache, checkout};
+use althing_harness::chart::{self, Monitoring};
+use althing_harness::paths::{cache, checkout};
 use serde_json::{Map, Value, json};
 
 /// Returns a program that a test needs. If it is missing, the test fails in CI, and is skipped elsewhere.
@@ -77,6 +77,6 @@ fn monitoring() -> Monitoring {
     .unwrap()
 }
 
-fn render(values: &[&str]) -> Option<althing_e2e::Result<Vec<Value>>> {
+fn render(values: &[&str]) -> Option<althing_harness::Result<Vec<Value>>> {
     helm().map(|helm| chart::render(helm, "demo", "sys", values))
 }

@@ -3,14 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
-use althing_e2e::chart::{MONITORING, Monitoring};
-use althing_e2e::command::wait_until;
-use althing_e2e::discovery;
-use althing_e2e::observability::{
+use althing_harness::chart::{MONITORING, Monitoring};
+use althing_harness::command::wait_until;
+use althing_harness::discovery;
+use althing_harness::observability::{
     MEMBER_METRICS, OPERATOR_METRICS, Scope, check_alerts, check_metrics, check_panels, fires_until, impatient,
     wait_for_alert, wait_for_resolved,
 };
-use althing_e2e::prometheus::Prometheus;
+use althing_harness::prometheus::Prometheus;
 use expect_test::expect;
 use serde_json::{Value, json};
 

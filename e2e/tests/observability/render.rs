@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use althing_e2e::chart::{self, MONITORING, Monitoring};
+use althing_harness::chart::{self, MONITORING, Monitoring};
 use expect_test::expect;
 use serde_json::{Value, json};
 

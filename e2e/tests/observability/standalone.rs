@@ -1,7 +1,7 @@
 //! Tests of the chart for applications that only need an etcd.
 
-use althing_e2e::chart;
-use althing_e2e::paths::checkout;
+use althing_harness::chart;
+use althing_harness::paths::checkout;
 use expect_test::expect;
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use crate::helm;
 use crate::render::kinds;
 
 /// Everything that the chart makes, also for `helm test`.
-fn render(values: &[&str]) -> Option<althing_e2e::Result<Vec<Value>>> {
+fn render(values: &[&str]) -> Option<althing_harness::Result<Vec<Value>>> {
     let folder = checkout().join("charts/althing-standalone");
     helm().map(|helm| chart::render_all(&folder, helm, "shop", "prod", values))
 }

@@ -1,7 +1,7 @@
 //! `cargo xtask apiserver-tests`: builds the program that runs the tests, and runs it.
 
-use althing_e2e::command::run_inherited;
-use althing_e2e::{Result, paths};
+use althing_harness::command::run_inherited;
+use althing_harness::{Result, paths};
 use clap::Args;
 
 use crate::client_program;

@@ -1,7 +1,7 @@
 //! `cargo xtask applications`: runs programs that keep their state in etcd.
 
-use althing_e2e::binaries::{Binaries, build_node};
-use althing_e2e::{Error, Result, applications};
+use althing_harness::binaries::{Binaries, build_node};
+use althing_harness::{Error, Result, applications};
 use clap::Args;
 
 /// What `cargo xtask applications` takes.

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use althing_e2e::binaries::{OWN_PROFILE, build_node};
-use althing_e2e::{Result, browser, host, paths};
+use althing_harness::binaries::{OWN_PROFILE, build_node};
+use althing_harness::{Result, browser, host, paths};
 use clap::{Args, ValueEnum};
 
 use crate::playground;

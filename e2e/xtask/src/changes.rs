@@ -6,8 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use althing_e2e::command::run;
-use althing_e2e::{Error, Result, paths};
+use althing_harness::command::run;
+use althing_harness::{Error, Result, paths};
 
 /// What every check depends on.
 const COMMON: [&str; 2] = ["rust-toolchain.toml", ".cargo"];

@@ -1,7 +1,7 @@
 //! `cargo xtask chaos`: builds the members' program and the chaos program, both optimised, and runs the latter.
 
-use althing_e2e::command::run_inherited;
-use althing_e2e::{Result, paths};
+use althing_harness::command::run_inherited;
+use althing_harness::{Result, paths};
 use clap::Args;
 
 use crate::client_program;

@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use althing_e2e::binaries::Binaries;
-use althing_e2e::command::{run as run_program, run_inherited};
-use althing_e2e::progress::Step;
-use althing_e2e::testbed::{Lifetime, Store, Testbed, TestbedName};
-use althing_e2e::{Error, Result, host, image};
+use althing_harness::binaries::Binaries;
+use althing_harness::command::{run as run_program, run_inherited};
+use althing_harness::progress::Step;
+use althing_harness::testbed::{Lifetime, Store, Testbed, TestbedName};
+use althing_harness::{Error, Result, host, image};
 use clap::{Args, Subcommand};
 
 #[derive(Subcommand)]

@@ -4,7 +4,7 @@
 //! The generator (protox parses, tonic-prost-build writes) needs the feature `codegen`, because it would double the
 //! build time of xtask. Without the feature, `run` starts the same task again with it.
 
-use althing_e2e::paths;
+use althing_harness::paths;
 use std::path::Path;
 
 /// Folder of the `.proto` files, relative to the workspace's root.
@@ -53,7 +53,7 @@ fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> CodegenError {
 /// See [`CodegenError`]; with `check`, [`CodegenError::Drift`] names the first file that differs.
 #[cfg(not(feature = "codegen"))]
 pub(crate) fn run(check: bool) -> Result<(), CodegenError> {
-    let mut command = althing_e2e::command::cargo();
+    let mut command = althing_harness::command::cargo();
     command
         .args([
             "run",

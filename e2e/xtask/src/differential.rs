@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use althing_e2e::Result;
-use althing_e2e::command::run_inherited;
+use althing_harness::Result;
+use althing_harness::command::run_inherited;
 use clap::Args;
 
 use crate::client_program;

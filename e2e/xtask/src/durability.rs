@@ -1,7 +1,7 @@
 //! The long versions of some tests: power cuts, starts with much data, and the growth of history.
 
-use althing_e2e::command::{self, run_inherited};
-use althing_e2e::{Result, paths};
+use althing_harness::command::{self, run_inherited};
+use althing_harness::{Result, paths};
 
 /// Replays power cuts. The test prints its progress and what was lost.
 pub(crate) fn power_cut(images: u32) -> Result<()> {

@@ -11,12 +11,12 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use althing_e2e::binaries::Binaries;
-use althing_e2e::command::run as run_program;
-use althing_e2e::process::ProcessId;
-use althing_e2e::progress::Step;
-use althing_e2e::testbed::{self, Lifetime, Store, Testbed, TestbedName};
-use althing_e2e::{Error, Result, host, image, paths};
+use althing_harness::binaries::Binaries;
+use althing_harness::command::run as run_program;
+use althing_harness::process::ProcessId;
+use althing_harness::progress::Step;
+use althing_harness::testbed::{self, Lifetime, Store, Testbed, TestbedName};
+use althing_harness::{Error, Result, host, image, paths};
 use clap::Args;
 
 use crate::cluster::Storage;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use althing_e2e::binaries::{OWN_PROFILE, build_node};
-use althing_e2e::{Error, Result, edge, host};
+use althing_harness::binaries::{OWN_PROFILE, build_node};
+use althing_harness::{Error, Result, edge, host};
 use clap::Args;
 
 /// What `cargo xtask edge` takes.

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use althing_e2e::testbed::Testbed;
-use althing_e2e::{Result, host, image};
+use althing_harness::testbed::Testbed;
+use althing_harness::{Result, host, image};
 
 use crate::cluster::Which;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use althing_e2e::command::run;
-use althing_e2e::{Error, Result, npm, paths};
+use althing_harness::command::run;
+use althing_harness::{Error, Result, npm, paths};
 
 use crate::tool;
 
@@ -146,7 +146,7 @@ mod tests {
     #[ignore = "needs actionlint: cargo xtask setup"]
     fn a_workflow_fails_by_a_job_without_a_runner() {
         let workflow = "on: push\njobs:\n  test:\n    steps:\n      - run: .ci/run\n";
-        let error = althing_e2e::command::run_with_input(actionlint().unwrap().arg("-"), workflow).unwrap_err();
+        let error = althing_harness::command::run_with_input(actionlint().unwrap().arg("-"), workflow).unwrap_err();
         assert!(error.to_string().contains("\"runs-on\" section is missing"), "{error}");
     }
 }

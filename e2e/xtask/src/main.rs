@@ -1,25 +1,21 @@
-//! The project's task runner, `cargo xtask <task>`. The tasks themselves are in `althing_e2e` and in the modules of
-//! this crate.
+//! The project's task runner, `cargo xtask <task>`. It builds quickly because it depends only on the harness without
+//! its features; tasks that need more are binaries of other crates, to which it passes their arguments.
 #![allow(clippy::disallowed_methods, reason = "measures how long tasks take")]
 
-mod alerts;
 mod apiserver;
 mod applications;
-mod bench;
 mod browser;
 mod changes;
 mod chaos;
 mod cluster;
 mod codegen;
-mod dashboards;
 mod differential;
-mod dist;
 mod durability;
 mod e2e;
 mod edge;
+mod forward;
 mod images;
 mod lint;
-mod manifests;
 mod pictures;
 mod playground;
 mod setup;
@@ -32,8 +28,8 @@ mod tool;
 use std::error::Error;
 use std::process::{Command, ExitCode};
 
-use althing_e2e::command::{self, run_inherited};
-use althing_e2e::{clients, paths};
+use althing_harness::command::{self, run_inherited};
+use althing_harness::{clients, paths};
 use clap::{Parser, Subcommand};
 
 #[derive(Parser)]
@@ -57,14 +53,13 @@ enum Task {
     /// Check the GitHub workflows and the JavaScript files.
     Lint,
     /// Run benchmarks.
-    #[command(subcommand)]
-    Bench(bench::Task),
+    Bench(forward::Arguments),
     /// Run the tests that need a real Kubernetes, on clusters that are deleted afterwards.
     E2e(e2e::Options),
     /// Run real processes on loopback under faults, and check what their clients saw.
     Chaos(chaos::Options),
     /// Cause the fault of each alert, or work for an hour without one, while a real Prometheus evaluates the rules.
-    Alerts(alerts::Options),
+    Alerts(forward::Arguments),
     /// Run random programs against etcd and Althing, and compare the answers.
     Differential(differential::Options),
     /// Run kube-apiserver's own tests of its storage with Althing in place of etcd.
@@ -101,17 +96,13 @@ enum Task {
         args: Vec<String>,
     },
     /// Write the dashboards of the chart, and render manifests/install.yaml and the bundle in manifests/olm from it.
-    Manifests {
-        /// Change nothing, and fail if a file is not up to date.
-        #[arg(long)]
-        check: bool,
-    },
+    Manifests(forward::Arguments),
     /// Draw the dashboards for the docs, with the data of a real cluster.
     Pictures(pictures::Options),
     /// Use the admin page and the playground in headless Chromium, and save pictures of them for the docs.
     Browser(browser::Options),
     /// Make all files of a release: programs, images, chart, manifests, list of packages, checksums.
-    Dist(dist::Options),
+    Dist(forward::Arguments),
     /// Remove the test beds of a run when its process ends; started by `e2e`.
     #[command(hide = true)]
     Guard {
@@ -139,9 +130,7 @@ fn main() -> ExitCode {
 fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
     match task {
         Task::Cluster(task) => cluster::run(task).map_err(Into::into),
-        // The load must not be slower than what it measures.
-        Task::Bench(task) if cfg!(debug_assertions) && task.measures_here() => done(run_optimised()),
-        Task::Bench(task) => done(bench::run(task)),
+        Task::Bench(arguments) => Err(forward::exec("althing-bench", "bench", &arguments).into()),
         Task::Images(which) => images::run(&which).map_err(Into::into),
         Task::Test(options) => Ok(if tests::run(&options) {
             ExitCode::SUCCESS
@@ -152,7 +141,7 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         Task::Lint => done(lint::workflows().and_then(|()| lint::javascript())),
         Task::E2e(options) => end_to_end(&options).map_err(Into::into),
         Task::Chaos(options) => done(chaos::run(&options)),
-        Task::Alerts(options) => done(alerts::run(options)),
+        Task::Alerts(arguments) => Err(forward::exec("althing-bench", "alerts", &arguments).into()),
         Task::Differential(options) => done(differential::run(&options)),
         Task::ApiserverTests(options) => done(apiserver::run(&options)),
         Task::Applications(options) => done(applications::run(&options)),
@@ -164,56 +153,37 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         Task::PowerCut { images } => done(durability::power_cut(images)),
         Task::Recovery { args } => done(durability::recovery(&args)),
         Task::History { args } => done(durability::history(&args)),
-        Task::Manifests { check: true } => done(manifests::check()),
-        Task::Manifests { check: false } => done(manifests::write()),
+        Task::Manifests(arguments) => Err(forward::exec("althing-dist", "manifests", &arguments).into()),
         Task::Pictures(options) => done(pictures::run(&options)),
         Task::Browser(options) => done(browser::run(&options)),
-        Task::Dist(options) => done(dist::run(&options)),
+        Task::Dist(arguments) => Err(forward::exec("althing-dist", "dist", &arguments).into()),
         Task::Guard { pid } => done(e2e::guard(pid)),
         Task::Codegen { check } => codegen::run(check).map(|()| ExitCode::SUCCESS).map_err(Into::into),
     }
 }
 
-fn done(outcome: althing_e2e::Result<()>) -> Result<ExitCode, Box<dyn Error>> {
+fn done(outcome: althing_harness::Result<()>) -> Result<ExitCode, Box<dyn Error>> {
     outcome.map(|()| ExitCode::SUCCESS).map_err(Into::into)
 }
 
-/// A command that builds a program of `althing_e2e` in this Cargo profile, and runs it. The caller adds the arguments. xtask
+/// A command that builds a program of `althing_harness` in this Cargo profile, and runs it. The caller adds the arguments. xtask
 /// is built without clients, so what needs them is in such programs.
 fn client_program(name: &str, profile: &str) -> Command {
-    let mut command = command::cargo();
-    command
-        .args(["run", "--quiet", "--locked", "--profile", profile])
-        .arg(format!(
-            "--manifest-path={}",
-            paths::checkout().join("Cargo.toml").display()
-        ))
-        .args(["--package", "althing-e2e", "--bin", name, "--"]);
-    command
+    command::cargo_run("althing-harness", name, profile)
 }
 
-/// Runs this program again with the same arguments, built with the release profile.
-fn run_optimised() -> althing_e2e::Result<()> {
-    eprintln!("builds the benchmark with optimisation; the first time takes minutes");
-    let mut again = command::cargo();
-    again
-        .args(["run", "--quiet", "--locked", "--release", "--package=xtask", "--"])
-        .args(std::env::args_os().skip(1));
-    run_inherited(&mut again)
-}
-
-fn use_clients() -> althing_e2e::Result<()> {
+fn use_clients() -> althing_harness::Result<()> {
     for missing in clients::build()? {
         eprintln!("without {missing}");
     }
     let mut test = command::cargo();
     test.args(["test", "--quiet", "--locked", "--package", "althing-e2e"])
-        .args(["--test", "clients", "--", "--nocapture", "programs_that_use_clients"])
+        .args(["--test", "clients", "--", "--ignored", "--nocapture", "programs_that_use_clients"])
         .current_dir(paths::checkout());
     run_inherited(&mut test)
 }
 
-fn end_to_end(options: &e2e::Options) -> althing_e2e::Result<ExitCode> {
+fn end_to_end(options: &e2e::Options) -> althing_harness::Result<ExitCode> {
     let report = e2e::run(options)?;
     println!();
     report.summaries.iter().for_each(|line| println!("{line}"));

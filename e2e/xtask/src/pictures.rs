@@ -4,8 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use althing_e2e::command::run_inherited;
-use althing_e2e::{Error, Result, host, paths, pictures};
+use althing_harness::command::run_inherited;
+use althing_harness::{Error, Result, host, paths, pictures};
 use clap::Args;
 
 /// The end-to-end test that records a cluster.

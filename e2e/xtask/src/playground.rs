@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use althing_e2e::browser::run_script;
-use althing_e2e::command::{self, run as run_program, run_inherited};
-use althing_e2e::{Error, Result, host, image, paths};
+use althing_harness::browser::run_script;
+use althing_harness::command::{self, run as run_program, run_inherited};
+use althing_harness::{Error, Result, host, image, paths};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;

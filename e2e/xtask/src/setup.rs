@@ -1,8 +1,8 @@
 //! `cargo xtask setup`: installs what the checks need besides Rust and a C compiler. No other task changes the system.
 
-use althing_e2e::binaries::Binaries;
-use althing_e2e::command::{self, run as run_program};
-use althing_e2e::{Error, Result, clients, host, npm, paths};
+use althing_harness::binaries::Binaries;
+use althing_harness::command::{self, run as run_program};
+use althing_harness::{Error, Result, clients, host, npm, paths};
 
 use crate::tool;
 

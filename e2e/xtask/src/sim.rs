@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use althing_e2e::{Error, Result, command, paths};
+use althing_harness::{Error, Result, command, paths};
 use clap::Args;
 
 /// Some of the simulator's options. `cargo run --release -p althing-sim -- --help` shows all of them.

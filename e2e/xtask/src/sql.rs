@@ -5,8 +5,8 @@ mod kinds;
 use std::path::PathBuf;
 use std::process::Command;
 
-use althing_e2e::command::{self, run_inherited};
-use althing_e2e::{Result, host, paths};
+use althing_harness::command::{self, run_inherited};
+use althing_harness::{Result, host, paths};
 use clap::Args;
 
 use crate::{test_programs, tool};

@@ -7,9 +7,9 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use althing_e2e::binaries::find_program;
-use althing_e2e::command::{self, describe, run as run_program};
-use althing_e2e::{Error, Result, paths};
+use althing_harness::binaries::find_program;
+use althing_harness::command::{self, describe, run as run_program};
+use althing_harness::{Error, Result, paths};
 use serde_json::Value;
 
 /// The packages whose tests compute for long. None of their tests depends on real time, so any delay is harmless.

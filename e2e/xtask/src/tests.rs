@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use althing_e2e::binaries::Binaries;
-use althing_e2e::command::{self, run as run_program, run_inherited};
-use althing_e2e::{Error, clients, host, paths};
+use althing_harness::binaries::Binaries;
+use althing_harness::command::{self, run as run_program, run_inherited};
+use althing_harness::{Error, clients, host, paths};
 use clap::Args;
 use comfy_table::{Cell, Table, presets::UTF8_NO_BORDERS};
 

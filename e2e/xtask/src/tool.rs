@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use althing_e2e::command::{self, run_inherited};
-use althing_e2e::prebuilt::{self, Prebuilt};
-use althing_e2e::{Result, host, paths};
+use althing_harness::command::{self, run_inherited};
+use althing_harness::prebuilt::{self, Prebuilt};
+use althing_harness::{Result, host, paths};
 
 /// A binary from conda-forge. Without micromamba, the same version is built from source.
 struct Tool {

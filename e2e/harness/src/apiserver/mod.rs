@@ -3,7 +3,9 @@
 //! The tests and all that they use come from the Go module `k8s.io/apiserver`. For Althing, one file is replaced: the
 //! one that starts a server for a test (`e2e/apiserver/test_server.go`).
 
+pub mod client;
 pub mod results;
+pub mod server;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,12 +13,12 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::bench::report::System;
 use crate::binaries::{fill, lock_cache};
 use crate::command::{self, run};
 use crate::error::{Error, Result};
 use crate::paths;
 use crate::progress::Step;
+use crate::system::System;
 use results::{End, Ends};
 
 /// The version of the module. 0.37 belongs to Kubernetes 1.37.

@@ -3,12 +3,12 @@
 use std::io;
 use std::process::ExitCode;
 
-use althing_e2e::apiserver::results::{End, Ends, differing};
-use althing_e2e::apiserver::{self, SHARDS, SHARDS_MAX, run_tests, split_keys};
-use althing_e2e::bench::report::System;
-use althing_e2e::binaries::build_node;
-use althing_e2e::single::Member;
-use althing_e2e::{Error, Result};
+use althing_harness::apiserver::results::{End, Ends, differing};
+use althing_harness::apiserver::{self, SHARDS, SHARDS_MAX, run_tests, split_keys};
+use althing_harness::binaries::build_node;
+use althing_harness::single::Member;
+use althing_harness::system::System;
+use althing_harness::{Error, Result};
 use clap::{Args, Parser};
 use comfy_table::{CellAlignment, Table, presets::UTF8_NO_BORDERS};
 

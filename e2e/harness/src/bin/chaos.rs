@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use althing_e2e::binaries::build_node;
-use althing_e2e::chaos::plan::Abilities;
-use althing_e2e::chaos::{self, Options};
-use althing_e2e::random_seed;
+use althing_harness::binaries::build_node;
+use althing_harness::chaos::plan::Abilities;
+use althing_harness::chaos::{self, Options};
+use althing_harness::random_seed;
 use clap::Parser;
 
 #[derive(Parser)]
@@ -73,7 +73,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(cli: Cli) -> althing_e2e::Result<ExitCode> {
+fn run(cli: Cli) -> althing_harness::Result<ExitCode> {
     let machine = chaos::abilities();
     let abilities = Abilities {
         volumes: machine.volumes && !cli.without_volumes,

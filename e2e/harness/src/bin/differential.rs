@@ -4,13 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use althing_e2e::bench::report::System;
-use althing_e2e::binaries::{Binaries, build_node};
-use althing_e2e::differential::explained::EXPLAINED;
-use althing_e2e::differential::text::Program;
-use althing_e2e::differential::{Found, Pair, SHARDS_MAX};
-use althing_e2e::single::Member;
-use althing_e2e::{Error, Result, random_seed};
+use althing_harness::binaries::{Binaries, build_node};
+use althing_harness::differential::explained::EXPLAINED;
+use althing_harness::differential::text::Program;
+use althing_harness::differential::{Found, Pair, SHARDS_MAX};
+use althing_harness::single::Member;
+use althing_harness::system::System;
+use althing_harness::{Error, Result, random_seed};
 use clap::Parser;
 
 #[derive(Parser)]

@@ -14,7 +14,7 @@ const SOURCE: &str = include_str!("clock.c");
 
 /// The compiled library.
 #[derive(Debug, Clone)]
-pub(crate) struct SkewedClock {
+pub struct SkewedClock {
     library: PathBuf,
 }
 
@@ -23,14 +23,14 @@ impl SkewedClock {
     ///
     /// # Errors
     /// There is no C compiler.
-    pub(crate) fn compile(folder: &Path) -> Result<Self> {
+    pub fn compile(folder: &Path) -> Result<Self> {
         Ok(Self {
             library: preload::compile(folder, "clock", SOURCE)?,
         })
     }
 
     /// Makes the program of `command` use a clock that is too fast by `ppm` parts per million.
-    pub(crate) fn apply(&self, command: &mut Command, ppm: i32) {
+    pub fn apply(&self, command: &mut Command, ppm: i32) {
         preload::add(command, &self.library);
         command.env("CHAOS_CLOCK_PPM", ppm.to_string());
     }
@@ -55,7 +55,7 @@ mod tests {
     /// Not a separate test: the test below runs it in a process with another clock.
     #[test]
     #[ignore = "run by the test below"]
-    fn a_process_that_waits_and_reads_its_clock() {
+    fn helper_process_that_waits_and_reads_its_clock() {
         let kernel_begun = boottime();
         let (begun, pair) = (Instant::now(), (std::sync::Mutex::new(()), std::sync::Condvar::new()));
         let mut rounds = 0;
@@ -85,7 +85,7 @@ mod tests {
             let mut command = Command::new(std::env::current_exe().unwrap());
             command.args([
                 "--exact",
-                "chaos::clock::tests::a_process_that_waits_and_reads_its_clock",
+                "chaos::clock::tests::helper_process_that_waits_and_reads_its_clock",
                 "--ignored",
                 "--nocapture",
             ]);

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use althing_admin::client::{AdminClient, AdminError};
 use althing_admin::{AddLearnerRequest, BootstrapRequest, ConfigGuard, NodeStatus};
-use althing_api::pb::etcdserverpb::RangeRequest;
-use althing_api::pb::etcdserverpb::kv_client::KvClient;
-use althing_api::pb::mvccpb::KeyValue;
+use althing_proto::etcdserverpb::RangeRequest;
+use althing_proto::etcdserverpb::kv_client::KvClient;
+use althing_proto::mvccpb::KeyValue;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tonic::transport::Endpoint;
@@ -46,9 +46,9 @@ const CLUSTER: &str = "00000000000000c1";
 
 /// A running cluster.
 #[derive(Debug)]
-pub(crate) struct Cluster {
-    pub(crate) members: Vec<Member>,
-    pub(crate) network: Network,
+pub struct Cluster {
+    pub members: Vec<Member>,
+    pub network: Network,
     pub(super) common: Common,
     admins: Vec<AdminClient>,
     /// The last field, because the others use it and must be dropped first.
@@ -58,18 +58,12 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts `count` members and forms a cluster of them. `folder` receives all their files, and `flags` are given to
     /// each member.
-    pub(crate) fn start(
-        program: &Path,
-        flags: &[String],
-        count: usize,
-        folder: &Path,
-        abilities: Abilities,
-    ) -> Result<Self> {
+    pub fn start(program: &Path, flags: &[String], count: usize, folder: &Path, abilities: Abilities) -> Result<Self> {
         Self::start_on(VOLUME_BYTES, program, flags, count, folder, abilities)
     }
 
     /// The same with volumes of another size, if each member has one of its own.
-    pub(crate) fn start_on(
+    pub fn start_on(
         volume_bytes: u64,
         program: &Path,
         flags: &[String],
@@ -205,12 +199,12 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = MemberIndex> + use<> {
+    pub fn all(&self) -> impl Iterator<Item = MemberIndex> + use<> {
         (0..self.members.len()).map(MemberIndex)
     }
 
     /// The member that leads the first shard of the clients' keyspace in the newest term, among those that answer.
-    pub(crate) fn leader(&self) -> Option<MemberIndex> {
+    pub fn leader(&self) -> Option<MemberIndex> {
         self.leader_of(FIRST_SHARD)
     }
 
@@ -238,7 +232,7 @@ impl Cluster {
     }
 
     /// Starts a member unless it is running.
-    pub(crate) fn start_member(&mut self, member: MemberIndex) -> Result<()> {
+    pub fn start_member(&mut self, member: MemberIndex) -> Result<()> {
         self.members[member.0].start(&self.common)
     }
 
@@ -307,7 +301,7 @@ impl Cluster {
     }
 
     /// The URLs of all members' admin APIs.
-    pub(crate) fn admin_urls(&self) -> Vec<String> {
+    pub fn admin_urls(&self) -> Vec<String> {
         self.members.iter().map(Member::admin_url).collect()
     }
 }

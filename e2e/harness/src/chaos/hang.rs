@@ -14,7 +14,7 @@ const SOURCE: &str = include_str!("hang.c");
 
 /// What the library changes. The value is the byte's index in the switch file.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum What {
+pub enum What {
     /// The disk: it hangs unless the byte is 0.
     Disk = 0,
     /// The name server: the same.
@@ -27,7 +27,7 @@ pub(crate) enum What {
 
 /// The compiled library.
 #[derive(Debug, Clone)]
-pub(crate) struct Hanging {
+pub struct Hanging {
     library: PathBuf,
 }
 
@@ -36,7 +36,7 @@ impl Hanging {
     ///
     /// # Errors
     /// There is no C compiler.
-    pub(crate) fn compile(folder: &Path) -> Result<Self> {
+    pub fn compile(folder: &Path) -> Result<Self> {
         Ok(Self {
             library: preload::compile(folder, "hang", SOURCE)?,
         })
@@ -47,7 +47,7 @@ impl Hanging {
     ///
     /// # Errors
     /// The switch file cannot be written.
-    pub(crate) fn apply(&self, command: &mut Command, switch: &Path) -> Result<()> {
+    pub fn apply(&self, command: &mut Command, switch: &Path) -> Result<()> {
         if !switch.exists() {
             fs::write(switch, [0; 4]).map_err(Error::io("write", switch))?;
         }
@@ -62,7 +62,7 @@ impl Hanging {
 ///
 /// # Errors
 /// The switch file cannot be written.
-pub(crate) fn set(switch: &Path, what: What, value: u8) -> Result<()> {
+pub fn set(switch: &Path, what: What, value: u8) -> Result<()> {
     // The file is never truncated, because the process has mapped it. `write` is not among the calls that hang.
     let write = || {
         let mut file = File::options().write(true).open(switch)?;
@@ -93,7 +93,7 @@ mod tests {
     /// Not a separate test: the test below runs it in a process with the library.
     #[test]
     #[ignore = "run by the test below"]
-    fn a_process_that_reads_writes_and_looks_up() {
+    fn helper_process_that_reads_writes_and_looks_up() {
         let switch = std::env::var_os("CHAOS_HANG").unwrap();
         let file = tempfile::tempfile().unwrap();
         let address: SocketAddr = "127.1.2.3:2380".parse().unwrap();
@@ -135,7 +135,7 @@ mod tests {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args([
             "--exact",
-            "chaos::hang::tests::a_process_that_reads_writes_and_looks_up",
+            "chaos::hang::tests::helper_process_that_reads_writes_and_looks_up",
             "--ignored",
             "--nocapture",
         ]);

@@ -14,15 +14,15 @@ const TIMES: [&str; 2] = ["--heartbeat-interval=5s", "--election-timeout=50s"];
 
 /// A running member that is not bootstrapped yet.
 #[derive(Debug)]
-pub(crate) struct Hurried {
-    pub(crate) member: Member,
+pub struct Hurried {
+    pub member: Member,
     /// Has the volume, which goes when the member has gone.
     _common: Common,
 }
 
 impl Hurried {
     /// Starts it on a volume of its own. A second of the machine is `second` for it.
-    pub(crate) fn start(program: &Path, folder: &Path, volume_bytes: u64, second: Duration) -> Result<Self> {
+    pub fn start(program: &Path, folder: &Path, volume_bytes: u64, second: Duration) -> Result<Self> {
         let (host, proxies) = addresses(1)[0];
         let mut member = Member::new("hurried".to_owned(), host, proxies, folder.to_owned())?;
         let too_fast = second.saturating_sub(Duration::from_secs(1));

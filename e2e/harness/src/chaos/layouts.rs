@@ -65,7 +65,7 @@ impl fmt::Display for Laid {
 
 /// The running thread.
 #[derive(Debug)]
-pub(crate) struct Layouts {
+pub struct Layouts {
     stop: Arc<AtomicBool>,
     laid: Arc<RwLock<Vec<Laid>>>,
     thread: JoinHandle<std::result::Result<(), String>>,
@@ -73,7 +73,7 @@ pub(crate) struct Layouts {
 
 impl Layouts {
     /// Requests the layouts at their times after `begun`.
-    pub(crate) fn start(urls: &[String], layouts: Vec<Layout>, begun: Instant) -> Result<Self> {
+    pub fn start(urls: &[String], layouts: Vec<Layout>, begun: Instant) -> Result<Self> {
         let admins = urls.iter().map(|url| AdminClient::new(url));
         let admins = admins
             .collect::<std::result::Result<Vec<_>, _>>()
@@ -96,7 +96,7 @@ impl Layouts {
     }
 
     /// Waits until the last layout is reached, for which all members must be up, and returns the outcomes.
-    pub(crate) fn finish(self) -> (Vec<Laid>, std::result::Result<(), String>) {
+    pub fn finish(self) -> (Vec<Laid>, std::result::Result<(), String>) {
         self.stop.store(true, Ordering::Release);
         let ended = self
             .thread

@@ -50,8 +50,8 @@ pub(super) struct Common {
 
 /// A member of the cluster.
 #[derive(Debug)]
-pub(crate) struct Member {
-    pub(crate) name: String,
+pub struct Member {
+    pub name: String,
     host: Ipv4Addr,
     /// Addresses at which peers reach it: the first one until it moves, then the second one.
     proxies: [Ipv4Addr; 2],
@@ -68,7 +68,7 @@ pub(crate) struct Member {
 
 impl Member {
     /// Creates the member's folder without starting the member. All its files are below `folder`.
-    pub(crate) fn new(name: String, host: Ipv4Addr, proxies: [Ipv4Addr; 2], folder: PathBuf) -> Result<Self> {
+    pub fn new(name: String, host: Ipv4Addr, proxies: [Ipv4Addr; 2], folder: PathBuf) -> Result<Self> {
         let member = Self {
             name,
             host,
@@ -85,11 +85,11 @@ impl Member {
         Ok(member)
     }
 
-    pub(crate) fn volume(&self) -> PathBuf {
+    pub fn volume(&self) -> PathBuf {
         self.folder.join("volume")
     }
 
-    pub(crate) fn log(&self) -> PathBuf {
+    pub fn log(&self) -> PathBuf {
         self.folder.join("log")
     }
 
@@ -100,15 +100,15 @@ impl Member {
         }
     }
 
-    pub(crate) fn client_url(&self) -> String {
+    pub fn client_url(&self) -> String {
         format!("http://{}:2379", self.host)
     }
 
-    pub(crate) fn admin_addr(&self) -> SocketAddr {
+    pub fn admin_addr(&self) -> SocketAddr {
         SocketAddr::from((self.host, 2381))
     }
 
-    pub(crate) fn admin_url(&self) -> String {
+    pub fn admin_url(&self) -> String {
         format!("http://{}", self.admin_addr())
     }
 
@@ -171,23 +171,23 @@ impl Member {
     }
 
     /// Address for clients.
-    pub(crate) fn client_addr(&self) -> SocketAddr {
+    pub fn client_addr(&self) -> SocketAddr {
         SocketAddr::from((self.host, 2379))
     }
 
     /// Kills the process and waits until it has ended.
-    pub(crate) fn kill(&mut self) -> Result<()> {
+    pub fn kill(&mut self) -> Result<()> {
         self.process.take().map_or(Ok(()), |mut process| process.kill())
     }
 
     /// Sends SIGSTOP or SIGCONT. Does nothing if the process is not running.
-    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
+    pub fn signal(&self, signal: Signal) -> Result<()> {
         let process = self.process.as_ref().and_then(|process| ProcessId::of(process.id()));
         process.map_or(Ok(()), |process| process.signal(signal))
     }
 
     /// Whether the process has ended by itself since the last call. Records the exit.
-    pub(crate) fn has_ended(&mut self, at: Duration) -> Result<bool> {
+    pub fn has_ended(&mut self, at: Duration) -> Result<bool> {
         let Some(process) = &mut self.process else {
             return Ok(false);
         };
@@ -207,7 +207,7 @@ impl Member {
     }
 
     /// An error with the end of its log.
-    pub(crate) fn died(&self) -> Error {
+    pub fn died(&self) -> Error {
         Error::Died {
             name: self.name.clone(),
             log: self.log(),

@@ -5,18 +5,18 @@
 //! says whether the history is linearizable, whether an acknowledged write was lost, whether all members hold the same
 //! data in the end, whether one panicked, and what each kind of fault cost.
 
-pub(crate) mod clock;
-pub(crate) mod cluster;
+pub mod clock;
+pub mod cluster;
 pub mod fault;
-pub(crate) mod hang;
-pub(crate) mod hurried;
-pub(crate) mod layouts;
-pub(crate) mod member;
-pub(crate) mod nemesis;
+pub mod hang;
+pub mod hurried;
+pub mod layouts;
+pub mod member;
+pub mod nemesis;
 pub mod plan;
 pub mod proxy;
 mod report;
-pub(crate) mod volume;
+pub mod volume;
 
 use std::fs;
 use std::path::{Path, PathBuf};

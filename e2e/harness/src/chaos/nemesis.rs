@@ -53,7 +53,7 @@ struct Active {
     crowd: Vec<TcpStream>,
 }
 
-pub(crate) struct Nemesis<'a> {
+pub struct Nemesis<'a> {
     cluster: &'a mut Cluster,
     workload: &'a Workload,
     say: &'a dyn Fn(&str),
@@ -65,7 +65,7 @@ pub(crate) struct Nemesis<'a> {
 }
 
 impl<'a> Nemesis<'a> {
-    pub(crate) fn new(cluster: &'a mut Cluster, workload: &'a Workload, say: &'a dyn Fn(&str)) -> Self {
+    pub fn new(cluster: &'a mut Cluster, workload: &'a Workload, say: &'a dyn Fn(&str)) -> Self {
         Self {
             cluster,
             workload,
@@ -78,7 +78,7 @@ impl<'a> Nemesis<'a> {
     }
 
     /// Runs the plan to its end, and returns the faults that were carried out. Another plan may follow.
-    pub(crate) fn run(&mut self, plan: &FaultPlan) -> Result<Vec<Struck>> {
+    pub fn run(&mut self, plan: &FaultPlan) -> Result<Vec<Struck>> {
         let mut waiting = plan.faults.iter().peekable();
         loop {
             let now = self.workload.elapsed();

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use althing_sim::rng::Rng;
+use althing_lincheck::rng::Rng;
 
 use super::fault::{Class, Cut, Fault, Fill, MemberIndex, Planned, Target, Victims, Way, minority};
 
@@ -315,7 +315,7 @@ fn lasting(fault: &Fault, rng: &mut Rng) -> Duration {
 }
 
 /// The items in random order.
-pub(crate) fn shuffled<T>(mut items: Vec<T>, rng: &mut Rng) -> Vec<T> {
+pub fn shuffled<T>(mut items: Vec<T>, rng: &mut Rng) -> Vec<T> {
     for last in (1..items.len()).rev() {
         items.swap(last, below(u64::try_from(last + 1).unwrap_or(u64::MAX), rng));
     }

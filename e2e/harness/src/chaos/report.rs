@@ -6,7 +6,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use althing_sim::History;
+use althing_lincheck::History;
 
 use super::fault::{Kind, minority};
 use super::layouts::Laid;

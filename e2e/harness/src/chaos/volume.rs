@@ -27,7 +27,7 @@ const CHUNK: usize = 64 << 10;
 
 /// The mount namespace with the volumes.
 #[derive(Debug)]
-pub(crate) struct Volumes {
+pub struct Volumes {
     holder: Child,
 }
 
@@ -48,7 +48,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The process lacks the rights.
-    pub(crate) fn mount(folders: &[PathBuf], bytes: u64) -> Result<Self> {
+    pub fn mount(folders: &[PathBuf], bytes: u64) -> Result<Self> {
         let script: String = folders
             .iter()
             .map(|folder| {
@@ -78,7 +78,7 @@ impl Volumes {
     }
 
     /// What stands before a command that runs in the namespace. `nsenter` executes it in place, so it keeps the child's pid.
-    pub(crate) fn enter(&self) -> [String; 2] {
+    pub fn enter(&self) -> [String; 2] {
         [
             "nsenter".to_owned(),
             format!("--mount=/proc/{}/ns/mnt", self.holder.id()),
@@ -86,7 +86,7 @@ impl Volumes {
     }
 
     /// The path of the same folder outside the namespace.
-    pub(crate) fn see(&self, folder: &Path) -> PathBuf {
+    pub fn see(&self, folder: &Path) -> PathBuf {
         path_outside(self.holder.id(), folder)
     }
 
@@ -94,7 +94,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub(crate) fn fill(&self, folder: &Path, fill: Fill) -> Result<()> {
+    pub fn fill(&self, folder: &Path, fill: Fill) -> Result<()> {
         let folder = self.see(folder);
         let path = folder.join(FILLER);
         let mut filler = File::options()

@@ -9,7 +9,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
-use crate::bench::apiserver::client::Answer;
+use crate::apiserver::client::Answer;
 
 /// What is read of an object.
 #[derive(Clone, PartialEq, Debug, Deserialize)]

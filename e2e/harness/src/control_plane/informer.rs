@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::cache::{Cache, Event, List, Trouble};
-use crate::bench::apiserver::client::{Answer, Client};
+use crate::apiserver::client::{Answer, Client};
 
 /// Pause before a list or a watch: the apiserver is away for seconds, and the processors are needed to start it.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use super::cache::Object;
 use super::{RESOURCES, Resource};
-use crate::bench::apiserver::client::{Answer, Client};
+use crate::apiserver::client::{Answer, Client};
 
 /// How long a request is repeated: longer than the apiserver is away while its state moves, on a machine that also compiles.
 const PATIENCE: Duration = Duration::from_secs(300);

@@ -1,12 +1,12 @@
 //! The servers' answers.
 
-use althing_api::pb::etcdserverpb::response_op::Response;
-use althing_api::pb::etcdserverpb::{
+use althing_proto::etcdserverpb::response_op::Response;
+use althing_proto::etcdserverpb::{
     CompactionResponse, DeleteRangeResponse, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse,
     LeaseRevokeResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse, ResponseHeader, TxnResponse,
     WatchResponse,
 };
-use althing_api::pb::mvccpb::KeyValue;
+use althing_proto::mvccpb::KeyValue;
 use tonic::Code;
 
 /// An answer of any kind.

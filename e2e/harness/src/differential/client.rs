@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use althing_api::pb::etcdserverpb::kv_client::KvClient;
-use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
-use althing_api::pb::etcdserverpb::watch_client::WatchClient;
-use althing_api::pb::etcdserverpb::{
+use althing_proto::etcdserverpb::kv_client::KvClient;
+use althing_proto::etcdserverpb::lease_client::LeaseClient;
+use althing_proto::etcdserverpb::watch_client::WatchClient;
+use althing_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RangeRequest, RangeResponse, TxnRequest,
 };

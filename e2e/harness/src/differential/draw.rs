@@ -1,10 +1,10 @@
 //! Draws programs from a seed, with hostile values among ordinary ones. Pure.
 
-use althing_api::pb::etcdserverpb::{
+use althing_lincheck::rng::Rng;
+use althing_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RangeRequest, WatchCancelRequest, WatchCreateRequest,
 };
-use althing_sim::rng::Rng;
 use bytes::Bytes;
 
 use super::program::{Comparison, Op, Step, Txn};

@@ -1,8 +1,8 @@
 //! The answers in which Althing differs from etcd, each with its reason. `docs/reference/etcd-api.md` leads here.
 
-use althing_api::pb::etcdserverpb::RangeRequest;
-use althing_api::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
-use althing_api::pb::mvccpb::Event;
+use althing_proto::etcdserverpb::RangeRequest;
+use althing_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use althing_proto::mvccpb::Event;
 use tonic::Code;
 
 use super::answer::{Answer, Part};
@@ -163,8 +163,8 @@ fn sort_revisions(answer: &mut Answer) {
 
 #[cfg(test)]
 mod tests {
-    use althing_api::pb::etcdserverpb::RangeResponse;
-    use althing_api::pb::mvccpb::KeyValue;
+    use althing_proto::etcdserverpb::RangeResponse;
+    use althing_proto::mvccpb::KeyValue;
 
     use super::*;
     use crate::differential::text::Program;

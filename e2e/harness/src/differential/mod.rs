@@ -24,9 +24,9 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tonic::Status;
 
-use crate::bench::report::System;
 use crate::error::{Error, Result};
 use crate::single::Member;
+use crate::system::System;
 pub use answer::Answer;
 use client::Client;
 use explained::Explained;

@@ -4,9 +4,9 @@
 //! start, and the program's first write has 2. A lease below zero has an id that the server chose: -1 is the first of
 //! them, -2 the second.
 
-use althing_api::pb::etcdserverpb::compare::TargetUnion;
-use althing_api::pb::etcdserverpb::request_op::Request;
-use althing_api::pb::etcdserverpb::{
+use althing_proto::etcdserverpb::compare::TargetUnion;
+use althing_proto::etcdserverpb::request_op::Request;
+use althing_proto::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCancelRequest, WatchCreateRequest,
 };

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use althing_api::pb::etcdserverpb::watch_client::WatchClient;
-use althing_api::pb::etcdserverpb::watch_request::RequestUnion;
-use althing_api::pb::etcdserverpb::{
+use althing_proto::etcdserverpb::watch_client::WatchClient;
+use althing_proto::etcdserverpb::watch_request::RequestUnion;
+use althing_proto::etcdserverpb::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use althing_api::pb::mvccpb::Event;
+use althing_proto::mvccpb::Event;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

@@ -4,4 +4,7 @@ mod oci;
 mod project;
 
 pub use oci::{Image, Start, USER, write};
-pub use project::{Built, PROGRAMS, TITLES, Title, build, compile, of_tests, program, target_folder};
+pub use project::{
+    Built, PROGRAMS, RELEASE_PROFILE, TITLES, Title, build, compile, compile_release, of_release, of_tests, program,
+    target_folder,
+};

@@ -1,5 +1,6 @@
 //! Makes container images of the project's own programs: static ones for people, and those of the tests for test beds.
 
+use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,6 +14,9 @@ use crate::progress::Step;
 
 /// The cargo profile of images: optimised, and built within minutes.
 const PROFILE: &str = "image";
+
+/// The cargo profile of releases.
+pub const RELEASE_PROFILE: &str = "dist";
 
 /// The packages that become images. Each has a program of the same name.
 pub const PROGRAMS: [&str; 3] = ["althing", "althing-node", "althing-operator"];
@@ -128,12 +132,52 @@ pub fn compile(packages: &[&str], target: &str, profile: &str, more: impl FnOnce
     Ok(folder.join(target).join(profile))
 }
 
+/// As [`compile`], for all binaries of a release: they name no directory of this machine. `variables` are for Cargo.
+///
+/// # Errors
+/// As [`compile`].
+pub fn compile_release(target: &str, profile: &str, variables: &[(String, &str)]) -> Result<PathBuf> {
+    let flags = without_folders(&target_folder()?);
+    compile(&PROGRAMS, target, profile, |cargo| {
+        cargo
+            .env("CARGO_ENCODED_RUSTFLAGS", flags)
+            .envs(variables.iter().cloned());
+    })
+}
+
+/// Flags by which rustc replaces folders of this machine, which messages of panics would otherwise contain.
+fn without_folders(target_folder: &Path) -> String {
+    let home = env::var_os("HOME").map(|home| Path::new(&home).join(".cargo"));
+    let cargo = env::var_os("CARGO_HOME").map(PathBuf::from).or(home);
+    let folders = [
+        (cargo.as_deref(), "/cargo"),
+        (Some(paths::checkout()), "/althing"),
+        (Some(target_folder), "/target"),
+    ];
+    let flags = folders
+        .iter()
+        .filter_map(|(folder, name)| folder.map(|folder| format!("--remap-path-prefix={}={name}", folder.display())));
+    // The separator that Cargo expects in this variable: folders may have spaces.
+    flags.collect::<Vec<_>>().join("\x1f")
+}
+
 /// Builds static binaries, and writes images of them.
 ///
 /// # Errors
 /// The Rust target cannot be installed, or a build fails.
 pub fn build() -> Result<Vec<Built>> {
-    let programs = compile(&PROGRAMS, IMAGE_TARGET, PROFILE, |_| {})?;
+    of_static(&compile(&PROGRAMS, IMAGE_TARGET, PROFILE, |_| {})?)
+}
+
+/// Writes images of the very binaries that `cargo xtask dist` releases for this machine's CPU. Both share one build.
+///
+/// # Errors
+/// As [`build`].
+pub fn of_release() -> Result<Vec<Built>> {
+    of_static(&compile_release(IMAGE_TARGET, RELEASE_PROFILE, &[])?)
+}
+
+fn of_static(programs: &Path) -> Result<Vec<Built>> {
     write_all(|package, copy| {
         let built = programs.join(package);
         fs::copy(&built, copy).map(drop).map_err(Error::io("copy", &built))

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::{BULK_KEYS, Check, LIMIT, fill, read, source};
-use crate::bench::apiserver::server::{Files, Server};
+use crate::apiserver::server::{Files, Server};
 use crate::certificates;
 use crate::command::{run, wait_until};
 use crate::error::{Error, Result};

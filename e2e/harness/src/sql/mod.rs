@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use althing_api::pb::etcdserverpb::kv_client::KvClient;
-use althing_api::pb::etcdserverpb::request_op::Request;
-use althing_api::pb::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+use althing_proto::etcdserverpb::kv_client::KvClient;
+use althing_proto::etcdserverpb::request_op::Request;
+use althing_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use tonic::Status;
@@ -22,25 +22,25 @@ use tonic::transport::Channel;
 
 use self::incident::Incident;
 use self::port::Port;
-use crate::bench::report::System;
-use crate::bench::scrape::Scrape;
-use crate::bench::usage;
 use crate::certificates::{Authority, Identity};
 use crate::command::{run, start_error, wait_until};
 use crate::error::{Error, Result};
+use crate::scrape::Scrape;
 use crate::single::Member;
+use crate::system::System;
+use crate::usage;
 use crate::{http, paths};
 
 /// Keys beside those of Kubernetes: enough for joins that never end.
 const BULK_KEYS: usize = 30_000;
 /// Size of their values.
-pub(crate) const BULK_VALUE_BYTES: usize = 16;
+pub const BULK_VALUE_BYTES: usize = 16;
 /// Puts of a transaction: the most that members take by default.
 const TXN_PUTS: usize = 128;
 /// Transactions under way at once: enough for the members to write them together.
 const TXNS_UNDER_WAY: usize = 16;
 /// The metric that counts what clients have read.
-pub(crate) const SENT_BYTES: &str = "althing_client_sent_bytes_total";
+pub const SENT_BYTES: &str = "althing_client_sent_bytes_total";
 /// Time limit for what takes a second on an idle machine.
 const LIMIT: Duration = Duration::from_secs(60);
 /// A statement that computes for a long time, with little memory.
@@ -61,12 +61,12 @@ pub struct Programs {
     pub etcdctl: PathBuf,
 }
 
-pub(crate) fn bulk_key(number: usize) -> Bytes {
+pub fn bulk_key(number: usize) -> Bytes {
     format!("/bulk/{number:08}").into()
 }
 
 /// Writes so many small keys.
-pub(crate) async fn fill(channel: Channel, keys: usize) -> std::result::Result<(), Status> {
+pub async fn fill(channel: Channel, keys: usize) -> std::result::Result<(), Status> {
     let put = |number| RequestOp {
         request: Some(Request::RequestPut(PutRequest {
             key: bulk_key(number),

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use althing_api::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use althing_api::pb::etcdserverpb::kv_client::KvClient;
-use althing_api::pb::etcdserverpb::{
+use althing_lincheck::history::Expect;
+use althing_lincheck::{CallId, ClientId, Op, Outcome, Reply, Seen};
+use althing_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use althing_proto::etcdserverpb::kv_client::KvClient;
+use althing_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest,
     request_op, response_op,
 };
-use althing_api::pb::mvccpb::KeyValue;
-use althing_sim::history::Expect;
-use althing_sim::{CallId, ClientId, Op, Outcome, Reply, Seen};
+use althing_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};

@@ -2,7 +2,7 @@
 //!
 //! Each client is sequential: it has one request under way and asks one member at a time. It never repeats a request.
 //! If a client does not know whether a write was executed, the outcome stays unknown, and the checker
-//! (`althing_sim::lin`) considers both possibilities.
+//! (`althing_lincheck::lin`) considers both possibilities.
 
 mod client;
 mod operation;
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use althing_sim::{ClientId, Recorder, lin};
+use althing_lincheck::{ClientId, Recorder, lin};
 use tokio::sync::watch;
 
 use crate::error::{Error, Result};
@@ -250,7 +250,7 @@ impl Workload {
 }
 
 impl Summary {
-    /// Writes the history as JSON lines, which `althing_sim::History::read_json_lines` reads.
+    /// Writes the history as JSON lines, which `althing_lincheck::History::read_json_lines` reads.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -331,7 +331,7 @@ async fn run(plan: Plan, log: Log, told: watch::Receiver<Orders>) -> Result<Summ
     })
 }
 
-async fn read_all(plan: &Plan, keys: &BTreeSet<&str>) -> Result<BTreeMap<String, althing_sim::Seen>> {
+async fn read_all(plan: &Plan, keys: &BTreeSet<&str>) -> Result<BTreeMap<String, althing_lincheck::Seen>> {
     let deadline = Instant::now() + FINAL_READ_LIMIT;
     let mut reader = client::Connection::new(plan, ClientId(0)).always_linearizable();
     let mut seen = BTreeMap::new();

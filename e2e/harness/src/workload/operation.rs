@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use althing_sim::ClientId;
-use althing_sim::rng::mix;
+use althing_lincheck::ClientId;
+use althing_lincheck::rng::mix;
 
 use super::{Mix, Plan};
 

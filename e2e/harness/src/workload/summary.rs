@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use althing_sim::lin::{self, Options, Verdict, Violation};
-use althing_sim::{History, Outcome, Seen};
+use althing_lincheck::lin::{self, Options, Verdict, Violation};
+use althing_lincheck::{History, Outcome, Seen};
 
 use super::operation;
 
@@ -157,7 +157,7 @@ impl fmt::Display for WriteGap {
 
 #[cfg(test)]
 mod tests {
-    use althing_sim::{ClientId, Event, Op, Reply};
+    use althing_lincheck::{ClientId, Event, Op, Reply};
 
     use super::*;
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use althing_e2e::command::{self, run};
-use althing_e2e::{Error, Result, paths};
+use althing_harness::command::{self, run};
+use althing_harness::{Error, Result, paths};
 
 /// Folders of the API machinery with types that objects have.
 const SHARED: [&str; 4] = ["api/resource", "apis/meta/v1", "runtime", "util/intstr"];

@@ -1,0 +1,237 @@
+//! Tiny runs of the benchmarks that have clients of their own. They show that the clients work, and measure nothing.
+#![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
+
+use std::path::PathBuf;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use althing_bench::alerts::plan::RUNS;
+use althing_bench::apiserver;
+use althing_bench::backup;
+use althing_bench::kubernetes;
+use althing_bench::large::{self, plan::Data};
+use althing_bench::leases::{self, plan::Schedule};
+use althing_bench::report::System;
+use althing_bench::tenants;
+use althing_bench::watchers::{self, plan::Shape};
+use althing_bench::why::{self, Times, plan::Kind};
+use althing_harness::binaries::{Binaries, OWN_PROFILE, build_cli, build_node};
+use althing_harness::chaos::plan::Abilities;
+use althing_harness::paths::checkout;
+use althing_harness::single::Member;
+use serde_json::Value;
+
+/// Lets one benchmark run at a time: those of a process share a folder.
+fn alone() -> MutexGuard<'static, ()> {
+    static ONE: Mutex<()> = Mutex::new(());
+    ONE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Our program; `None` if this machine has no etcdctl, which the benchmarks use to see whether members serve.
+fn node() -> Option<PathBuf> {
+    if Binaries::already_built("etcd").unwrap().is_none() {
+        eprintln!("skipped: there is no etcdctl; `cargo xtask cluster up` builds it");
+        return None;
+    }
+    Some(build_node(OWN_PROFILE).unwrap())
+}
+
+#[test]
+fn watchers_get_events_while_others_do_not_read() {
+    let _alone = alone();
+    let Some(node) = node() else { return };
+    let report = watchers::watchers(&watchers::Options {
+        shape: Shape {
+            watchers: 20,
+            connections: 4,
+            stuck_percent: 10,
+        },
+        puts_under_way: 8,
+        rate: 50,
+        rounds: 1,
+        seconds: 0.5,
+        systems: vec![System::Althing],
+        node,
+    })
+    .unwrap();
+    let line = &report.lines[0];
+    for figures in [&line.all_read, &line.some_stuck] {
+        assert!(
+            figures.puts_per_second > 0.0 && figures.delay_p50_ms > 0.0,
+            "{figures:?}"
+        );
+    }
+}
+
+#[test]
+fn leases_are_renewed_and_never_expire_early() {
+    let _alone = alone();
+    let Some(node) = node() else { return };
+    let report = leases::leases(&leases::Options {
+        schedule: Schedule {
+            leases: 40,
+            connections: 4,
+            ttl: Duration::from_secs(6),
+        },
+        expiring: 40,
+        rate: 50,
+        rounds: 1,
+        systems: vec![System::Althing],
+        node,
+    })
+    .unwrap();
+    let line = &report.lines[0];
+    let (Some(renewals), Some(expiry)) = (&line.renewals, &line.expiry) else {
+        panic!("{:?}", line.failures);
+    };
+    assert!(renewals.before.count > 0, "{line:?}");
+    assert_eq!((expiry.early, expiry.left), (0, 0), "{line:?}");
+}
+
+#[test]
+fn all_keys_are_listed_and_a_killed_member_comes_back() {
+    let _alone = alone();
+    let Some(node) = node() else { return };
+    let report = large::large(&large::Options {
+        data: Data {
+            keys: 1_000,
+            bytes: 1_000_000,
+        },
+        rate: 50,
+        seconds: 0.5,
+        systems: vec![System::Althing],
+        node,
+    })
+    .unwrap();
+    let line = &report.lines[0];
+    assert_eq!(line.listed_keys, 1_000);
+    assert!(line.puts.all.before.count > 0 && line.restart_seconds > 0.0, "{line:?}");
+    assert!(!line.puts.minutes.before.is_empty(), "{line:?}");
+}
+
+#[test]
+fn a_noisy_tenant_is_refused_and_each_tenant_has_keys() {
+    let _alone = alone();
+    let Some(node) = node() else { return };
+    let apiservers = usize::from(Binaries::already_built("kubernetes").unwrap().is_some());
+    let report = tenants::tenants(&tenants::Options {
+        limit: 10,
+        // A third of it comes to each member. So nothing is refused when the puts of some seconds come at once.
+        rate: 10,
+        rounds: 1,
+        // The noisy tenant's clients get what others leave of the processor.
+        seconds: 2.0,
+        tenants: 1,
+        apiservers,
+        systems: vec![System::Althing],
+        node,
+    })
+    .unwrap();
+    let (silent, noisy) = (&report.phases[0], &report.phases[2]);
+    assert!(
+        silent.p50_ms > 0.0 && silent.refused_per_second == 0.0 && noisy.refused_per_second > 0.0,
+        "{report:?}"
+    );
+    let hosted = &report.hosted[0];
+    assert_eq!((hosted.processes, hosted.clusters), (3, 1));
+    let answered = hosted.apiservers.iter().filter(|one| one.listed == one.written);
+    assert_eq!(answered.count(), apiservers, "{hosted:?}");
+}
+
+#[test]
+fn an_apiserver_stores_objects_in_althing_and_a_watch_sees_each_change() {
+    let _alone = alone();
+    let Some(node) = node() else { return };
+    if Binaries::already_built("kubernetes").unwrap().is_none() {
+        eprintln!("skipped: there is no kube-apiserver; `cargo xtask cluster up` builds it");
+        return;
+    }
+    // A change that the watch misses is an error.
+    let report = apiserver::apiserver(&apiserver::Options {
+        objects: 20,
+        bytes: 100,
+        clients: 4,
+        rounds: 1,
+        systems: vec![System::Althing],
+        node,
+    })
+    .unwrap();
+    let all_done = report.lines.iter().all(|line| line.systems[0].objects_per_second > 0.0);
+    assert!(all_done && report.lines.len() == 5, "{report:?}");
+}
+
+#[test]
+fn a_member_answers_the_calls_of_an_apiserver_and_finds_its_objects_again() {
+    let member = Member::start_own().unwrap();
+    // The second run begins with the objects of the first.
+    for target_leader in [false, true] {
+        let measured = kubernetes::run(&kubernetes::Options {
+            endpoints: vec![member.endpoint()],
+            clients: 4,
+            connections: 2,
+            target_leader,
+            total: 402,
+            value_bytes: 100,
+            tls: None,
+        })
+        .unwrap();
+        assert_eq!(measured.latency.count, 402);
+    }
+}
+
+#[test]
+fn a_backup_under_writes_restores_all_keys_as_they_were_at_its_revision() {
+    let _alone = alone();
+    let Some(node) = node() else { return };
+    let report = backup::backup(&backup::Options {
+        megabytes: 1,
+        seconds: 0.5,
+        s3: None,
+        node,
+        cli: build_cli().unwrap(),
+    })
+    .unwrap();
+    // A key that differs is an error.
+    let line = &report.lines[0];
+    assert!(
+        line.compared == report.setting.keys && line.puts_meanwhile.per_second > 0.0,
+        "{line:?}"
+    );
+}
+
+#[test]
+fn why_names_a_member_that_was_killed() {
+    let _alone = alone();
+    let report = why::why(&why::Options {
+        runs: 1,
+        // Found without values of a quiet time, which would take a minute.
+        kinds: vec![Kind::LostMember],
+        seed: 1,
+        times: Times {
+            settling: Duration::ZERO,
+            checked: Duration::ZERO,
+            // A busy machine needs a while to find the member by its role.
+            trouble: Duration::from_secs(5),
+            calm: Duration::ZERO,
+        },
+        abilities: Abilities::default(),
+        node: build_node(OWN_PROFILE).unwrap(),
+        recordings: None,
+    })
+    .unwrap();
+    let line = &report.runs[0];
+    assert_eq!(line.rank, Some(1), "{line:?}");
+    assert!(line.findings[0].title.contains(&line.members[0]), "{line:?}");
+}
+
+#[test]
+fn every_alert_has_a_run_with_a_real_fault() {
+    let rules = std::fs::read_to_string(checkout().join("charts/althing/rules/althing.yaml")).unwrap();
+    let rules: Value = serde_saphyr::from_str(&rules).unwrap();
+    let groups = rules["groups"].as_array().unwrap();
+    let rules = groups.iter().flat_map(|group| group["rules"].as_array().unwrap());
+    let alerts: Vec<&str> = rules.filter_map(|rule| rule["alert"].as_str()).collect();
+    let mut tried = RUNS.map(|run| run.alert).to_vec();
+    tried.dedup();
+    assert_eq!(alerts, tried, "see docs/operate/alerts.md");
+}
