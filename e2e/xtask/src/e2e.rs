@@ -2,31 +2,38 @@
 //!
 //! There are two beds: one keeps its state in etcd, and one in Althing. They run side by side if the machine has cores for both.
 
-use std::cmp::Reverse;
-use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use althing_harness::binaries::Binaries;
 use althing_harness::command::run as run_program;
 use althing_harness::process::ProcessId;
 use althing_harness::progress::Step;
 use althing_harness::testbed::{self, Lifetime, Store, Testbed, TestbedName};
-use althing_harness::{Error, Result, host, image, paths};
+use althing_harness::{Error, Result, host, image};
 use clap::Args;
 
 use crate::cluster::Storage;
-use crate::test_programs::{self, Build, Report};
+use crate::nextest::{self, TestSummaries};
+use crate::test_build::{self, Packages};
 
 /// The test programs that need a bed, in the order in which they run: first the tests of the bed itself.
-const TARGETS: [&str; 2] = ["bed", "kubernetes"];
+pub(crate) const TARGETS: [&str; 2] = ["bed", "kubernetes"];
 
 /// The module of the tests that need a bed with its state in Althing.
 const NEEDS_ALTHING: &str = "j_storage::";
+
+/// The test that needs a bed with its state in etcd.
+const NEEDS_ETCD: &str = "etcd_itself_";
+
+/// The module of the tests that crash the operator at failpoints, which a release does not have.
+const NEEDS_FAILPOINTS: &str = "d_operator_killed::";
+
+/// Records a cluster for `cargo xtask pictures`, which asks for it by this filter.
+const RECORDER: &str = "n_pictures::";
 
 /// Cores that a bed needs, so that the write gaps which its tests measure are the members' and not the machine's.
 const BED_CORES: usize = 2;
@@ -36,8 +43,8 @@ const BED_CORES: usize = 2;
 const BESIDE: [&str; 4] = ["e_bad_input::", "i_surroundings::", "m_charts::", "m_lost_data::"];
 
 /// The scenarios that a change of the members alone is most likely to break: installation, faults, metrics, shards, a full
-/// volume, and Kubernetes' own state. Each is a part of a test's name.
-const OF_MEMBERS: [&str; 8] = [
+/// volume, restores, and Kubernetes' own state. Each is a part of a test's name.
+const OF_MEMBERS: [&str; 9] = [
     "a_install::",
     "c_faults::with_four_shards_a_killed",
     "c_faults::with_four_shards_a_leader_cut_off",
@@ -45,6 +52,7 @@ const OF_MEMBERS: [&str; 8] = [
     "f_observability::",
     "g_shards::",
     "h_upkeep::a_full_volume",
+    "m_lost_data::",
     NEEDS_ALTHING,
 ];
 
@@ -52,15 +60,30 @@ const OF_MEMBERS: [&str; 8] = [
 pub(crate) struct Options {
     /// Run only tests whose name contains one of these.
     filters: Vec<String>,
+    /// Put the static release binaries into the images, as `cargo xtask dist` builds them.
+    #[arg(long)]
+    release: bool,
     #[command(flatten)]
     storage: Storage,
 }
 
+/// The scenarios of a CI run.
+#[derive(Clone, Copy)]
+pub(crate) enum Scenarios {
+    /// Those of [`OF_MEMBERS`].
+    Core,
+    All,
+}
+
 impl Options {
-    /// Only the scenarios of [`OF_MEMBERS`].
-    pub(crate) fn of_members() -> Self {
+    pub(crate) fn of(scenarios: Scenarios, release: bool) -> Self {
+        let filters = match scenarios {
+            Scenarios::Core => OF_MEMBERS.map(str::to_owned).into(),
+            Scenarios::All => Vec::new(),
+        };
         Self {
-            filters: OF_MEMBERS.map(str::to_owned).into(),
+            filters,
+            release,
             ..Self::default()
         }
     }
@@ -69,74 +92,95 @@ impl Options {
 /// A test program, and the tests in it that are to run.
 struct Program {
     target: &'static str,
-    path: PathBuf,
     tests: Vec<String>,
 }
 
-/// Builds everything, boots a bed for each kind of store, runs the tests that match a filter, and removes the beds. The
-/// report has the time of each test, the longest first.
+/// Builds everything, boots a bed for each kind of store, runs the tests that match a filter, and removes the beds.
 ///
 /// # Errors
-/// Something fails before or after the tests. Failed tests are in the report instead.
-pub(crate) fn run(options: &Options) -> Result<Report> {
-    let asked = options.storage.store()?;
+/// A test fails, or something before or after the tests.
+pub(crate) fn run(options: &Options, summaries: &mut TestSummaries) -> Result<()> {
+    options.storage.store()?;
     host::require_root()?;
-    host::install_packages()?;
+    host::require_packages()?;
     let binaries = Binaries::build()?;
-    let built = test_programs::build()?;
-    let images = image::of_tests(&built.folder)?;
-    let programs = programs(&built, &options.filters)?;
+    test_build::build(Packages::Workspace)?;
+    let programs = programs(&options.filters)?;
+    let test_images = || image::of_tests(&test_build::directory());
+    if !options.release {
+        return run_beds(options, &binaries, &programs, test_images, summaries);
+    }
+    host::require_musl()?;
+    let crashing = select(&programs, |test| test.starts_with(NEEDS_FAILPOINTS));
+    let others = select(&programs, |test| !test.starts_with(NEEDS_FAILPOINTS));
+    let outcome = run_beds(options, &binaries, &others, image::of_release, summaries);
+    if crashing.is_empty() {
+        return outcome;
+    }
+    outcome.and(run_beds(options, &binaries, &crashing, test_images, summaries))
+}
+
+fn run_beds(
+    options: &Options,
+    binaries: &Binaries,
+    programs: &[Program],
+    images: impl FnOnce() -> Result<Vec<image::Built>>,
+    summaries: &mut TestSummaries,
+) -> Result<()> {
+    let asked = options.storage.store()?;
     let mut beds = vec![Store::Etcd, Store::Althing];
-    beds.retain(|store| !choose(&programs, *store, asked).is_empty());
+    beds.retain(|store| !choose(programs, *store, asked).is_empty());
     if beds.is_empty() {
         return Err(Error::refused(
             "there is no such test",
             "look for names in e2e/tests/kubernetes; those in j_storage.rs need Althing as the store",
         ));
     }
+    let images = images()?;
     // The guard removes the beds even if this process is killed.
     start_guard()?;
     // Before the beds start, so that they do not both remove what a crashed run has left.
     testbed::reap()?;
     let run_bed = |store| {
-        run_on(
-            store,
-            &options.storage,
-            &binaries,
-            &images,
-            &choose(&programs, store, asked),
-        )
+        let (programs, mut summaries) = (choose(programs, store, asked), TestSummaries::default());
+        let outcome = run_on(store, &options.storage, binaries, &images, &programs, &mut summaries);
+        (outcome, summaries)
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
-        let mut all = Report::default();
+        let mut all = Ok(());
         for together in beds.chunks((cores / BED_CORES).max(1)) {
             let running: Vec<_> = together.iter().map(|store| scope.spawn(|| run_bed(*store))).collect();
             for bed in running {
-                all.add(bed.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+                let (outcome, of_bed) = bed.join().unwrap_or_else(|panic| resume_unwind(panic));
+                summaries.append(of_bed);
+                all = all.and(outcome);
             }
         }
-        Ok(all)
+        all
     })
 }
 
 /// The tests for a bed with this store, if `asked` is what the developer wants for all of them.
 fn choose(programs: &[Program], store: Store, asked: Option<Store>) -> Vec<Program> {
-    let runs = |test: &&String| {
+    let runs = |test: &str| {
         let needs_althing = test.starts_with(NEEDS_ALTHING);
         let on_althing = needs_althing || BESIDE.iter().any(|module| test.starts_with(module));
         match (store, asked) {
             (Store::Etcd, None) => !on_althing,
             (Store::Etcd, Some(Store::Etcd)) => !needs_althing,
             (Store::Althing, None) => on_althing,
-            (Store::Althing, Some(Store::Althing)) => true,
+            (Store::Althing, Some(Store::Althing)) => !test.starts_with(NEEDS_ETCD),
             (Store::Etcd, Some(Store::Althing)) | (Store::Althing, Some(Store::Etcd)) => false,
         }
     };
+    select(programs, runs)
+}
+
+fn select(programs: &[Program], runs: impl Fn(&str) -> bool) -> Vec<Program> {
     let chosen = programs.iter().map(|program| Program {
         target: program.target,
-        path: program.path.clone(),
-        tests: program.tests.iter().filter(runs).cloned().collect(),
+        tests: program.tests.iter().filter(|test| runs(test)).cloned().collect(),
     });
     chosen.filter(|program| !program.tests.is_empty()).collect()
 }
@@ -147,7 +191,8 @@ fn run_on(
     binaries: &Binaries,
     images: &[image::Built],
     programs: &[Program],
-) -> Result<Report> {
+    summaries: &mut TestSummaries,
+) -> Result<()> {
     println!("\n=== Kubernetes on {store}");
     let name: TestbedName = format!("e2e-{store}-{}", std::process::id()).parse()?;
     let testbed = Testbed::up(&name, Lifetime::Ours, binaries, store)?;
@@ -158,8 +203,8 @@ fn run_on(
     };
     let outcome = imported
         .and_then(|()| storage.split(&testbed))
-        .and_then(|()| run_all(&testbed, programs));
-    if !outcome.as_ref().is_ok_and(|report| report.failed.is_empty()) {
+        .and_then(|()| run_all(&testbed, programs, summaries));
+    if outcome.is_err() {
         match keep(&testbed) {
             Ok(kept) => eprintln!("  logs of the failed run: {}", kept.display()),
             Err(error) => eprintln!("  the logs of the failed run could not be kept: {error}"),
@@ -186,91 +231,44 @@ fn import(testbed: &Testbed, images: &[image::Built]) -> Result<()> {
     Ok(())
 }
 
-fn run_all(testbed: &Testbed, programs: &[Program]) -> Result<Report> {
-    let (store, mut report) = (testbed.store(), Report::default());
-    for Program { target, path, tests } in programs {
-        let mut command = testbed.command(path)?;
-        // One at a time, because they break the bed for each other. Without capture, because they print measurements.
-        command
-            .args(["--ignored", "--test-threads=1", "--nocapture", "--exact"])
-            .args(tests);
-        // The folder in which cargo runs this package's tests.
-        command
-            .current_dir(paths::checkout().join("e2e"))
-            .stdout(Stdio::piped());
-        println!("\n=== {target} on {store}");
-        let (begun, mut stopwatch) = (Instant::now(), Stopwatch::default());
-        let (mut times, mut result) = (Vec::<(String, Duration)>::new(), None);
-        let mut child = command.spawn().map_err(Error::io("start", path))?;
-        let stdout = child.stdout.take().expect("invariant: stdout was piped above");
-        for line in BufReader::new(stdout).lines().map_while(std::io::Result::ok) {
-            println!("on {store}: {line}");
-            times.extend(stopwatch.read(&line, begun.elapsed()));
-            if line.starts_with("test result:") {
-                result = Some(line);
-            }
-        }
-        times.sort_by_key(|(_, time)| Reverse(*time));
-        let times = times
-            .iter()
-            .map(|(test, time)| format!("{:>6.1} s  {test}", time.as_secs_f64()));
-        let lines = times
-            .chain(result)
-            .map(|line| format!("e2e {target} on {store}: {line}"));
-        report.summaries.extend(lines);
-        if !child.wait().map_err(Error::io("wait for", path))?.success() {
-            report.failed.push(format!("{target} on {store}"));
-        }
-    }
-    Ok(report)
+/// nextest's filterset for one of [`TARGETS`].
+pub(crate) fn filterset(target: &str) -> String {
+    format!("binary_id(althing-e2e::{target})")
 }
 
-/// Measures tests that run one after another, by the lines that their program prints.
-#[derive(Default)]
-struct Stopwatch {
-    /// The test that runs. Its name comes with the first line that it prints, which may be late.
-    test: Option<String>,
-    /// The end of the test before, as time since the program's start.
-    begun: Duration,
-}
-
-impl Stopwatch {
-    /// Takes a line and the time since the program's start. Returns the test that the line ends, and how long it took.
-    fn read(&mut self, line: &str, now: Duration) -> Option<(String, Duration)> {
-        let named = line.strip_prefix("test ").and_then(|line| line.split_once(" ... "));
-        let printed = named.map_or(line, |(_, printed)| printed);
-        if let Some((test, _)) = named {
-            self.test = Some(test.to_owned());
-        }
-        if !["ok", "FAILED"].contains(&printed) {
-            return None;
-        }
-        let test = self.test.take()?;
-        let time = now.saturating_sub(self.begun);
-        self.begun = now;
-        Some((test, time))
+fn run_all(testbed: &Testbed, programs: &[Program], summaries: &mut TestSummaries) -> Result<()> {
+    let in_bed = testbed.command(nextest::path()?)?;
+    let mut nextest = nextest::with_test_build(in_bed, &["nextest", "run"], Packages::Workspace);
+    nextest.args(["--offline", "--profile=kubernetes", "--run-ignored=only"]);
+    for program in programs {
+        nextest.args(["-E", &filterset(program.target)]);
     }
+    nextest
+        .args(["--", "--exact"])
+        .args(programs.iter().flat_map(|program| &program.tests));
+    summaries.run(nextest)
 }
 
 /// The programs of [`TARGETS`], with their tests whose name contains one of `filters`; all, if there is none.
-fn programs(built: &Build, filters: &[String]) -> Result<Vec<Program>> {
+fn programs(filters: &[String]) -> Result<Vec<Program>> {
     let programs = TARGETS.into_iter().map(|target| {
-        let found = built.programs.iter().find(|program| program.target == target);
-        let found =
-            found.ok_or_else(|| Error::refused(format!("there is no test program `{target}`"), "see e2e/tests"))?;
-        let listed = run_program(Command::new(&found.path).args(["--ignored", "--list"]).args(filters))?;
-        Ok(Program {
-            target,
-            path: found.path.clone(),
-            tests: names(&listed),
-        })
+        let mut list = nextest::command("list", Packages::Workspace)?;
+        list.args([
+            "--run-ignored=only",
+            "--message-format=oneline",
+            "-E",
+            &filterset(target),
+        ]);
+        let mut tests = names(&run_program(list.args(filters))?);
+        tests.retain(|test| !test.starts_with(RECORDER) || filters == [RECORDER]);
+        Ok(Program { target, tests })
     });
     programs.collect()
 }
 
-/// The tests that a test program lists, one per line.
+/// The tests that nextest lists, one per line after the name of their binary.
 fn names(listed: &str) -> Vec<String> {
-    let lines = listed.lines().filter_map(|line| line.strip_suffix(": test"));
+    let lines = listed.lines().filter_map(|line| line.split_whitespace().nth(1));
     lines.map(str::to_owned).collect()
 }
 
@@ -334,33 +332,14 @@ pub(crate) fn guard(pid: u32) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use althing_harness::paths;
 
-    #[test]
-    fn a_test_takes_from_the_end_of_the_one_before_to_its_own_last_line() {
-        let mut stopwatch = Stopwatch::default();
-        let lines = [
-            (0, "running 3 tests"),
-            (2, "test a::quiet ... ok"),
-            (5, "test b::talks ... 3 members ready after 2.5 s"),
-            (6, "healed after 0.4 s"),
-            (9, "ok"),
-            (11, "test c::fails ... it begins"),
-            (12, "FAILED"),
-            (12, "test result: FAILED. 2 passed; 1 failed"),
-        ];
-        let times = lines.map(|(now, line)| stopwatch.read(line, Duration::from_secs(now)));
-        let times: Vec<_> = times.into_iter().flatten().collect();
-        let expected = [("a::quiet", 2), ("b::talks", 7), ("c::fails", 3)];
-        let expected = expected.map(|(test, time)| (test.to_owned(), Duration::from_secs(time)));
-        assert_eq!(times, expected);
-    }
+    use super::*;
 
     fn program() -> Program {
         Program {
             target: "kubernetes",
-            path: PathBuf::new(),
-            tests: names("a::b: test\nj_storage::c: test\n\n2 tests, 0 benchmarks\n"),
+            tests: names("e2e::kubernetes a::b\ne2e::kubernetes j_storage::c\n"),
         }
     }
 

@@ -7,6 +7,7 @@ mod applications;
 mod browser;
 mod changes;
 mod chaos;
+mod checks;
 mod cluster;
 mod codegen;
 mod differential;
@@ -16,13 +17,13 @@ mod edge;
 mod forward;
 mod images;
 mod lint;
+mod nextest;
 mod pictures;
 mod playground;
 mod setup;
 mod sim;
 mod sql;
-mod test_programs;
-mod tests;
+mod test_build;
 mod tool;
 
 use std::error::Error;
@@ -46,8 +47,12 @@ enum Task {
     Cluster(cluster::Task),
     /// Build the project's images, and import them into the cluster that `cluster up` has started, if there is one.
     Images(cluster::Which),
-    /// Install what is missing, then run every check, from formatting to tests on a real Kubernetes.
-    Test(tests::Options),
+    /// Format, lint and test the product, with real members. Needs only Rust and a C compiler.
+    Test(checks::Options),
+    /// Run the checks that CI adds to `test`: the simulator, outside tools, a real Kubernetes. Needs root and `setup`.
+    Ci(checks::Options),
+    /// Look the dependencies up in today's database of security advisories.
+    Advisories,
     /// Install what the checks need besides Rust: Kubernetes, etcd, clients, Chromium, linters. Starts no service.
     Setup,
     /// Check the GitHub workflows and the JavaScript files.
@@ -132,14 +137,12 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         Task::Cluster(task) => cluster::run(task).map_err(Into::into),
         Task::Bench(arguments) => Err(forward::exec("althing-bench", "bench", &arguments).into()),
         Task::Images(which) => images::run(&which).map_err(Into::into),
-        Task::Test(options) => Ok(if tests::run(&options) {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        }),
+        Task::Test(options) => checks::test(options).map(exit_code),
+        Task::Ci(options) => checks::ci(options).map(exit_code),
+        Task::Advisories => done(run_inherited(&mut tool::deny(paths::checkout(), &["advisories"])?)),
         Task::Setup => done(setup::run()),
         Task::Lint => done(lint::workflows().and_then(|()| lint::javascript())),
-        Task::E2e(options) => end_to_end(&options).map_err(Into::into),
+        Task::E2e(options) => done(end_to_end(&options)),
         Task::Chaos(options) => done(chaos::run(&options)),
         Task::Alerts(arguments) => Err(forward::exec("althing-bench", "alerts", &arguments).into()),
         Task::Differential(options) => done(differential::run(&options)),
@@ -178,18 +181,25 @@ fn use_clients() -> althing_harness::Result<()> {
     }
     let mut test = command::cargo();
     test.args(["test", "--quiet", "--locked", "--package", "althing-e2e"])
-        .args(["--test", "clients", "--", "--ignored", "--nocapture", "programs_that_use_clients"])
+        .args([
+            "--test",
+            "clients",
+            "--",
+            "--ignored",
+            "--nocapture",
+            "programs_that_use_clients",
+        ])
         .current_dir(paths::checkout());
     run_inherited(&mut test)
 }
 
-fn end_to_end(options: &e2e::Options) -> althing_harness::Result<ExitCode> {
-    let report = e2e::run(options)?;
-    println!();
-    report.summaries.iter().for_each(|line| println!("{line}"));
-    Ok(if report.failed.is_empty() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+fn end_to_end(options: &e2e::Options) -> althing_harness::Result<()> {
+    let mut summaries = nextest::TestSummaries::default();
+    let outcome = e2e::run(options, &mut summaries);
+    summaries.print();
+    outcome
+}
+
+fn exit_code(passed: bool) -> ExitCode {
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

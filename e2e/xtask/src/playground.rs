@@ -18,7 +18,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::{Map, json};
 
-use crate::test_programs;
+use crate::test_build;
 
 /// Where the page is served. `Run::link` in node/sim/src/run.rs prints links to it.
 const PORT: u16 = 8380;
@@ -81,7 +81,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 /// # Errors
 /// A build fails, the page is too large, it does not do what it should, or a run goes another way than natively.
 pub(crate) fn check() -> Result<()> {
-    check_against(&test_programs::build()?.folder.join("althing-sim"))
+    check_against(&test_build::binary("althing-sim")?)
 }
 
 fn check_against(simulator: &Path) -> Result<()> {

@@ -9,12 +9,17 @@ use althing_harness::command::{self, run_inherited};
 use althing_harness::{Result, host, paths};
 use clap::Args;
 
-use crate::{test_programs, tool};
+use crate::nextest::{self, TestSummaries};
+use crate::test_build::{self, Packages};
+use crate::tool;
+
+/// nextest's filterset for the tests of the main workspace that run `althing-sql`.
+pub(crate) const CLIENT_TESTS: &str = "(binary_id(althing-e2e::clients) & test(/^sql::/))";
 
 /// What `cargo xtask sql` takes.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Install Java and its driver for Postgres. Where they are installed, they are used without this flag too
+    /// Has no effect: `cargo xtask setup` installs Java and its driver for Postgres
     #[arg(long)]
     jdbc: bool,
     /// Only build the program and its tests
@@ -37,12 +42,11 @@ fn target() -> PathBuf {
 
 /// A command in the workspace. It lints what it builds: `cargo clippy` would go through all of DataFusion once more.
 fn cargo(arguments: &[&str]) -> Command {
-    let mut cargo = command::cargo();
+    let mut cargo = command::linting_cargo();
     cargo
         .args(arguments)
         .current_dir(folder())
         .env("CARGO_TARGET_DIR", target())
-        .env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver")
         .env("CLIPPY_ARGS", "-Dwarnings");
     cargo
 }
@@ -58,48 +62,30 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.build {
         return build();
     }
-    host::install_sql_clients(options.jdbc)?;
-    check()
+    check(&mut TestSummaries::default())
 }
 
 fn build() -> Result<()> {
     run_inherited(&mut cargo(&["build", "--locked", "--all-targets"]))
 }
 
-/// All checks of the program. [`crate::changes::SQL`] says what they depend on.
+/// All checks of the program. [`crate::changes::scopes::SQL`] says what they depend on.
 ///
 /// # Errors
 /// A check fails.
-pub(crate) fn check() -> Result<()> {
-    host::install_sql_clients(false)?;
+pub(crate) fn check(summaries: &mut TestSummaries) -> Result<()> {
+    host::require_sql_clients()?;
     run_inherited(&mut cargo(&["fmt", "--check"]))?;
     run_inherited(&mut tool::deny(&folder(), &tool::OFFLINE_CHECKS)?)?;
     build()?;
-    let mut test = cargo(&["test", "--locked", "--quiet"]);
-    // Objects to read, and what they are in JSON. Without Go, that test does nothing.
-    if let Ok(api) = kinds::api() {
-        test.env("KUBERNETES_API", api.folder);
-    }
-    run_inherited(&mut test)?;
-    // With the features of `cargo xtask test`, so that nothing is built twice. The command line lies beside the node.
-    let node = match std::env::var_os("ALTHING_NODE_BINARY") {
-        Some(node) => node.into(),
-        None => test_programs::build()?.folder.join("althing-node"),
-    };
-    let mut clients = command::cargo();
+    let mut test = cargo(&["test", "--locked", "--quiet", "--", "--include-ignored"]);
+    // Objects to read, and what they are in JSON.
+    test.env("KUBERNETES_API", kinds::api()?.folder);
+    summaries.run(test)?;
+    test_build::build(Packages::Workspace)?;
+    let mut clients = nextest::command("run", Packages::Workspace)?;
     clients
-        .args(["test", "--workspace", "--locked", "--quiet", "--test", "clients"])
-        .args(["--", "--ignored", "--nocapture", "sql::"])
-        .env("ALTHING_NODE_BINARY", node)
+        .args(["--run-ignored=only", "-E", CLIENT_TESTS])
         .env("ALTHING_SQL_BINARY", target().join("debug/althing-sql"));
-    run_inherited(clients.current_dir(paths::checkout()))
-}
-
-/// Builds the program as `cargo install` does, and returns its path.
-///
-/// # Errors
-/// It does not build.
-pub(crate) fn build_optimised() -> Result<PathBuf> {
-    run_inherited(&mut cargo(&["build", "--locked", "--release"]))?;
-    Ok(target().join("release/althing-sql"))
+    summaries.run(clients)
 }
