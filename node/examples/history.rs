@@ -12,10 +12,10 @@ use althing_api::pb::etcdserverpb::request_op::Request;
 use althing_api::pb::etcdserverpb::{
     CompactionRequest, PutRequest, RequestOp, StatusRequest, StatusResponse, TxnRequest,
 };
+use althing_launcher::{Addresses, MemberSpec, Process, reserve_host};
 use clap::Parser;
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -68,15 +68,8 @@ type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 /// A member of our own. It ends with this, whatever happens.
 struct Member {
-    process: Child,
+    _process: Process,
     _volume: tempfile::TempDir,
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 async fn start(args: &Args) -> Result<(Member, String)> {
@@ -89,22 +82,17 @@ async fn start(args: &Args) -> Result<(Member, String)> {
         Some(node) => node.clone(),
         None => std::env::current_exe()?.with_file_name(beside()).canonicalize()?,
     };
-    let host = format!("127.{}.8.1", 1 + std::process::id() % 250);
-    let process = Command::new(program)
-        .env_clear()
-        .args(["run", "--name", "history-0", "--data-dir"])
-        .arg(volume.path().join("data"))
-        .args([format!("--client-addr={host}:2379"), format!("--peer-addr={host}:2380")])
-        .arg(format!("--admin-addr={host}:2381"))
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(std::fs::File::create(volume.path().join("log"))?)
-        .spawn()?;
+    let addresses = Addresses::standard(reserve_host()?);
+    let spec = MemberSpec {
+        name: "history-0",
+        data_dir: &volume.path().join("data"),
+        addresses,
+    };
     let member = Member {
-        process,
+        _process: Process::start(&mut spec.command(&program), &volume.path().join("log"))?,
         _volume: volume,
     };
-    let admin = AdminClient::new(&format!("http://{host}:2381"))?;
+    let admin = AdminClient::new(&format!("http://{}", addresses.admin))?;
     let end = Instant::now() + START_LIMIT;
     let request = BootstrapRequest {
         cluster_id: "00000000000000bf".to_owned(),
@@ -115,7 +103,7 @@ async fn start(args: &Args) -> Result<(Member, String)> {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    Ok((member, format!("{host}:2379")))
+    Ok((member, addresses.client.to_string()))
 }
 
 fn put(key: String, value: Vec<u8>) -> PutRequest {

@@ -4,6 +4,7 @@
 //! the log after it. Then it starts the real process on it, several times, each time after a kill, and prints a line per start.
 #![allow(clippy::disallowed_methods, reason = "it measures time")]
 
+use althing_launcher::{Addresses, MemberSpec, Process, reserve_host};
 use althing_node::storage::identity::Claim;
 use althing_raft::entry::{ConfigState, Entry, HardState, Payload, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, Term};
@@ -19,7 +20,6 @@ use clap::Parser;
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command as Process, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -165,64 +165,17 @@ fn write_volume(dir: &Path, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Ends the process whatever happens.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn readyz(admin: &str) -> bool {
-    use std::io::{Read, Write};
-    let ask = || -> std::io::Result<String> {
-        let mut socket = std::net::TcpStream::connect(admin)?;
-        socket.write_all(format!("GET /readyz HTTP/1.1\r\nhost: {admin}\r\nconnection: close\r\n\r\n").as_bytes())?;
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer)?;
-        Ok(answer)
+fn start(program: &Path, dir: &Path, addresses: Addresses) -> Result<(Duration, u64)> {
+    let member = MemberSpec {
+        name: NAME,
+        data_dir: dir,
+        addresses,
     };
-    ask().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
-}
-
-fn start(program: &Path, dir: &Path) -> Result<(Duration, u64)> {
-    let admin = format!("127.{}.7.1:2381", 1 + std::process::id() % 250);
-    let host = admin.trim_end_matches(":2381");
     let begun = Instant::now();
-    let child = Process::new(program)
-        .env_clear()
-        .args(["run", "--name", NAME, "--data-dir"])
-        .arg(dir)
-        .args([
-            "--client-addr",
-            &format!("{host}:2379"),
-            "--peer-addr",
-            &format!("{host}:2380"),
-        ])
-        .args(["--admin-addr", &admin])
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(std::fs::File::create(dir.with_extension("log"))?)
-        .spawn()?;
-    let mut running = Running(child);
-    while !readyz(&admin) {
-        if let Some(status) = running.0.try_wait()? {
-            let log = std::fs::read_to_string(dir.with_extension("log"))?;
-            return Err(format!(
-                "the node ended with {status}: {}",
-                log.lines().last().unwrap_or_default()
-            )
-            .into());
-        }
-        if begun.elapsed() > LIMIT {
-            return Err(format!("not ready after {LIMIT:?}").into());
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    let mut process = Process::start(&mut member.command(program), &dir.with_extension("log"))?;
+    process.wait_until_ready(addresses.admin, LIMIT)?;
     let took = begun.elapsed();
-    let status = std::fs::read_to_string(format!("/proc/{}/status", running.0.id()))?;
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id()))?;
     let peak = status.lines().find_map(|line| {
         line.strip_prefix("VmHWM:")?
             .trim()
@@ -272,14 +225,15 @@ fn measure(args: &Args) -> Result<()> {
     }
     let program = std::env::current_exe()?.with_file_name("../althing-node");
     let program = program.canonicalize()?;
+    let addresses = Addresses::standard(reserve_host()?);
     let mut worst = Duration::ZERO;
     for number in 1..=args.starts {
         let cold = args.cold && number == 1;
         if cold {
-            Process::new("sync").status()?;
+            std::process::Command::new("sync").status()?;
             std::fs::write("/proc/sys/vm/drop_caches", b"3")?;
         }
-        let (took, peak) = start(&program, &dir)?;
+        let (took, peak) = start(&program, &dir, addresses)?;
         worst = worst.max(took);
         println!(
             "start {number}{}: ready in {:.2} s, peak memory {peak} MiB",

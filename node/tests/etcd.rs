@@ -1,6 +1,6 @@
 //! Members in place of etcd's, as processes: started by etcd's flags, and changed by `etcdctl member` alone.
 
-use crate::support::{eventually, http1, logs, loopback};
+use crate::support::{etcd_command, eventually, http1, logs, loopback};
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::cluster_client::ClusterClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
@@ -8,12 +8,11 @@ use althing_api::pb::etcdserverpb::{
     AuthenticateRequest, MemberAddRequest, MemberListRequest, MemberListResponse, MemberRemoveRequest, PutRequest,
     RangeRequest,
 };
-use rustix::process::{Pid, Signal, kill_process};
-use std::fs::File;
+use althing_launcher::Process;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
@@ -60,15 +59,12 @@ struct Etcd {
     password: Option<&'static str>,
     dir: tempfile::TempDir,
     supervisor: UnixDatagram,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Drop for Etcd {
     fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
         logs::print_after_failure(self.name, &self.dir.path().join("log"));
     }
 }
@@ -111,17 +107,9 @@ impl Etcd {
 
     fn run(&mut self, initial_cluster: &str, state: &str) {
         let (client_url, peer_url) = (self.client_url(), self.peer_url());
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.dir.path().join("log"));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_althing-node"));
+        let mut command = etcd_command("/usr/local/bin/etcd");
         command
-            .arg0("/usr/local/bin/etcd")
-            .env_clear()
             .env("NOTIFY_SOCKET", self.dir.path().join("notify"))
-            // Small segments: filling 64 MiB with zeros per node is most of a test's time.
-            .env("ALTHING_WAL_SEGMENT_BYTES", "8388608")
             .args(["--name", self.name])
             .arg("--data-dir")
             .arg(self.data_dir())
@@ -138,15 +126,12 @@ impl Etcd {
                 &peer_url,
             ])
             .args(["--initial-cluster", initial_cluster, "--initial-cluster-state", state])
-            .args(["--initial-cluster-token", self.token])
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log.unwrap());
+            .args(["--initial-cluster-token", self.token]);
         if let Some(password) = self.password {
             std::fs::write(self.password_file(), password).unwrap();
             command.env("ALTHING_ROOT_PASSWORD_FILE", self.password_file());
         }
-        self.process = Some(command.spawn().unwrap());
+        self.process = Some(Process::start(&mut command, &self.dir.path().join("log")).unwrap());
     }
 
     fn password_file(&self) -> PathBuf {
@@ -154,9 +139,7 @@ impl Etcd {
     }
 
     fn terminate(&mut self) -> ExitStatus {
-        let mut process = self.process.take().unwrap();
-        kill_process(Pid::from_child(&process), Signal::TERM).unwrap();
-        process.wait().unwrap()
+        self.process.take().unwrap().terminate().unwrap()
     }
 
     /// Waits until the process ends by itself.
@@ -164,7 +147,7 @@ impl Etcd {
         let mut process = self.process.take().unwrap();
         let end = Instant::now() + END_TIMEOUT;
         loop {
-            if let Some(status) = process.try_wait().unwrap() {
+            if let Some(status) = process.ended().unwrap() {
                 return status;
             }
             if Instant::now() > end {
@@ -385,9 +368,7 @@ async fn the_only_voter_goes_on_serving_when_a_learner_is_killed_and_removes_it(
     // No event shows that the scheduler leaves the learner alone.
     tokio::time::sleep(PLACEMENT_TIME).await;
 
-    let mut process = learner.process.take().unwrap();
-    process.kill().unwrap();
-    process.wait().unwrap();
+    learner.process.take().unwrap().kill().unwrap();
     voter.put("k", "w").await;
     assert_eq!(voter.get("k").await, "w");
     cluster.member_remove(MemberRemoveRequest { id }).await.unwrap();
@@ -467,9 +448,7 @@ async fn clients_use_a_unix_socket_that_a_member_replaces_only_after_the_end_of_
     assert!(!other.ended().await.success());
     assert!(other.log().contains("another process listens there"));
 
-    let mut process = member.process.take().unwrap();
-    process.kill().unwrap();
-    process.wait().unwrap();
+    member.process.take().unwrap().kill().unwrap();
     assert!(socket.exists());
     member.run(&lists[0], "new");
     member.serves().await;

@@ -11,7 +11,8 @@ use althing_harness::binaries::Binaries;
 use althing_harness::command::{run, wait_until};
 use althing_harness::error::{Error, Result};
 use althing_harness::http::call;
-use althing_harness::ports::free_addresses;
+use althing_harness::ports::member_addresses;
+use althing_launcher::{Addresses, MemberSpec};
 use serde_json::{Value, json};
 
 use super::disk::SlowDisk;
@@ -107,24 +108,29 @@ impl Cluster {
     pub(super) fn start(system: System, programs: &Programs, folder: &Path) -> Result<Self> {
         let folder = folder.join(system.name().to_lowercase());
         fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
-        let addresses: Vec<[SocketAddr; 3]> = (0..MEMBERS).map(host).map(free_addresses).collect::<Result<_>>()?;
+        let addresses: Vec<Addresses> = (0..MEMBERS).map(host).map(member_addresses).collect::<Result<_>>()?;
         let mut cluster = Self {
             members: Vec::new(),
             tls: programs.tls.clone(),
         };
-        for (at, &[client, peer, admin]) in addresses.iter().enumerate() {
+        for (at, &Addresses { client, peer, admin }) in addresses.iter().enumerate() {
             let name = format!("bench-{at}");
             let (data, log) = (folder.join(&name), folder.join(format!("{name}.log")));
+            let member = MemberSpec {
+                name: &name,
+                data_dir: &data,
+                addresses: addresses[at],
+            };
             let launch = match system {
                 System::Etcd => Launch {
                     program: programs.etcd.clone(),
-                    arguments: cluster.etcd_args(&name, &data, client, peer, &addresses),
+                    arguments: cluster.etcd_args(&member, &addresses),
                     disk: None,
                     log,
                 },
                 System::Althing => Launch {
                     program: programs.althing.clone(),
-                    arguments: cluster.althing_args(&name, &data, client, peer, admin),
+                    arguments: cluster.althing_args(&member),
                     disk: programs.disk.clone(),
                     log,
                 },
@@ -402,31 +408,16 @@ impl Cluster {
     }
 
     /// Arguments for etcd with its default settings, which include fsync, and more room.
-    fn etcd_args(
-        &self,
-        name: &str,
-        data: &Path,
-        client: SocketAddr,
-        peer: SocketAddr,
-        all: &[[SocketAddr; 3]],
-    ) -> Vec<String> {
+    fn etcd_args(&self, member: &MemberSpec<'_>, all: &[Addresses]) -> Vec<String> {
         let scheme = self.scheme();
         let cluster: Vec<String> = all
             .iter()
             .enumerate()
-            .map(|(at, [_, peer, _])| format!("bench-{at}={scheme}://{peer}"))
+            .map(|(at, Addresses { peer, .. })| format!("bench-{at}={scheme}://{peer}"))
             .collect();
-        let mut arguments = vec![
-            format!("--name={name}"),
-            format!("--data-dir={}", data.display()),
-            format!("--listen-client-urls={scheme}://{client}"),
-            format!("--advertise-client-urls={scheme}://{client}"),
-            format!("--listen-peer-urls={scheme}://{peer}"),
-            format!("--initial-advertise-peer-urls={scheme}://{peer}"),
-            format!("--initial-cluster={}", cluster.join(",")),
-            format!("--quota-backend-bytes={ETCD_QUOTA_BYTES}"),
-            "--log-level=warn".to_owned(),
-        ];
+        let mut arguments = member.etcd_arguments(scheme, &cluster.join(","));
+        arguments.push(format!("--quota-backend-bytes={ETCD_QUOTA_BYTES}"));
+        arguments.push("--log-level=warn".to_owned());
         if let Some(tls) = &self.tls {
             arguments.extend(["--client-cert-auth", "--peer-client-cert-auth"].map(str::to_owned));
             arguments.extend(tls.arguments(["cert-file", "key-file", "trusted-ca-file"]));
@@ -436,23 +427,9 @@ impl Cluster {
     }
 
     /// Arguments for our program with its default settings.
-    fn althing_args(
-        &self,
-        name: &str,
-        data: &Path,
-        client: SocketAddr,
-        peer: SocketAddr,
-        admin: SocketAddr,
-    ) -> Vec<String> {
-        let mut arguments = vec![
-            "run".to_owned(),
-            format!("--name={name}"),
-            format!("--data-dir={}", data.display()),
-            format!("--client-addr={client}"),
-            format!("--peer-addr={peer}"),
-            format!("--admin-addr={admin}"),
-            "--log-filter=info".to_owned(),
-        ];
+    fn althing_args(&self, member: &MemberSpec<'_>) -> Vec<String> {
+        let mut arguments = member.arguments();
+        arguments.push("--log-filter=info".to_owned());
         if let Some(tls) = &self.tls {
             arguments.extend(tls.arguments(["client-cert-file", "client-key-file", "client-ca-file"]));
             arguments.extend(tls.arguments(["peer-cert-file", "peer-key-file", "peer-ca-file"]));
@@ -501,6 +478,5 @@ fn host(member: usize) -> Ipv4Addr {
 
 /// A port for a keyspace. It was free at the first member a moment ago, and no other program of this process has it.
 pub(super) fn free_port() -> Result<u16> {
-    let [address, ..] = free_addresses(host(0))?;
-    Ok(address.port())
+    Ok(member_addresses(host(0))?.client.port())
 }

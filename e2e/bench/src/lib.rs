@@ -239,7 +239,11 @@ impl Folder {
             let name = path.file_name().map(|name| name.to_string_lossy().into_owned());
             let owner = name.and_then(|name| name.strip_prefix(Self::PREFIX)?.parse::<u32>().ok());
             if owner.is_some_and(|owner| ProcessId::of(owner).is_none()) {
-                fs::remove_dir_all(&path).map_err(Error::io("remove", &path))?;
+                match fs::remove_dir_all(&path) {
+                    // A run that began at the same time has removed it.
+                    Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                    removed => removed.map_err(Error::io("remove", &path))?,
+                }
             }
         }
         let own = state.join(format!("{}{}", Self::PREFIX, std::process::id()));

@@ -34,8 +34,7 @@ impl Tls {
         pairs.flat_map(|(flag, file)| [format!("--{flag}"), file]).collect()
     }
 
-    /// Calls the admin API, as `http::call` does without TLS. curl does it, because xtask is built without a library for
-    /// TLS.
+    /// Calls the admin API, as `http::call` does without TLS. curl does it.
     pub(super) fn call(
         &self,
         method: &str,

@@ -38,7 +38,6 @@ pub mod edge;
 pub mod error;
 mod etcd_flags;
 pub mod host;
-pub mod http;
 pub mod image;
 pub mod machine;
 pub mod npm;
@@ -67,6 +66,7 @@ pub mod usage;
 #[cfg(feature = "workload")]
 pub mod workload;
 
+pub use althing_launcher::http;
 pub use error::{Error, Result};
 
 /// The seed of a run for which no person has chosen one. Short, because people type it.

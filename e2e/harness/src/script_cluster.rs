@@ -5,14 +5,14 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
+use althing_launcher::Addresses;
 use serde_json::{Value, json};
 
 use crate::background::Background;
-use crate::command::wait_until;
 use crate::error::{Error, Result};
 use crate::etcd_flags::Place;
 use crate::http::call;
-use crate::ports::free_addresses;
+use crate::ports::member_addresses;
 
 /// Names of the members, as in the docs.
 const NAMES: [&str; 3] = ["orders-0", "orders-1", "orders-2"];
@@ -37,7 +37,7 @@ impl Cluster {
             places.push(Place {
                 name,
                 folder,
-                addresses: free_addresses(Ipv4Addr::LOCALHOST)?,
+                addresses: member_addresses(Ipv4Addr::LOCALHOST)?,
             });
         }
         let listed: Vec<String> = places.iter().map(Place::listed).collect();
@@ -47,7 +47,7 @@ impl Cluster {
         };
         for place in &places {
             let mut command = place.command(program, &listed.join(","))?;
-            let [client, _, admin] = place.addresses;
+            let Addresses { client, admin, .. } = place.addresses;
             // The admin page follows keys at the client port.
             command.arg(format!("--cors=http://{admin}"));
             let process = Background::start(&mut command, &place.folder.join("log"))?;
@@ -57,11 +57,8 @@ impl Cluster {
             }));
             cluster.processes.push(process);
         }
-        for place in &places {
-            let [_, _, admin] = place.addresses;
-            wait_until(&format!("{} serves", place.name), READY_LIMIT, || {
-                call("GET", admin, "/readyz", "")
-            })?;
+        for (place, process) in places.iter().zip(&mut cluster.processes) {
+            process.wait_until(READY_LIMIT, || call("GET", place.addresses.admin, "/readyz", ""))?;
         }
         Ok(cluster)
     }

@@ -17,7 +17,7 @@ use crate::binaries::{OWN_PROFILE, build_node};
 use crate::command::wait_until;
 use crate::error::{Error, Result};
 use crate::etcd_flags::Place;
-use crate::ports::free_addresses;
+use crate::ports::member_addresses;
 use crate::system::System;
 
 /// Time limit until a member serves, or has its shards. Both take seconds on an idle machine.
@@ -65,12 +65,12 @@ impl Member {
     /// # Errors
     /// As [`Self::start`].
     pub fn start_with(system: System, program: &Path, flags: &[String]) -> Result<Self> {
-        let [client, peer, admin] = free_addresses(Ipv4Addr::LOCALHOST)?;
+        let addresses = member_addresses(Ipv4Addr::LOCALHOST)?;
         let folder = own_folder()?;
         let place = Place {
             name: "single",
             folder: &folder,
-            addresses: [client, peer, admin],
+            addresses,
         };
         let mut command = place.command(program, &place.listed())?;
         command.args(flags);
@@ -82,17 +82,17 @@ impl Member {
             System::Althing => {}
         }
         let process = Background::start(&mut command, &folder.join("log"))?;
-        let member = Self {
-            client,
-            admin,
+        let mut member = Self {
+            client: addresses.client,
+            admin: addresses.admin,
             folder,
             process,
         };
         let runtime = runtime()?;
-        wait_until(&format!("{} serves", system.name()), READY_LIMIT, || {
-            runtime.block_on(member.read())
-        })
-        .map_err(|error| member.blame(&error))?;
+        let url = member.url();
+        member
+            .process
+            .wait_until(READY_LIMIT, || runtime.block_on(Self::read(&url)))?;
         Ok(member)
     }
 
@@ -119,8 +119,8 @@ impl Member {
     }
 
     /// A linearizable read.
-    async fn read(&self) -> std::result::Result<(), String> {
-        let connected = KvClient::connect(self.url()).await;
+    async fn read(url: &str) -> std::result::Result<(), String> {
+        let connected = KvClient::connect(url.to_owned()).await;
         let mut client = connected.map_err(|error| error.to_string())?;
         let request = RangeRequest {
             key: "a".into(),

@@ -16,10 +16,11 @@ use althing_admin::{
 };
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
+use althing_launcher::{Addresses, MemberSpec, Process, SMALL_SEGMENT_BYTES};
 use std::fmt::Debug;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
 
@@ -28,14 +29,17 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An address for this test alone, so that fixed ports are free: all of 127.0.0.0/8 is loopback.
 pub(crate) fn loopback() -> String {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let (pid, number) = (std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
-    format!(
-        "127.{}.{}.{}",
-        1 + pid % 250,
-        (pid / 250 + number / 250) % 250,
-        1 + number % 250
-    )
+    althing_launcher::reserve_host().unwrap().to_string()
+}
+
+/// Our binary under a name of etcd's, so that it takes etcd's flags.
+pub(crate) fn etcd_command(name: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_althing-node"));
+    command
+        .arg0(name)
+        .env_clear()
+        .env("ALTHING_WAL_SEGMENT_BYTES", SMALL_SEGMENT_BYTES.to_string());
+    command
 }
 
 /// Polls until the condition returns a value. Panics with the last error when the deadline has passed.
@@ -60,7 +64,7 @@ pub(crate) struct Node {
     /// Arguments of the shell's `ulimit` for the process.
     ulimit: Option<&'static str>,
     data: Option<PathBuf>,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Drop for Node {
@@ -116,7 +120,7 @@ impl Node {
 
     /// Id of the running process.
     pub(crate) fn pid(&self) -> rustix::process::Pid {
-        rustix::process::Pid::from_child(self.process.as_ref().unwrap())
+        self.process.as_ref().unwrap().pid()
     }
 
     /// Bytes of memory that the process has now.
@@ -151,7 +155,7 @@ impl Node {
     pub(crate) fn has_ended(&mut self) -> bool {
         self.process
             .as_mut()
-            .is_none_or(|process| process.try_wait().unwrap().is_some())
+            .is_none_or(|process| process.ended().unwrap().is_some())
     }
 
     /// Adds flags for the next run.
@@ -174,59 +178,41 @@ impl Node {
                 shell
             }
         };
+        let member = MemberSpec {
+            name: &self.name,
+            data_dir: &self.data_dir(),
+            addresses: Addresses::standard(self.host.parse().unwrap()),
+        };
         command
             .env_clear()
             .envs(self.env.iter().map(|(name, value)| (name, value)))
-            .arg("run")
-            .args(["--name", &self.name])
-            .arg("--data-dir")
-            .arg(self.data_dir());
-        for (flag, port) in [("--client-addr", 2379), ("--peer-addr", 2380), ("--admin-addr", 2381)] {
-            command.arg(flag).arg(format!("{}:{port}", self.host));
-        }
-        // Small segments: filling 64 MiB with zeros per node is most of a test's time.
+            .args(member.arguments());
         let segments = "--wal-segment-bytes";
         if !self.extra.iter().any(|arg| arg == segments) {
-            command.args([segments, "8388608"]);
+            command.args([segments, &SMALL_SEGMENT_BYTES.to_string()]);
         }
         command.args(["--log-filter", "info"]).args(&self.extra);
         command
     }
 
     pub(crate) fn run(&mut self) {
-        let log = std::fs::File::options()
-            .create(true)
-            .append(true)
-            .open(self.log_path())
-            .unwrap();
-        self.run_with_stderr(log);
+        self.process = Some(Process::start(&mut self.command(), &self.log_path()).unwrap());
     }
 
     /// As `run`, with another stderr than its log file.
     pub(crate) fn run_with_stderr(&mut self, stderr: impl Into<Stdio>) {
-        self.process = Some(
-            self.command()
-                .stdin(Stdio::null())
-                .stdout(Stdio::null())
-                .stderr(stderr)
-                .spawn()
-                .unwrap(),
-        );
+        let mut command = self.command();
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
+        self.process = Some(Process::start_redirected(&mut command, &self.log_path()).unwrap());
     }
 
     /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
     }
 
     pub(crate) fn terminate(&mut self) -> ExitStatus {
-        let mut process = self.process.take().unwrap();
-        let pid = rustix::process::Pid::from_child(&process);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
-        process.wait().unwrap()
+        self.process.take().unwrap().terminate().unwrap()
     }
 
     /// Empties the volume.

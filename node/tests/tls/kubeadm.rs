@@ -2,16 +2,16 @@
 //! plane joins by the calls of `kubeadm join`.
 
 use super::pki::{Authority, Client, Identity};
-use crate::support::{eventually, http1, logs, loopback};
+use crate::support::{etcd_command, eventually, http1, logs, loopback};
 use althing_api::pb::etcdserverpb::cluster_client::ClusterClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, PutRequest, RangeRequest,
 };
+use althing_launcher::Process;
 use serde_json::Value;
-use std::fs::{self, File};
-use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -30,13 +30,12 @@ struct Pod {
     /// The node's file system.
     root: tempfile::TempDir,
     container: Value,
-    process: Child,
+    process: Process,
 }
 
 impl Drop for Pod {
     fn drop(&mut self) {
         let _ = self.process.kill();
-        let _ = self.process.wait();
         logs::print_after_failure(&self.address, &self.root.path().join("log"));
     }
 }
@@ -75,7 +74,7 @@ impl Pod {
             fs::write(certificates.join(file), text).unwrap();
         }
         let container = pod["spec"]["containers"][0].clone();
-        let process = run(&container, File::create(root.path().join("log")).unwrap());
+        let process = run(&container, &root.path().join("log"));
         Self {
             address,
             localhost,
@@ -113,23 +112,16 @@ impl Pod {
 }
 
 /// Starts the process of a container.
-fn run(container: &Value, log: File) -> Child {
+fn run(container: &Value, log: &Path) -> Process {
     let words = container["command"].as_array().unwrap();
     let words: Vec<&str> = words.iter().map(|word| word.as_str().unwrap()).collect();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_althing-node"));
+    let mut command = etcd_command(words[0]);
     command
-        .arg0(words[0])
         .args(&words[1..])
-        .env_clear()
         // The kubelet adds the services of the namespace; one for the metrics of etcd is often among them.
         .env("ETCD_SERVICE_HOST", "10.96.0.9")
-        .env("ETCD_PORT", "tcp://10.96.0.9:2381")
-        // Small segments: filling 64 MiB with zeros per node is most of a test's time.
-        .env("ALTHING_WAL_SEGMENT_BYTES", "8388608")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(log);
-    command.spawn().unwrap()
+        .env("ETCD_PORT", "tcp://10.96.0.9:2381");
+    Process::start(&mut command, log).unwrap()
 }
 
 async fn members(cluster: &ClusterClient<Channel>) -> Vec<Member> {

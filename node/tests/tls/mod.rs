@@ -7,19 +7,17 @@ mod pki;
 mod tenants;
 
 use crate::support::http1::{SOON, http_request, send};
-use crate::support::{eventually, logs, loopback};
+use crate::support::{etcd_command, eventually, logs, loopback};
 use althing_api::pb::etcdserverpb::MemberListRequest;
 use althing_api::pb::etcdserverpb::cluster_client::ClusterClient;
+use althing_launcher::Process;
 use althing_node::transport::frame_io::{read_frame, write_frame};
 use althing_raft::ids::MemberId;
 use althing_shard::frame::{Frame, Hello, HelloReply, PROTOCOL_VERSION, Purpose};
 use pki::{Authority, Client, Identity, write};
-use rustix::process::{Pid, Signal, kill_process};
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::fs::symlink;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,16 +39,13 @@ struct Member {
     dir: tempfile::TempDir,
     /// Sets of certificates so far.
     installed: u32,
-    process: Option<Child>,
+    process: Option<Process>,
     runs: usize,
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        self.process = None;
         logs::print_after_failure(self.name, &self.dir.path().join("log"));
     }
 }
@@ -103,19 +98,11 @@ impl Member {
     }
 
     fn run(&mut self, initial_cluster: &str) {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.dir.path().join("log"));
         let client_url = format!("https://{}:2379", self.host);
         let file = |name: &str| self.dir.path().join("tls").join(name);
-        let mut command = Command::new(env!("CARGO_BIN_EXE_althing-node"));
+        let mut command = etcd_command("etcd");
         command
-            .arg0("etcd")
-            .env_clear()
             .env("ALTHING_ADMIN_ADDR", format!("{}:2381", self.host))
-            // Small segments: filling 64 MiB with zeros per node is most of a test's time.
-            .env("ALTHING_WAL_SEGMENT_BYTES", "8388608")
             .args(["--name", self.name, "--initial-cluster", initial_cluster])
             .arg("--data-dir")
             .arg(self.dir.path().join("data"))
@@ -136,15 +123,12 @@ impl Member {
                 &format!("http://{0}:2378,https://{0}:2377", self.host),
             ])
             .args(["--client-cert-auth", "--peer-client-cert-auth"])
-            .args(self.flags)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log.unwrap());
+            .args(self.flags);
         for (flag, name) in [("cert", "member.crt"), ("key", "member.key"), ("trusted-ca", "ca.crt")] {
             command.arg(format!("--{flag}-file")).arg(file(name));
             command.arg(format!("--peer-{flag}-file")).arg(file(name));
         }
-        self.process = Some(command.spawn().unwrap());
+        self.process = Some(Process::start(&mut command, &self.dir.path().join("log")).unwrap());
         self.runs += 1;
     }
 
@@ -163,9 +147,7 @@ impl Member {
     }
 
     fn terminate(&mut self) {
-        let mut process = self.process.take().unwrap();
-        kill_process(Pid::from_child(&process), Signal::TERM).unwrap();
-        assert!(process.wait().unwrap().success());
+        assert!(self.process.take().unwrap().terminate().unwrap().success());
     }
 }
 

@@ -4,7 +4,6 @@
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use althing_admin::client::{AdminClient, AdminError};
@@ -26,12 +25,8 @@ use super::volume::{VOLUME_BYTES, Volumes};
 use crate::command::wait_until;
 use crate::error::{Error, Result};
 
-/// Number of members: with fewer no member may fail, and more do not fit into a cluster's block of addresses.
+/// Number of members: with fewer no member may fail.
 pub const MEMBERS: RangeInclusive<usize> = 3..=9;
-/// Addresses per cluster: members from 1, their proxies from 11, the proxies' second addresses from 21.
-const BLOCK: u8 = 30;
-/// Most clusters that one process runs at a time.
-const BLOCKS: u8 = 8;
 
 /// Time limit of a status request. Stopped members never answer.
 const LOOK_LIMIT: Duration = Duration::from_millis(500);
@@ -82,7 +77,7 @@ impl Cluster {
             .enable_all()
             .build()
             .map_err(Error::io("start", "a runtime for the cluster's network"))?;
-        let members = addresses(count)
+        let members = addresses(count)?
             .into_iter()
             .enumerate()
             .map(|(number, (host, proxies))| {
@@ -375,20 +370,9 @@ fn compare(one: &[KeyValue], other: &[KeyValue]) -> std::result::Result<(), Stri
 
 /// Addresses for the members of one cluster and their proxies, which no other cluster uses: all of 127.0.0.0/8 is
 /// loopback, so ports can be fixed.
-pub(super) fn addresses(count: usize) -> Vec<(Ipv4Addr, [Ipv4Addr; 2])> {
-    static NEXT: AtomicU8 = AtomicU8::new(0);
-    let block = NEXT.fetch_add(1, Ordering::Relaxed) % BLOCKS * BLOCK;
-    let [.., high, low] = std::process::id().to_be_bytes();
-    let address = |last: u8| Ipv4Addr::new(127, 1 + high % 250, low, last);
-    (1..)
-        .take(count)
-        .map(|number| {
-            (
-                address(block + number),
-                [10, 20].map(|proxy| address(block + proxy + number)),
-            )
-        })
-        .collect()
+pub(super) fn addresses(count: usize) -> Result<Vec<(Ipv4Addr, [Ipv4Addr; 2])>> {
+    let host = || althing_launcher::reserve_host().map_err(Error::io("reserve", "a loopback address"));
+    (0..count).map(|_| Ok((host()?, [host()?, host()?]))).collect()
 }
 
 #[cfg(test)]
@@ -398,7 +382,7 @@ mod tests {
     #[test]
     fn no_two_members_and_no_two_clusters_share_an_address() {
         let mut all: Vec<_> = (0..3)
-            .flat_map(|_| addresses(*MEMBERS.end()))
+            .flat_map(|_| addresses(*MEMBERS.end()).unwrap())
             .flat_map(|(host, proxies)| [host, proxies[0], proxies[1]])
             .collect();
         let count = all.len();

@@ -23,7 +23,7 @@ pub struct Hurried {
 impl Hurried {
     /// Starts it on a volume of its own. A second of the machine is `second` for it.
     pub fn start(program: &Path, folder: &Path, volume_bytes: u64, second: Duration) -> Result<Self> {
-        let (host, proxies) = addresses(1)[0];
+        let (host, proxies) = addresses(1)?[0];
         let mut member = Member::new("hurried".to_owned(), host, proxies, folder.to_owned())?;
         let too_fast = second.saturating_sub(Duration::from_secs(1));
         member.ppm = i32::try_from(too_fast.as_micros()).unwrap_or(i32::MAX);

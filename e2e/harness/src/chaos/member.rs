@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use althing_launcher::{self as launcher, MemberSpec};
 use rustix::process::Signal;
 
 use super::clock::SkewedClock;
@@ -52,7 +53,7 @@ pub(super) struct Common {
 #[derive(Debug)]
 pub struct Member {
     pub name: String,
-    host: Ipv4Addr,
+    listens: launcher::Addresses,
     /// Addresses at which peers reach it: the first one until it moves, then the second one.
     proxies: [Ipv4Addr; 2],
     folder: PathBuf,
@@ -71,7 +72,7 @@ impl Member {
     pub fn new(name: String, host: Ipv4Addr, proxies: [Ipv4Addr; 2], folder: PathBuf) -> Result<Self> {
         let member = Self {
             name,
-            host,
+            listens: launcher::Addresses::standard(host),
             proxies,
             folder,
             home: 0,
@@ -95,17 +96,17 @@ impl Member {
 
     pub(super) fn addresses(&self) -> Addresses {
         Addresses {
-            real: SocketAddr::from((self.host, 2380)),
+            real: self.listens.peer,
             advertised: self.proxies.map(|proxy| SocketAddr::from((proxy, 2380))),
         }
     }
 
     pub fn client_url(&self) -> String {
-        format!("http://{}:2379", self.host)
+        format!("http://{}", self.listens.client)
     }
 
     pub fn admin_addr(&self) -> SocketAddr {
-        SocketAddr::from((self.host, 2381))
+        self.listens.admin
     }
 
     pub fn admin_url(&self) -> String {
@@ -141,24 +142,23 @@ impl Member {
     }
 
     fn args(&self, named: bool) -> Vec<String> {
-        let Addresses { real, advertised } = self.addresses();
-        let home = advertised[self.home];
+        let member = MemberSpec {
+            name: &self.name,
+            data_dir: &self.volume().join("data"),
+            addresses: self.listens,
+        };
+        let home = self.addresses().advertised[self.home];
         let flags = [
-            ("name", self.name.clone()),
-            ("data-dir", self.volume().join("data").display().to_string()),
-            ("client-addr", format!("{}:2379", self.host)),
-            ("peer-addr", real.to_string()),
             (
                 "advertise-peer",
                 if named { hang::name_of(home) } else { home.to_string() },
             ),
-            ("admin-addr", format!("{}:2381", self.host)),
             ("wal-segment-bytes", SEGMENT_BYTES.to_string()),
             ("volume-reserve-bytes", RESERVE_BYTES.to_string()),
             ("log-filter", "info".to_owned()),
         ];
         let flags = flags.into_iter().flat_map(|(flag, value)| [format!("--{flag}"), value]);
-        std::iter::once("run".to_owned()).chain(flags).collect()
+        member.arguments().into_iter().chain(flags).collect()
     }
 
     fn switch(&self) -> PathBuf {
@@ -172,7 +172,7 @@ impl Member {
 
     /// Address for clients.
     pub fn client_addr(&self) -> SocketAddr {
-        SocketAddr::from((self.host, 2379))
+        self.listens.client
     }
 
     /// Kills the process and waits until it has ended.
@@ -217,8 +217,7 @@ impl Member {
 
     /// The panics in its log.
     pub(crate) fn panics(&self) -> Vec<String> {
-        let bytes = fs::read(self.log()).unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
+        let text = launcher::log::read(&self.log());
         let mut lines = text.lines();
         let mut found = Vec::new();
         while let Some(line) = lines.next() {

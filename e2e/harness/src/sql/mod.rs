@@ -356,9 +356,7 @@ impl Check<'_> {
         let mut java = Command::new("java");
         java.args(["--class-path", crate::host::JDBC_DRIVER])
             .arg(source("Client.java"));
-        let mut drivers = vec![("psycopg", python)];
-        drivers.extend(crate::host::has_jdbc().then_some(("JDBC", java)));
-        for (name, mut program) in drivers {
+        for (name, mut program) in [("psycopg", python), ("JDBC", java)] {
             program.arg(port.number().to_string()).arg(self.path("ca.crt"));
             self.expect(name, &["all is well"], &port::answer(&mut program)?);
             self.said(name);
