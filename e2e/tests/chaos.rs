@@ -22,9 +22,19 @@ fn program() -> PathBuf {
     BUILT.clone()
 }
 
+/// With fewer, the same seed would draw other faults.
+fn all_abilities() -> Abilities {
+    let abilities = abilities();
+    assert!(
+        abilities.volumes && abilities.clocks,
+        "needs root and a C compiler: {abilities:?}"
+    );
+    abilities
+}
+
 fn drawn(members: usize, seconds: u64, seed: u64) -> Report {
     let _alone = alone();
-    let options = Options::drawn(program(), members, Duration::from_secs(seconds), seed, abilities());
+    let options = Options::drawn(program(), members, Duration::from_secs(seconds), seed, all_abilities());
     let report = run(&options, &|line| println!("{line}")).unwrap();
     println!("{report}");
     report
@@ -67,21 +77,24 @@ fn clear_away(folder: &Path) {
 }
 
 #[test]
+#[ignore = "needs root, to mount volumes that can fill up"]
 fn three_members_stay_linearizable_and_lose_nothing_under_faults() {
     let report = drawn(3, 25, 0xa17_0003);
     assert_eq!(report.failures(), [""; 0], "{report}");
 }
 
 #[test]
+#[ignore = "needs root, to mount volumes that can fill up"]
 fn five_members_stay_linearizable_and_lose_nothing_under_faults() {
     let report = drawn(5, 20, 0xa17_0005);
     assert_eq!(report.failures(), [""; 0], "{report}");
 }
 
 #[test]
+#[ignore = "needs root, to mount volumes that can fill up"]
 fn shards_that_are_cut_and_joined_under_faults_stay_linearizable_and_lose_nothing() {
     let _alone = alone();
-    let options = Options::drawn(program(), 3, Duration::from_secs(35), 0xa17_0008, abilities()).with_shards(8);
+    let options = Options::drawn(program(), 3, Duration::from_secs(35), 0xa17_0008, all_abilities()).with_shards(8);
     let report = run(&options, &|line| println!("{line}")).unwrap();
     println!("{report}");
     assert_eq!(report.failures(), [""; 0], "{report}");
@@ -89,9 +102,6 @@ fn shards_that_are_cut_and_joined_under_faults_stay_linearizable_and_lose_nothin
 
 #[test]
 fn a_leader_whose_disk_hangs_gives_way_long_before_it_answers() {
-    if !abilities().clocks {
-        return eprintln!("skipped: there is no C compiler");
-    }
     // The disk hangs for longer than the report lets writes wait.
     let report = only(3, Fault::DiskHang(Target::Leader), 2, 15, Reads::Linearizable);
     assert_eq!(report.failures(), [""; 0], "{report}");

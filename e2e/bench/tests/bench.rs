@@ -27,19 +27,17 @@ fn alone() -> MutexGuard<'static, ()> {
     ONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Our program; `None` if this machine has no etcdctl, which the benchmarks use to see whether members serve.
-fn node() -> Option<PathBuf> {
-    if Binaries::already_built("etcd").unwrap().is_none() {
-        eprintln!("skipped: there is no etcdctl; `cargo xtask cluster up` builds it");
-        return None;
-    }
-    Some(build_node(OWN_PROFILE).unwrap())
+/// Our program. Fails if this machine has no etcdctl, which the benchmarks use to see whether members serve.
+fn node() -> PathBuf {
+    Binaries::installed("etcd").unwrap();
+    build_node(OWN_PROFILE).unwrap()
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn watchers_get_events_while_others_do_not_read() {
     let _alone = alone();
-    let Some(node) = node() else { return };
+    let node = node();
     let report = watchers::watchers(&watchers::Options {
         shape: Shape {
             watchers: 20,
@@ -64,9 +62,10 @@ fn watchers_get_events_while_others_do_not_read() {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn leases_are_renewed_and_never_expire_early() {
     let _alone = alone();
-    let Some(node) = node() else { return };
+    let node = node();
     let report = leases::leases(&leases::Options {
         schedule: Schedule {
             leases: 40,
@@ -89,9 +88,10 @@ fn leases_are_renewed_and_never_expire_early() {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn all_keys_are_listed_and_a_killed_member_comes_back() {
     let _alone = alone();
-    let Some(node) = node() else { return };
+    let node = node();
     let report = large::large(&large::Options {
         data: Data {
             keys: 1_000,
@@ -110,9 +110,10 @@ fn all_keys_are_listed_and_a_killed_member_comes_back() {
 }
 
 #[test]
+#[ignore = "needs etcd and kube-apiserver: cargo xtask setup"]
 fn a_noisy_tenant_is_refused_and_each_tenant_has_keys() {
     let _alone = alone();
-    let Some(node) = node() else { return };
+    let node = node();
     let apiservers = usize::from(Binaries::already_built("kubernetes").unwrap().is_some());
     let report = tenants::tenants(&tenants::Options {
         limit: 10,
@@ -139,13 +140,11 @@ fn a_noisy_tenant_is_refused_and_each_tenant_has_keys() {
 }
 
 #[test]
+#[ignore = "needs etcd and kube-apiserver: cargo xtask setup"]
 fn an_apiserver_stores_objects_in_althing_and_a_watch_sees_each_change() {
     let _alone = alone();
-    let Some(node) = node() else { return };
-    if Binaries::already_built("kubernetes").unwrap().is_none() {
-        eprintln!("skipped: there is no kube-apiserver; `cargo xtask cluster up` builds it");
-        return;
-    }
+    let node = node();
+    Binaries::installed("kubernetes").unwrap();
     // A change that the watch misses is an error.
     let report = apiserver::apiserver(&apiserver::Options {
         objects: 20,
@@ -180,9 +179,10 @@ fn a_member_answers_the_calls_of_an_apiserver_and_finds_its_objects_again() {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn a_backup_under_writes_restores_all_keys_as_they_were_at_its_revision() {
     let _alone = alone();
-    let Some(node) = node() else { return };
+    let node = node();
     let report = backup::backup(&backup::Options {
         megabytes: 1,
         seconds: 0.5,

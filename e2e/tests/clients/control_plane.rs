@@ -99,12 +99,10 @@ impl Import {
 }
 
 #[test]
+#[ignore = "needs etcd and kube-apiserver: cargo xtask setup"]
 fn a_kube_apiserver_moves_to_althing_and_back_and_no_object_is_lost_and_no_informer_misled() {
-    let Some(tools) = Tools::find() else { return };
-    let Some(kubernetes) = Binaries::already_built("kubernetes").unwrap() else {
-        eprintln!("skipped: there is no kube-apiserver; `cargo xtask cluster up` builds it");
-        return;
-    };
+    let tools = Tools::find();
+    let kubernetes = Binaries::installed("kubernetes").unwrap();
     let folder = tempfile::tempdir().unwrap();
     let program = build_cli().unwrap();
     let althing = Althing {

@@ -13,19 +13,16 @@ use althing_harness::single::Member;
 use althing_harness::system::System;
 use serde_json::Value;
 
-/// An etcd and a member of Althing; `None` if this machine has no etcd.
-fn members() -> Option<[Member; 2]> {
-    let Some(etcd) = Binaries::already_built("etcd").unwrap() else {
-        eprintln!("skipped: there is no etcd; `cargo xtask differential` builds it");
-        return None;
-    };
+/// An etcd and a member of Althing.
+fn members() -> [Member; 2] {
+    let etcd = Binaries::installed("etcd").unwrap();
     let etcd = Member::start(System::Etcd, &etcd.path("etcd")).unwrap();
-    Some([etcd, Member::start_own().unwrap()])
+    [etcd, Member::start_own().unwrap()]
 }
 
 /// Runs random programs. `cargo xtask test` names the seed.
 fn search(shards: u32, operations: u64) {
-    let Some([etcd, althing]) = members() else { return };
+    let [etcd, althing] = members();
     let mut pair = Pair::new(etcd, althing, shards).unwrap();
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let report = pair.search(seed, operations, 1, &|line| println!("{line}")).unwrap();
@@ -34,8 +31,9 @@ fn search(shards: u32, operations: u64) {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn kept_programs_have_the_same_answers() {
-    let Some([etcd, althing]) = members() else { return };
+    let [etcd, althing] = members();
     let mut pair = Pair::new(etcd, althing, 1).unwrap();
     for entry in fs::read_dir(checkout().join("e2e/differential")).unwrap() {
         let path = entry.unwrap().path();
@@ -53,11 +51,13 @@ fn kept_programs_have_the_same_answers() {
 // Some seconds each, so that they find what a change breaks. New differences are searched for with other seeds.
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn random_programs_have_the_same_answers() {
     search(1, 2000);
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn random_programs_have_the_same_answers_from_a_keyspace_of_several_shards() {
     search(4, 600);
 }
@@ -107,8 +107,9 @@ fn comparable(mut answer: Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn curl_gets_the_same_answers_in_json() {
-    let Some(members) = members() else { return };
+    let members = members();
     for (path, body) in REQUESTS {
         let [etcd, althing] = members.each_ref().map(|member| {
             let url = format!("{}/v3/{path}", member.url());

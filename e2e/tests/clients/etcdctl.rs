@@ -44,16 +44,12 @@ struct Member {
 }
 
 impl Member {
-    /// `None` if this machine has no etcdctl.
-    fn start() -> Option<Self> {
-        let Some(etcd) = Binaries::already_built("etcd").unwrap() else {
-            eprintln!("skipped: there is no etcdctl; `cargo xtask cluster up` builds it");
-            return None;
-        };
-        Some(Self {
+    fn start() -> Self {
+        let etcd = Binaries::installed("etcd").unwrap();
+        Self {
             etcdctl: etcd.path("etcdctl"),
             member: single::Member::start_own().unwrap(),
-        })
+        }
     }
 
     fn command(&self, args: &[&str]) -> Command {
@@ -115,8 +111,9 @@ impl Session {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn etcdctl_watches_keys_and_grants_renews_and_revokes_leases() {
-    let Some(member) = Member::start() else { return };
+    let member = Member::start();
     member.etcdctl(&["put", "w/1", "one"]);
     let watch = member.begin(&["watch", "--prefix", "w/", "--rev=1"]);
     assert_eq!([(); 3].map(|()| watch.line()), ["PUT", "w/1", "one"]);
@@ -156,8 +153,9 @@ fn etcdctl_watches_keys_and_grants_renews_and_revokes_leases() {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn etcdctl_gives_a_lock_and_an_election_to_one_client_after_the_other() {
-    let Some(member) = Member::start() else { return };
+    let member = Member::start();
     let mut first = member.begin(&["lock", "door"]);
     assert!(first.line().starts_with("door/"));
     let mut second = member.begin(&["lock", "door", "printenv", "ETCD_LOCK_KEY"]);

@@ -9,25 +9,19 @@ mod sql;
 
 use std::process::Command;
 
-use althing_harness::Error;
 use althing_harness::clients::CLIENTS;
 use althing_harness::command::run;
 use althing_harness::paths::checkout;
 use althing_harness::single::Member;
 
 #[test]
+#[ignore = "needs etcd's clients: cargo xtask setup"]
 fn programs_that_use_clients_of_etcd_run_with_althing() {
     let mut failures = Vec::new();
     for client in &CLIENTS {
         // A new one for each, because one client compacts the history that another reads from its beginning.
         let member = Member::start_own().unwrap();
-        let Some(mut command) = client.command(&member.endpoint()).unwrap() else {
-            eprintln!(
-                "skipped: {} is not built; `cargo xtask test` does it as root",
-                client.name
-            );
-            continue;
-        };
+        let mut command = client.required_command(&member.endpoint()).unwrap();
         // Each prints what it has used.
         match run(&mut command) {
             Ok(used) => println!("{}: {}", client.name, used.trim_end().replace('\n', ", ")),
@@ -38,12 +32,11 @@ fn programs_that_use_clients_of_etcd_run_with_althing() {
 }
 
 #[test]
+#[ignore = "needs Node.js: cargo xtask setup"]
 fn the_cache_for_browsers_and_functions_passes_its_own_tests() {
     let mut tests = Command::new("node");
     tests.arg("--test").current_dir(checkout().join("playground/edge"));
-    match run(&mut tests) {
-        Ok(_) => {}
-        Err(Error::Start { .. }) => eprintln!("skipped: node is not installed"),
-        Err(error) => panic!("{error}"),
+    if let Err(error) = run(&mut tests) {
+        panic!("{error}");
     }
 }

@@ -28,17 +28,13 @@ pub(super) struct Tools {
 }
 
 impl Tools {
-    /// `None` if this machine lacks one.
-    pub(super) fn find() -> Option<Self> {
-        let Some(built) = Binaries::already_built("etcd").unwrap() else {
-            eprintln!("skipped: there is no etcdutl; `cargo xtask cluster up` builds it");
-            return None;
-        };
-        Some(Self {
+    pub(super) fn find() -> Self {
+        let built = Binaries::installed("etcd").unwrap();
+        Self {
             etcd: built.path("etcd"),
             etcdctl: built.path("etcdctl"),
             etcdutl: built.path("etcdutl"),
-        })
+        }
     }
 
     fn etcdctl(&self, member: &Member, args: &[&str]) -> String {
@@ -89,7 +85,7 @@ fn fill(tools: &Tools, member: &Member) {
 
 /// Moves what a member has to a new etcd. `split`: where its keyspace is split before.
 fn move_to_etcd(split: &[&str]) {
-    let Some(tools) = Tools::find() else { return };
+    let tools = Tools::find();
     let althing = Member::start_own().unwrap();
     if !split.is_empty() {
         althing.split(split).unwrap();
@@ -135,11 +131,13 @@ fn move_to_etcd(split: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn etcd_goes_on_from_a_snapshot_of_althing() {
     move_to_etcd(&[]);
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn etcd_goes_on_from_a_snapshot_of_several_shards() {
     move_to_etcd(&["0300", "0600"]);
 }

@@ -6,9 +6,10 @@ use std::process::Command;
 
 use althing_harness::command::run;
 use althing_harness::paths::checkout;
+use althing_harness::prebuilt::PROMETHEUS;
 use serde_json::Value;
 
-use crate::{debian, monitoring, read};
+use crate::{monitoring, read};
 
 #[test]
 fn every_alert_says_what_is_wrong_how_bad_it_is_and_what_to_do() {
@@ -84,8 +85,9 @@ fn every_alert_leads_to_a_dashboard_and_a_panel_there_to_its_runbook() {
 }
 
 #[test]
+#[ignore = "needs Prometheus: cargo xtask setup"]
 fn promtool_accepts_the_rules_and_their_tests() {
-    let Some(promtool) = debian("promtool") else { return };
+    let promtool = PROMETHEUS.path("promtool").unwrap();
     let folder = checkout().join("charts/althing/rules");
     run(Command::new(&promtool)
         .args(["check", "rules", "althing.yaml"])

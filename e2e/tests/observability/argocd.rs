@@ -5,7 +5,7 @@ use std::process::Command;
 use althing_harness::command::run;
 use serde_json::{Value, json};
 
-use crate::{debian, read};
+use crate::read;
 
 /// The check, as Argo CD finds it in its ConfigMap.
 fn check() -> String {
@@ -38,8 +38,8 @@ fn literal(value: &Value) -> String {
 }
 
 #[test]
+#[ignore = "needs Lua: cargo xtask setup"]
 fn argo_cd_sees_whether_a_resource_is_as_declared_changes_or_is_damaged() {
-    let Some(lua) = debian("lua5.4") else { return };
     let check = check();
     let judged = |generation: u32, ready: &str, degraded: &str| {
         json!({"observedGeneration": generation, "conditions": [
@@ -64,7 +64,7 @@ fn argo_cd_sees_whether_a_resource_is_as_declared_changes_or_is_damaged() {
             "obj = {}\nlocal function check()\n{check}\nend\nprint(check().status)",
             literal(&resource)
         );
-        let health = run(Command::new(&lua).args(["-e", &program])).unwrap();
+        let health = run(Command::new("lua5.4").args(["-e", &program])).unwrap();
         assert_eq!(health.trim(), expected, "{status}");
     }
 }

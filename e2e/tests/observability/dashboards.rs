@@ -9,17 +9,17 @@ use althing_harness::paths::checkout;
 use althing_harness::promql::{metric, selectors};
 use serde_json::Value;
 
-use crate::{debian, monitoring, read};
+use crate::{monitoring, read};
 
 #[test]
+#[ignore = "needs Node.js: cargo xtask setup"]
 fn every_dashboard_fits_grafanas_schema() {
-    let Some(_) = debian("node") else { return };
     dashboard_schema::check(&checkout().join("charts/althing/dashboards")).unwrap();
 }
 
 #[test]
+#[ignore = "needs Node.js: cargo xtask setup"]
 fn a_field_or_a_value_that_grafana_does_not_know_is_reported_with_its_panel() {
-    let Some(_) = debian("node") else { return };
     let wrong = read("charts/althing/dashboards/overview.json")
         .replace("axisSoftMax", "softMax")
         .replace("color-text", "coloured");

@@ -11,48 +11,15 @@ mod render;
 mod standalone;
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use althing_harness::binaries::Binaries;
 use althing_harness::chart::{self, Monitoring};
-use althing_harness::paths::{cache, checkout};
+use althing_harness::paths::checkout;
 use serde_json::{Map, Value, json};
 
-/// Returns a program that a test needs. If it is missing, the test fails in CI, and is skipped elsewhere.
-fn tool(name: &str, found: Option<PathBuf>) -> Option<PathBuf> {
-    if found.is_none() {
-        assert_ne!(
-            std::env::var("CI").as_deref(),
-            Ok("true"),
-            "{name} is missing, and CI may skip nothing"
-        );
-        eprintln!("SKIPPED: there is no {name}; `cargo xtask cluster up` installs and builds it");
-    }
-    found
-}
-
-/// The test bed's Helm, if it was built before.
-fn helm() -> Option<Command> {
-    let built = fs::read_dir(cache().unwrap().join("bin"))
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    let mut built: Vec<PathBuf> = built
-        .filter(|path| {
-            path.file_name()
-                .is_some_and(|name| name.to_string_lossy().starts_with("helm-"))
-        })
-        .map(|path| path.join("helm"))
-        .filter(|path| path.exists())
-        .collect();
-    built.sort();
-    tool("helm", built.pop()).map(Command::new)
-}
-
-fn debian(name: &str) -> Option<PathBuf> {
-    let path = Path::new("/usr/bin").join(name);
-    tool(name, path.exists().then_some(path))
+fn helm() -> Command {
+    Command::new(Binaries::installed("helm").unwrap().path("helm"))
 }
 
 fn read(path: &str) -> String {
@@ -77,6 +44,6 @@ fn monitoring() -> Monitoring {
     .unwrap()
 }
 
-fn render(values: &[&str]) -> Option<althing_harness::Result<Vec<Value>>> {
-    helm().map(|helm| chart::render(helm, "demo", "sys", values))
+fn render(values: &[&str]) -> althing_harness::Result<Vec<Value>> {
+    chart::render(helm(), "demo", "sys", values)
 }

@@ -15,7 +15,7 @@ use expect_test::expect;
 use serde_json::{Value, json};
 
 use crate::exporter::Exporter;
-use crate::{debian, monitoring, render};
+use crate::{monitoring, render};
 
 /// Time limit for what normally takes two or three scrapes; an overloaded machine needs longer.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -27,10 +27,9 @@ const SCOPE: Scope<'_> = Scope {
 
 /// Gives a `ServiceMonitor` and the objects of a cluster to a real Prometheus, and checks the labels of its targets.
 #[test]
+#[ignore = "needs Helm and Prometheus: cargo xtask setup"]
 fn prometheus_scrapes_members_and_operator_and_nothing_else_by_what_the_service_monitors_say() {
-    let (Some(objects), Some(_)) = (render(&MONITORING), debian("prometheus")) else {
-        return;
-    };
+    let objects = render(&MONITORING);
     let monitoring = Monitoring::of(&objects.unwrap()).unwrap();
     let member = json!({
         "app.kubernetes.io/name": "althing", "app.kubernetes.io/instance": "orders",
@@ -104,8 +103,8 @@ fn prometheus_scrapes_members_and_operator_and_nothing_else_by_what_the_service_
 
 /// Runs all queries on a real Prometheus that scrapes programs with exactly the listed metrics.
 #[test]
+#[ignore = "needs Prometheus: cargo xtask setup"]
 fn every_query_returns_data_from_the_listed_metrics_and_a_dead_member_fires_its_alert() {
-    let Some(_) = debian("prometheus") else { return };
     let monitoring = monitoring();
     let mut members: Vec<Exporter> = (0..3).map(|id| Exporter::start(id, &MEMBER_METRICS)).collect();
     let operator = Exporter::start(0, &OPERATOR_METRICS);
@@ -153,8 +152,8 @@ fn every_query_returns_data_from_the_listed_metrics_and_a_dead_member_fires_its_
 }
 
 #[test]
+#[ignore = "needs Prometheus: cargo xtask setup"]
 fn a_query_for_what_is_not_there_is_reported_with_its_panel_and_alert() {
-    let Some(_) = debian("prometheus") else { return };
     let folder = tempfile::tempdir().unwrap();
     let monitoring = monitoring();
     let prometheus = Prometheus::on_host(folder.path(), &[], &monitoring.rules).unwrap();

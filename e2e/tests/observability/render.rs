@@ -30,8 +30,9 @@ fn operator(objects: &[Value]) -> &Value {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn the_chart_renders_its_objects_by_default() {
-    let Some(objects) = render(&[]) else { return };
+    let objects = render(&[]);
     expect![[r#"
         ClusterRole -/sys:demo-operator
         ClusterRole -/sys:demo-operator-edit
@@ -57,9 +58,10 @@ fn the_chart_renders_its_objects_by_default() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn the_chart_renders_monitoring_where_it_is_wanted() {
-    let Some(plain) = render(&[]) else { return };
-    let (plain, monitored) = (kinds(&plain.unwrap()), kinds(&render(&MONITORING).unwrap().unwrap()));
+    let plain = render(&[]);
+    let (plain, monitored) = (kinds(&plain.unwrap()), kinds(&render(&MONITORING).unwrap()));
     let added: String = monitored
         .lines()
         .filter(|line| !plain.contains(line))
@@ -74,11 +76,9 @@ fn the_chart_renders_monitoring_where_it_is_wanted() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn an_operator_of_named_namespaces_needs_no_rights_in_the_whole_kubernetes_cluster() {
-    let Some(objects) = render(&["watchNamespaces={data,shop}", "crds.install=false"]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    let objects = render(&["watchNamespaces={data,shop}", "crds.install=false"]).unwrap();
     expect![[r#"
         ConfigMap sys/demo-operator-dashboards
         Deployment sys/demo-operator
@@ -101,13 +101,14 @@ fn an_operator_of_named_namespaces_needs_no_rights_in_the_whole_kubernetes_clust
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn releases_of_one_name_in_two_namespaces_share_no_object() {
-    let of = |namespace: &str, more: &[&str]| -> Option<BTreeSet<String>> {
-        let objects = chart::render(helm()?, "althing", namespace, more).unwrap();
-        Some(kinds(&objects).lines().map(str::to_owned).collect())
+    let of = |namespace: &str, more: &[&str]| -> BTreeSet<String> {
+        let objects = chart::render(helm(), "althing", namespace, more).unwrap();
+        kinds(&objects).lines().map(str::to_owned).collect()
     };
-    let Some(first) = of("team-a", &[]) else { return };
-    let second = of("team-b", &["crds.install=false"]).unwrap();
+    let first = of("team-a", &[]);
+    let second = of("team-b", &["crds.install=false"]);
     let shared: Vec<&String> = first.intersection(&second).collect();
     assert!(shared.is_empty(), "{shared:?}");
 }
@@ -115,9 +116,9 @@ fn releases_of_one_name_in_two_namespaces_share_no_object() {
 /// Helm does not upgrade definitions in a chart's folder `crds`. Without the annotation, `helm uninstall` would delete
 /// the definitions, and with them all clusters.
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn the_definitions_are_upgraded_with_the_release_and_stay_when_it_goes() {
-    let Some(objects) = render(&[]) else { return };
-    let objects = objects.unwrap();
+    let objects = render(&[]).unwrap();
     let definitions: Vec<&Value> = objects
         .iter()
         .filter(|object| object["kind"] == "CustomResourceDefinition")
@@ -140,19 +141,18 @@ fn the_definitions_are_upgraded_with_the_release_and_stay_when_it_goes() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn images_are_pinned_by_digest_and_pulled_with_secrets() {
     let digest = format!("sha256:{}", "ab".repeat(32));
-    let Some(objects) = render(&[
+    let objects = render(&[
         "image.repository=registry.example/operator",
         &format!("image.digest={digest}"),
         &format!("nodeImage.digests.0\\.1\\.0={digest}"),
         "imagePullSecrets[0].name=registry",
         "serviceAccount.name=own",
         "serviceAccount.annotations.role=reader",
-    ]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    ])
+    .unwrap();
     let pod = operator(&objects);
     let container = &pod["containers"][0];
     assert_eq!(container["image"], format!("registry.example/operator:0.1.0@{digest}"));
@@ -175,11 +175,9 @@ fn images_are_pinned_by_digest_and_pulled_with_secrets() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn two_operators_run_on_different_nodes_and_leave_a_lost_one_after_half_a_minute() {
-    let Some(objects) = render(&["tolerations[0].key=spot"]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    let objects = render(&["tolerations[0].key=spot"]).unwrap();
     let pod = operator(&objects);
     let tolerations: Vec<(&str, Option<u64>)> = pod["tolerations"]
         .as_array()
@@ -206,14 +204,15 @@ fn two_operators_run_on_different_nodes_and_leave_a_lost_one_after_half_a_minute
     let budgets = |objects: &[Value]| kinds(objects).contains("PodDisruptionBudget");
     assert!(budgets(&objects));
     // With one replica, a disruption budget would only forbid every drain.
-    assert!(!budgets(&render(&["replicas=1"]).unwrap().unwrap()));
+    assert!(!budgets(&render(&["replicas=1"]).unwrap()));
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn rendered_alerts_and_dashboards_point_to_pages_on_the_web() {
     let grafana = "monitoring.prometheusRule.grafanaUrl=https://grafana.example/";
     let values = [&MONITORING[..], &[grafana]].concat();
-    let Some(objects) = render(&values) else { return };
+    let objects = render(&values);
     let monitoring = Monitoring::of(&objects.unwrap()).unwrap();
     assert!(!monitoring.alerts.is_empty());
     for alert in monitoring.alerts {
@@ -237,8 +236,8 @@ fn rendered_alerts_and_dashboards_point_to_pages_on_the_web() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn a_wrong_value_is_refused_with_its_path_and_what_to_write() {
-    let Some(_) = render(&[]) else { return };
     for (value, words) in [
         ("replicas=9", "at '/replicas': maximum: got 9, want 5"),
         (
@@ -260,17 +259,15 @@ fn a_wrong_value_is_refused_with_its_path_and_what_to_write() {
             "at '/monitoring/dashboards/enabled': got string, want boolean",
         ),
     ] {
-        let error = render(&[value]).unwrap().unwrap_err().to_string();
+        let error = render(&[value]).unwrap_err().to_string();
         assert!(error.contains(words), "{value}: {error}");
     }
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn the_operator_is_told_which_pods_may_reach_the_admin_port_and_what_opens_the_members_registry() {
-    let Some(objects) = render(&["nodeImage.pullSecrets={registry}"]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    let objects = render(&["nodeImage.pullSecrets={registry}"]).unwrap();
     let environment = operator(&objects)["containers"][0]["env"].as_array().unwrap();
     let value = |name: &str| {
         let variable = environment.iter().find(|variable| variable["name"] == name);
@@ -291,27 +288,27 @@ fn the_operator_is_told_which_pods_may_reach_the_admin_port_and_what_opens_the_m
             .unwrap()
     };
     assert!(place("POD_NAMESPACE") < place("ALTHING_ADMIN_PEERS"));
-    let open = render(&["networkPolicy.enabled=false"]).unwrap().unwrap();
+    let open = render(&["networkPolicy.enabled=false"]).unwrap();
     assert!(!operator(&open).to_string().contains("ALTHING_ADMIN_PEERS"));
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn the_operator_is_told_if_clusters_may_not_bring_any_pod_spec() {
-    let Some(strict) = render(&["allowPodSpec=false"]) else {
-        return;
-    };
+    let strict = render(&["allowPodSpec=false"]);
     let refuses = json!({"name": "ALTHING_ALLOW_POD_SPEC", "value": "false"});
     let tells = |objects: &[Value]| {
         let environment = operator(objects)["containers"][0]["env"].as_array().unwrap();
         environment.contains(&refuses)
     };
     assert!(tells(&strict.unwrap()));
-    assert!(!tells(&render(&[]).unwrap().unwrap()));
+    assert!(!tells(&render(&[]).unwrap()));
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn helm_test_makes_a_cluster_in_a_namespace_that_the_operator_watches() {
-    let Some(helm_program) = helm() else { return };
+    let helm_program = helm();
     let objects = chart::render_all(
         &chart::folder(),
         helm_program,

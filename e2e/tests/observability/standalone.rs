@@ -9,9 +9,9 @@ use crate::helm;
 use crate::render::kinds;
 
 /// Everything that the chart makes, also for `helm test`.
-fn render(values: &[&str]) -> Option<althing_harness::Result<Vec<Value>>> {
+fn render(values: &[&str]) -> althing_harness::Result<Vec<Value>> {
     let folder = checkout().join("charts/althing-standalone");
-    helm().map(|helm| chart::render_all(&folder, helm, "shop", "prod", values))
+    chart::render_all(&folder, helm(), "shop", "prod", values)
 }
 
 fn find<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
@@ -32,9 +32,9 @@ fn arguments(objects: &[Value]) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn an_application_gets_an_etcd_with_the_names_that_it_knows() {
-    let Some(objects) = render(&[]) else { return };
-    let objects = objects.unwrap();
+    let objects = render(&[]).unwrap();
     expect![[r#"
         NetworkPolicy prod/shop-etcd
         Pod prod/shop-etcd-test
@@ -51,11 +51,9 @@ fn an_application_gets_an_etcd_with_the_names_that_it_knows() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn three_members_know_each_other_and_are_evicted_one_at_a_time() {
-    let Some(objects) = render(&["replicaCount=3"]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    let objects = render(&["replicaCount=3"]).unwrap();
     let members = [0, 1, 2]
         .map(|ordinal| format!("shop-etcd-{ordinal}=http://shop-etcd-{ordinal}.shop-etcd-headless.prod.svc:2380"));
     let list = format!("--initial-cluster={}", members.join(","));
@@ -69,11 +67,9 @@ fn three_members_know_each_other_and_are_evicted_one_at_a_time() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn all_pods_of_the_standalone_chart_run_restricted() {
-    let Some(objects) = render(&["auth.client.secureTransport=true"]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    let objects = render(&["auth.client.secureTransport=true"]).unwrap();
     let test = &find(&objects, "Pod", "shop-etcd-test")["spec"];
     for pod in [pod(&objects), test] {
         assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
@@ -89,14 +85,13 @@ fn all_pods_of_the_standalone_chart_run_restricted() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn with_tls_for_clients_members_have_an_authority_of_their_own() {
-    let Some(objects) = render(&[
+    let objects = render(&[
         "auth.client.secureTransport=true",
         "auth.client.enableAuthentication=true",
-    ]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    ])
+    .unwrap();
     let authority = |secret: &str| &find(&objects, "Secret", secret)["data"]["ca.crt"];
     assert_eq!(authority("shop-etcd-server"), authority("shop-etcd-client"));
     assert_ne!(authority("shop-etcd-server"), authority("shop-etcd-peer"));
@@ -112,17 +107,16 @@ fn with_tls_for_clients_members_have_an_authority_of_their_own() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn secrets_of_the_user_take_the_place_of_generated_ones() {
-    let Some(objects) = render(&[
+    let objects = render(&[
         "auth.rbac.existingSecret=passwords",
         "auth.rbac.existingSecretPasswordKey=etcd",
         "auth.client.secureTransport=true",
         "auth.client.existingSecret=certificate",
         "auth.peer.existingSecret=members",
-    ]) else {
-        return;
-    };
-    let objects = objects.unwrap();
+    ])
+    .unwrap();
     assert!(!kinds(&objects).contains("Secret"), "{}", kinds(&objects));
     let volumes = &pod(&objects)["volumes"];
     let names = [0_usize, 1, 2].map(|at| &volumes[at]["secret"]["secretName"]);
@@ -134,8 +128,8 @@ fn secrets_of_the_user_take_the_place_of_generated_ones() {
 }
 
 #[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn a_value_that_would_cost_data_or_means_nothing_is_refused() {
-    let Some(_) = render(&[]) else { return };
     for (values, words) in [
         (&["replicaCount=2"][..], "at '/replicaCount': value must be one of 1, 3"),
         (
@@ -147,7 +141,7 @@ fn a_value_that_would_cost_data_or_means_nothing_is_refused() {
             "additional properties 'startFromSnapshot' not allowed",
         ),
     ] {
-        let error = render(values).unwrap().unwrap_err().to_string();
+        let error = render(values).unwrap_err().to_string();
         assert!(error.contains(words), "{values:?}: {error}");
     }
 }
