@@ -88,6 +88,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("althing-start", &[]),
     ("althing-manual", &[]),
+    ("althing-compat", &[]),
     // A workspace of its own, which reads the store as any client does. The admin API knows shards and the revisions of times.
     ("althing-sql", &["althing-proto", "althing-admin", "althing-backup"]),
     // As clients, for what changed at members, and for the checker of histories; never to run members.

@@ -1,0 +1,204 @@
+//! A cluster whose members may each run another build. It speaks plain JSON, because today's types need not fit old members.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use althing_harness::command::wait_until;
+use althing_launcher::{Addresses, MemberSpec, Process, http, log, reserve_host};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::build::{Build, NODE};
+use crate::keyspace::KeyspaceClient;
+
+/// For unoptimised members on a busy machine.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const DEFAULT: &str = "default";
+/// Its name, which is also that of its volume in [`Cluster::directory`].
+pub(crate) const FIRST_MEMBER: &str = "compat-0";
+const SMALL_VOLUME: [&str; 2] = ["--wal-segment-bytes=4194304", "--volume-reserve-bytes=0"];
+
+pub(crate) struct Cluster {
+    members: Vec<(Addresses, Process)>,
+    directory: TempDir,
+}
+
+fn name(member: usize) -> String {
+    format!("compat-{member}")
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().unwrap()
+}
+
+impl Cluster {
+    /// A new cluster of one member.
+    pub(crate) fn bootstrap(build: &Build) -> Self {
+        let mut cluster = Self {
+            members: Vec::new(),
+            directory: tempfile::tempdir().unwrap(),
+        };
+        cluster.start(0, build);
+        cluster.call_leader("POST", "/v1/bootstrap", &json!({"clusterId": "00000000000000c1"}));
+        cluster.wait_until_ready(0);
+        cluster
+    }
+
+    /// Runs the current build on the volume of [`FIRST_MEMBER`].
+    pub(crate) fn open(directory: TempDir) -> Self {
+        let mut cluster = Self {
+            members: Vec::new(),
+            directory,
+        };
+        cluster.start(0, &Build::Current);
+        cluster.wait_until_ready(0);
+        cluster
+    }
+
+    pub(crate) fn add_voter(&mut self, build: &Build) {
+        let member = self.members.len();
+        self.start(member, build);
+        let status = self.get(member, "/v1/status");
+        let id = status["memberId"].as_str().unwrap();
+        let mut learner = json!({"id": id});
+        for field in ["name", "peerAddress", "clientUrls"] {
+            learner[field] = status[field].clone();
+        }
+        self.call_leader("POST", "/v1/members", &learner);
+        self.call_leader("POST", &format!("/v1/members/{id}/promote"), &json!({}));
+        self.wait_until_ready(member);
+    }
+
+    /// Starts a stopped member or the next new one, and waits for its admin API.
+    pub(crate) fn start(&mut self, member: usize, build: &Build) {
+        let addresses = if member < self.members.len() {
+            self.members.remove(member).0
+        } else {
+            Addresses::standard(reserve_host().unwrap())
+        };
+        let name = &name(member);
+        let data_dir = &self.directory().join(name);
+        let mut command = MemberSpec {
+            name,
+            data_dir,
+            addresses,
+        }
+        .command(&build.binary(NODE));
+        let mut process = Process::start(command.args(SMALL_VOLUME), &data_dir.with_extension("log")).unwrap();
+        process
+            .wait_until(TIMEOUT, || http::call("GET", addresses.admin, "/v1/status", ""))
+            .unwrap();
+        self.members.insert(member, (addresses, process));
+    }
+
+    pub(crate) fn wait_until_ready(&mut self, member: usize) {
+        let (addresses, process) = &mut self.members[member];
+        process.wait_until_ready(addresses.admin, TIMEOUT).unwrap();
+    }
+
+    pub(crate) fn stop(&mut self, member: usize) {
+        let status = self.members[member].1.terminate().unwrap();
+        assert!(status.success(), "member {member} ended with {status}");
+    }
+
+    pub(crate) fn kill(&mut self, member: usize) {
+        self.members[member].1.kill().unwrap();
+    }
+
+    pub(crate) fn restart(&mut self, member: usize, build: &Build) {
+        self.stop(member);
+        self.start(member, build);
+        self.wait_until_ready(member);
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    pub(crate) fn client_address(&self, member: usize) -> SocketAddr {
+        self.members[member].0.client
+    }
+
+    pub(crate) fn admin_address(&self, member: usize) -> SocketAddr {
+        self.members[member].0.admin
+    }
+
+    pub(crate) fn endpoints(&self) -> impl Iterator<Item = String> {
+        self.members
+            .iter()
+            .map(|(addresses, _)| format!("http://{}", addresses.client))
+    }
+
+    pub(crate) fn client(&self, member: usize, keyspace: &str) -> KeyspaceClient {
+        KeyspaceClient::new(self.client_address(member), keyspace)
+    }
+
+    pub(crate) fn get(&self, member: usize, path: &str) -> Value {
+        serde_json::from_str(&http::call("GET", self.admin_address(member), path, "").unwrap()).unwrap()
+    }
+
+    /// Sends an idempotent request to the members in turn, until one accepts it.
+    fn call_leader(&self, method: &str, path: &str, body: &Value) -> Value {
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        let mut admins = self.members.iter().map(|(addresses, _)| addresses.admin).cycle();
+        let response = wait_until(path, TIMEOUT, || {
+            http::call(method, admins.next().unwrap(), path, &body)
+        });
+        serde_json::from_str(&response.unwrap()).unwrap()
+    }
+
+    pub(crate) fn put_keyspace(&self, keyspace: &str, request: &Value) {
+        self.call_leader("PUT", &format!("/v1/keyspaces/{keyspace}"), request);
+        self.wait_for_layout(1);
+    }
+
+    pub(crate) fn split(&self, keyspace: &str, keys: &[impl serde::Serialize]) {
+        let request = json!({"shards": keys.len() + 1, "partitioning": {"range": {"splitKeys": keys}}});
+        self.put_keyspace(keyspace, &request);
+    }
+
+    /// Waits until all keyspaces have their shards, each with a leader and at least so many voters.
+    pub(crate) fn wait_for_layout(&self, voters: usize) {
+        let serves = |shard: &Value| shard["leader"].is_string() && list(&shard["voters"]).len() >= voters;
+        let is_complete = |keyspace: &Value| {
+            keyspace["state"] == "Active"
+                && keyspace["currentShards"] == keyspace["desiredShards"]
+                && list(&keyspace["shards"]).iter().all(serves)
+        };
+        wait_until("the layout is complete", TIMEOUT, || {
+            let layout = self.call_leader("GET", "/v1/layout", &Value::Null);
+            let done = list(&layout["operations"]).is_empty() && list(&layout["keyspaces"]).iter().all(is_complete);
+            done.then_some(()).ok_or_else(|| layout.to_string())
+        })
+        .unwrap();
+    }
+
+    /// The shard map, a line for each shard.
+    pub(crate) fn shards(&self) -> Vec<String> {
+        self.wait_for_layout(1);
+        let mut lines = Vec::new();
+        for keyspace in list(&self.call_leader("GET", "/v1/layout", &Value::Null)["keyspaces"]) {
+            for shard in list(&keyspace["shards"]) {
+                let [id, start, end, epoch] = ["id", "start", "end", "epoch"].map(|field| &shard[field]);
+                lines.push(format!(
+                    "{} shard {id}: {start}..{end}, epoch {epoch}",
+                    keyspace["name"]
+                ));
+            }
+        }
+        lines
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for (member, (_, process)) in self.members.iter().enumerate() {
+            log::print_after_failure(&name(member), process.log_path());
+        }
+    }
+}

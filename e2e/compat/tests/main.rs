@@ -1,0 +1,13 @@
+//! Checks this build against what releases stored and offered. README.md says how to record a release.
+#![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
+
+mod archive;
+mod backups;
+mod build;
+mod cluster;
+mod interfaces;
+mod keyspace;
+mod records;
+mod upgrades;
+mod users;
+mod volumes;

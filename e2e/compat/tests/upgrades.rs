@@ -1,0 +1,135 @@
+//! Clusters of released binaries are upgraded to this build.
+
+use std::time::Duration;
+
+use althing_admin::{Formats, NodeStatus};
+use althing_harness::workload::{Attach, Plan, Workload};
+use serde_json::json;
+
+use crate::build::{Build, NODE};
+use crate::cluster::{Cluster, DEFAULT, TIMEOUT};
+use crate::keyspace::SPLIT_KEY;
+use crate::records::LATEST_RELEASE;
+use crate::users::ROOT;
+
+const MEMBERS: usize = 3;
+const SHARDS: u32 = 4;
+/// Acknowledged writes with each mix of builds.
+const WRITES_PER_STEP: usize = 200;
+/// A keyspace with authentication, beside the one under load.
+const TENANT: &str = "tenant";
+const RELEASE_WITHOUT_SHARD_MAP: &str = "90c2a615";
+
+/// Every member has clients of its own, at a rate that unoptimised members keep up with.
+fn plan(cluster: &Cluster) -> Plan {
+    Plan {
+        attach: Attach::Stay,
+        period: Duration::from_millis(250),
+        request_timeout: Duration::from_secs(10),
+        ..Plan::spread(cluster.endpoints())
+    }
+}
+
+fn assert_sound(workload: Workload) {
+    let summary = workload.stop().unwrap();
+    println!("{summary}");
+    summary.assert_sound();
+}
+
+/// As the operator reads them.
+fn formats(cluster: &Cluster, member: usize) -> Formats {
+    let status: NodeStatus = serde_json::from_value(cluster.get(member, "/v1/status")).unwrap();
+    status.formats.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the git history, from which it builds a release"]
+async fn long_a_released_cluster_is_upgraded_member_by_member_under_load() {
+    let release = Build::Release(LATEST_RELEASE.to_owned());
+    // Not while the clients run: this may build it.
+    Build::Current.binary(NODE);
+    let mut cluster = Cluster::bootstrap(&release);
+    cluster.put_keyspace(TENANT, &json!({"shards": 1}));
+    cluster.split(TENANT, &[SPLIT_KEY]);
+    cluster.split(DEFAULT, &plan(&cluster).split_keys(SHARDS));
+    let tenant = cluster.client(0, TENANT);
+    tenant.write_round(1).await;
+    tenant.write_lease(1).await;
+    tenant.write_users().await;
+    let contents = tenant.contents().await;
+    tenant.enable_auth().await;
+    for _ in 1..MEMBERS {
+        cluster.add_voter(&release);
+    }
+    cluster.wait_for_layout(MEMBERS);
+    let (shards, released) = (cluster.shards(), formats(&cluster, 0));
+
+    let workload = Workload::start(plan(&cluster)).unwrap();
+    let load = || workload.wait_for_writes(WRITES_PER_STEP, TIMEOUT).unwrap();
+    let replace = |cluster: &mut Cluster, member, build| {
+        cluster.stop(member);
+        // Now every write needs both other members, whichever builds they run.
+        load();
+        cluster.start(member, build);
+        cluster.wait_until_ready(member);
+        load();
+    };
+    load();
+    for member in 0..MEMBERS {
+        replace(&mut cluster, member, &Build::Current);
+    }
+    // The operator allows a rollback on this claim alone.
+    let current = formats(&cluster, 0);
+    if current.oldest_reader == released.oldest_reader {
+        println!("rolling one member back");
+        replace(&mut cluster, 0, &release);
+        assert_eq!(formats(&cluster, 0), released);
+        replace(&mut cluster, 0, &Build::Current);
+    }
+    assert_sound(workload);
+
+    assert_eq!(cluster.shards(), shards);
+    for member in 0..MEMBERS {
+        assert_eq!(formats(&cluster, member), current);
+        assert_eq!(
+            cluster.client(member, TENANT).login(ROOT).await.contents().await,
+            contents
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the git history, from which it builds a release"]
+async fn long_a_cluster_without_a_shard_map_migrates_with_a_member_that_missed_a_membership_change() {
+    const STALE: usize = 2;
+    let release = Build::Release(RELEASE_WITHOUT_SHARD_MAP.to_owned());
+    let mut cluster = Cluster::bootstrap(&release);
+    for _ in 1..MEMBERS {
+        cluster.add_voter(&release);
+    }
+    cluster.client(STALE, DEFAULT).write_round(1).await;
+    cluster.stop(STALE);
+    cluster.add_voter(&release);
+    let revision = cluster.client(0, DEFAULT).write_round(2).await.pop().unwrap();
+    let keys = cluster.client(0, DEFAULT).keys(revision).await;
+
+    let all = [STALE, 0, 1, 3];
+    for member in all {
+        cluster.stop(member);
+    }
+    for member in all {
+        cluster.start(member, &Build::Current);
+    }
+    for member in all {
+        cluster.wait_until_ready(member);
+        assert_eq!(cluster.client(member, DEFAULT).keys(revision).await, keys);
+        assert_eq!(
+            cluster.get(member, "/v1/members")["members"].as_array().unwrap().len(),
+            all.len()
+        );
+    }
+    let workload = Workload::start(plan(&cluster)).unwrap();
+    cluster.split(DEFAULT, &plan(&cluster).split_keys(2));
+    workload.wait_for_writes(WRITES_PER_STEP, TIMEOUT).unwrap();
+    assert_sound(workload);
+}
