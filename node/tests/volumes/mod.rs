@@ -1,24 +1,17 @@
 //! Volumes that earlier releases have written, and this one reads.
 //!
 //! `VERSION.tar.gz` beside this file has the data directory of a member that was killed, and `seen.json` with what clients
-//! saw before. CONTRIBUTING.md says when to record one.
+//! saw before. New volumes are recorded in `e2e/compat`.
 
-use crate::support::{Node, cut, requests};
+use crate::support::Node;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
-use althing_api::pb::etcdserverpb::{
-    CompactionRequest, LeaseGrantRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest,
-    TxnRequest,
-};
+use althing_api::pb::etcdserverpb::{LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 
-/// All archives stay in the history of the repository.
-const ARCHIVE_BYTES_MAX: u64 = 100 << 10;
-/// More than the state store keeps in one row.
-const LARGE_VALUE_BYTES: usize = 20_000;
 /// What each archive has besides the data directory.
 const SEEN: &str = "seen.json";
 
@@ -36,38 +29,6 @@ fn tar(what: &str, archive: &Path, folder: &Path, files: &[&str]) {
 fn member(folder: TempDir) -> Node {
     let flags = ["--wal-segment-bytes", "4194304", "--volume-reserve-bytes", "0"];
     Node::prepare("old-0", folder, &flags)
-}
-
-/// Changes keys in both shards, alone and in one transaction, and returns the last revision.
-async fn write(node: &Node, round: i64) -> i64 {
-    let value = format!("round {round}");
-    let put = |key: String, lease: i64| PutRequest {
-        key: key.into(),
-        value: value.clone().into(),
-        lease,
-        ..PutRequest::default()
-    };
-    let grant = LeaseGrantRequest {
-        id: round,
-        ttl: 1000 * round,
-    };
-    LeaseClient::new(node.channel()).lease_grant(grant).await.unwrap();
-    let mut kv = node.kv().await;
-    for shard in ["a", "x"] {
-        kv.put(put(format!("{shard}/changed"), 0)).await.unwrap();
-        kv.put(put(format!("{shard}/leased/{round}"), round)).await.unwrap();
-        let deleted = format!("{shard}/deleted");
-        node.put(&deleted, &value).await.unwrap();
-        node.delete(&deleted).await.unwrap();
-    }
-    let both = ["a", "x"].map(|shard| requests::put(&format!("{shard}/both"), &value));
-    let transaction = TxnRequest {
-        success: both.into(),
-        ..TxnRequest::default()
-    };
-    kv.txn(transaction).await.unwrap();
-    let large = value.repeat(LARGE_VALUE_BYTES / value.len());
-    node.put("x/large", &large).await.unwrap()
 }
 
 /// All keys at a revision, with everything that clients see of them.
@@ -117,10 +78,7 @@ async fn a_volume_of_an_earlier_release_has_its_keys_revisions_and_leases() {
         .filter(|path| path.extension().is_some_and(|kind| kind == "gz"))
         .collect();
     recorded.sort();
-    assert!(
-        !recorded.is_empty(),
-        "docs/internals/releasing.md says how to record one"
-    );
+    assert!(!recorded.is_empty(), "the archives are missing");
     for archive in recorded {
         println!("{}", archive.display());
         let folder = tempfile::tempdir().unwrap();
@@ -139,38 +97,4 @@ async fn a_volume_of_an_earlier_release_has_its_keys_revisions_and_leases() {
         node.ready().await;
         assert_eq!(seen(&node, earlier, last).await, before);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "records the volume of this release in the checkout"]
-async fn record() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().to_owned();
-    let mut node = member(folder);
-    node.run();
-    node.bootstrap().await;
-    cut(&[&node], &["m"]).await;
-    let compacted = CompactionRequest {
-        revision: write(&node, 1).await,
-        physical: true,
-    };
-    let earlier = write(&node, 2).await;
-    node.kv().await.compact(compacted).await.unwrap();
-    assert!(node.terminate().success());
-    // The state store has all of that. What follows is partly in the log alone, as after a crash.
-    node.run();
-    node.ready().await;
-    let last = write(&node, 3).await;
-    let seen = seen(&node, earlier, last).await;
-    node.kill();
-
-    fs::write(path.join(SEEN), format!("{seen:#}\n")).unwrap();
-    let archive = archives().join(concat!(env!("CARGO_PKG_VERSION"), ".tar.gz"));
-    tar("-czf", &archive, &path, &["data", SEEN]);
-    let bytes = fs::metadata(&archive).unwrap().len();
-    println!("{}: {bytes} bytes", archive.display());
-    assert!(
-        bytes <= ARCHIVE_BYTES_MAX,
-        "{bytes} bytes are too many for the repository"
-    );
 }
