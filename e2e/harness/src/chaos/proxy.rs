@@ -316,7 +316,7 @@ mod tests {
             .build()
             .unwrap();
         let at = |host: Ipv4Addr| SocketAddr::from((host, PORT));
-        let members = cluster::addresses(2).into_iter();
+        let members = cluster::addresses(2).unwrap().into_iter();
         let addresses: Vec<_> = members
             .map(|(host, proxies)| Addresses {
                 real: at(host),

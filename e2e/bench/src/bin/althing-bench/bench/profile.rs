@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use althing_bench::plan::{Case, Kind, VALUE_BYTES};
 use althing_bench::profile::{self, Options, Profile};
 use althing_bench::report::{self, System};
-use althing_harness::{Error, Result};
+use althing_harness::{Error, Result, paths};
 use comfy_table::Table;
 
-use super::{build_node_in, must_be_above_zero, out_folder, own_load, target_folder, write, write_json};
+use super::{build_node_in, must_be_above_zero, out_folder, own_load, write, write_json};
 
 /// Number of threads shown; the others use very little.
 const THREADS_SHOWN: usize = 6;
@@ -65,7 +65,7 @@ pub(super) fn run(args: Args) -> Result<()> {
 /// Builds the program with the release profile and frame pointers. It has a target folder of its own, so that it does
 /// not replace the usual build.
 fn build_with_frames() -> Result<PathBuf> {
-    let target = target_folder().join("frames");
+    let target = paths::target().join("frames");
     build_node_in(&target, &[("RUSTFLAGS", "-C force-frame-pointers=yes")])
 }
 
