@@ -45,7 +45,13 @@ pub(super) fn routes(build: &Build) -> Facts {
             let responses = fields(&operation["responses"]).map(|(code, body)| (code.as_str(), body));
             for (name, body) in responses.chain([("request", &operation["requestBody"])]) {
                 if let Some(schema) = body["content"]["application/json"].get("schema") {
-                    add_schema(&mut facts, &format!("{route} {name}"), schema, &document);
+                    // All routes share the schema of errors.
+                    let subject = if name.starts_with(['4', '5']) {
+                        "error".to_owned()
+                    } else {
+                        format!("{route} {name}")
+                    };
+                    add_schema(&mut facts, &subject, schema, &document);
                 }
             }
         }
