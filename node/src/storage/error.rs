@@ -48,10 +48,11 @@ pub enum VolumeError {
         /// What is known.
         whose: String,
     },
-    /// Its data is from before there was a shard map.
+    /// Its data is from before there was a shard map, and cannot be migrated as it is.
     #[error(
-        "this volume has shards and no meta group: a build from before the shard map wrote it, which this one cannot read. \
-         Start that build again, copy the keys out (etcdctl get --prefix ''), and put them into a new cluster"
+        "this volume has shards and no meta group: a build from before the shard map wrote it. It can be migrated only if it has \
+         one shard and no undecided membership change. Start that build again, write two keys, stop it, and upgrade; if the other \
+         members are upgraded already, replace this one"
     )]
     NoMap,
 }

@@ -41,7 +41,9 @@ pub enum IdentityError {
         source: serde_json::Error,
     },
     /// Written by another version.
-    #[error("{path} has identity format {found} and this build reads {FORMAT_VERSION}; start the version that wrote it")]
+    #[error(
+        "{path} has identity format {found} and this build reads {FORMAT_VERSION}; start the version that wrote it"
+    )]
     Version {
         /// The file.
         path: PathBuf,

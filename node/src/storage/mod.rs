@@ -7,6 +7,7 @@ pub(crate) mod groups;
 pub mod identity;
 pub mod inspect;
 pub(crate) mod lost_entries;
+mod meta_migration;
 mod open;
 pub mod recovery;
 pub(crate) mod volume;

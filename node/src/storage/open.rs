@@ -4,6 +4,7 @@ use crate::config::Config;
 use crate::storage::error::VolumeError;
 use crate::storage::identity::{self, Claim, Identity};
 use crate::storage::lost_entries;
+use crate::storage::meta_migration;
 use crate::storage::recovery;
 use crate::storage::volume::Volume;
 use althing_admin::volume::IDENTITY_FILE;
@@ -25,7 +26,7 @@ pub(crate) fn open(config: &Config) -> Result<(Identity, Volume), VolumeError> {
     }
     let mut identity = claim.identity()?;
     if identity.cluster().is_some() && volume.lacks_map() {
-        return Err(VolumeError::NoMap);
+        meta_migration::migrate(&mut volume)?;
     }
     recovery::carry_out(&mut identity, &mut volume)?;
     Ok((identity, volume))

@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::storage::disk_space::ReserveFile;
 use crate::storage::error::VolumeError;
+use crate::storage::meta_migration;
 use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::Start;
@@ -99,7 +100,12 @@ impl Volume {
                 "cut off what a crash left half written; nothing of it was acknowledged"
             );
         }
-        let (engine, states) = open_states(config)?;
+        let needs_migration = meta_migration::is_needed(&recovered.groups)?;
+        let (engine, mut states) = open_states(config)?;
+        if needs_migration {
+            // An interrupted migration leaves this state without a log. The migration judges it.
+            states.remove(&GroupId::META);
+        }
         let found = recover::judge_all::<_, VolumeError>(&engine, states, recovered.groups)?;
         if !found.repairs.is_empty() {
             wal.append(&found.repairs)?;
