@@ -23,7 +23,6 @@ spec:
     matchLabels:
       app.kubernetes.io/name: althing-operator
       app.kubernetes.io/instance: althing
-
 ---
 # Source: althing/templates/serviceaccount.yaml
 apiVersion: v1
@@ -37,7 +36,6 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: althing-0.1.0
-
 ---
 # Source: althing/templates/dashboards.yaml
 apiVersion: v1
@@ -65,7 +63,6 @@ data:
     {"annotations":{"list":[]},"description":"One line for each RaftCluster. Start here.","editable":true,"graphTooltip":1,"links":[{"asDropdown":false,"icon":"external link","includeVars":true,"keepTime":true,"tags":["althing"],"targetBlank":false,"title":"Althing","tooltip":"","type":"dashboards","url":""},{"icon":"doc","targetBlank":true,"title":"Runbooks","type":"link","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks"}],"panels":[{"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":0},"id":1,"panels":[],"title":"Golden signals","type":"row"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Latency of reads and writes of keys: 99th percentile.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":0.001,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":0,"y":1},"id":2,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"histogram_quantile(0.99, sum by (namespace, althing_cluster, le) (rate(althing_grpc_request_duration_seconds_bucket{namespace=~\"$namespace\",method=~\"etcdserverpb.KV/.+\"}[$__rate_interval])))","legendFormat":"{{namespace}}/{{althing_cluster}}","refId":"A"}],"title":"Latency, p99","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Requests of clients.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"reqps"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":6,"y":1},"id":3,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{namespace=~\"$namespace\"}[$__rate_interval]))","legendFormat":"{{namespace}}/{{althing_cluster}}","refId":"A"}],"title":"Traffic","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Requests that failed because of the cluster: it was not available, too slow, or full. Wrong requests do not count.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"reqps"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":12,"y":1},"id":4,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{namespace=~\"$namespace\",code=~\"Unavailable|DeadlineExceeded|ResourceExhausted|Internal|Unknown|DataLoss\"}[$__rate_interval])) or sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{namespace=~\"$namespace\"}[$__rate_interval])) * 0","legendFormat":"{{namespace}}/{{althing_cluster}}","refId":"A"}],"title":"Errors","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Share of the time in which the write-ahead log is being synced, at the busiest member. Near 100 %, clients wait for the disk.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"percentunit"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":18,"y":1},"id":5,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max by (namespace, althing_cluster) (rate(althing_wal_fsync_duration_seconds_sum{namespace=~\"$namespace\"}[$__rate_interval]))","legendFormat":"{{namespace}}/{{althing_cluster}}","refId":"A"}],"title":"Saturation: disk of the log","type":"timeseries"},{"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":9},"id":6,"panels":[],"title":"Clusters","type":"row"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"RaftClusters that the operator manages.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"blue","value":null}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":0,"y":10},"id":7,"links":[],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"count(max by (namespace, name) (althing_cluster_members_declared{namespace=~\"$namespace\"})) or vector(0)","instant":true,"legendFormat":"","refId":"A"}],"title":"Clusters","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Clusters whose condition Ready is not True.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"green","value":null},{"color":"orange","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":4,"y":10},"id":8,"links":[{"targetBlank":true,"title":"Runbook AlthingClusterNotReady","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingClusterNotReady.md"},{"title":"More: operator","url":"/d/althing-operator?${__url_time_range}\u0026${__all_variables}"}],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"count(max by (namespace, name) (althing_cluster_condition{namespace=~\"$namespace\",type=\"Ready\",status!=\"True\"}) == 1) or vector(0)","instant":true,"legendFormat":"","refId":"A"}],"title":"Not as declared","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Clusters whose condition QuorumHealthy is False.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"green","value":null},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":8,"y":10},"id":9,"links":[{"targetBlank":true,"title":"Runbook AlthingNoLeader","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingNoLeader.md"}],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"count(max by (namespace, name) (althing_cluster_condition{namespace=~\"$namespace\",type=\"QuorumHealthy\",status=\"False\"}) == 1) or vector(0)","instant":true,"legendFormat":"","refId":"A"}],"title":"Without quorum","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Clusters with a keyspace that refuses puts.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"green","value":null},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":12,"y":10},"id":10,"links":[{"targetBlank":true,"title":"Runbook AlthingWritesRefused","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingWritesRefused.md"}],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"count(max by (namespace, althing_cluster) (althing_writes_refused{namespace=~\"$namespace\"}) == 1) or vector(0)","instant":true,"legendFormat":"","refId":"A"}],"title":"Refuse puts","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Operator installations that have a leader.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"red","value":null},{"color":"green","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":16,"y":10},"id":11,"links":[{"targetBlank":true,"title":"Runbook AlthingOperatorNotLeading","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingOperatorNotLeading.md"},{"title":"More: operator","url":"/d/althing-operator?${__url_time_range}\u0026${__all_variables}"}],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"count(max by (namespace, service) (althing_operator_leader) == 1) or vector(0)","instant":true,"legendFormat":"","refId":"A"}],"title":"Operators with a leader","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Alerts that fire for clusters and operators, if this Prometheus has the chart's rules.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"green","value":null},{"color":"orange","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":4,"x":20,"y":10},"id":12,"links":[],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"count(ALERTS{alertname=~\"Althing.+\",alertstate=\"firing\"}) or vector(0)","instant":true,"legendFormat":"","refId":"A"}],"title":"Alerts","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"One line for each RaftCluster. Its name links to its dashboard. During an upgrade, a cluster has one line for each version.","fieldConfig":{"defaults":{"unit":"short"},"overrides":[{"matcher":{"id":"byName","options":"Ready"},"properties":[{"id":"mappings","value":[{"options":{"0":{"color":"red","index":0,"text":"no"},"1":{"color":"green","index":1,"text":"yes"}},"type":"value"}]},{"id":"custom.cellOptions","value":{"type":"color-text"}}]},{"matcher":{"id":"byName","options":"Quorum"},"properties":[{"id":"mappings","value":[{"options":{"0":{"color":"red","index":0,"text":"no"},"1":{"color":"green","index":1,"text":"yes"}},"type":"value"}]},{"id":"custom.cellOptions","value":{"type":"color-text"}}]},{"matcher":{"id":"byName","options":"Up"},"properties":[{"id":"unit","value":"short"}]},{"matcher":{"id":"byName","options":"Declared"},"properties":[{"id":"unit","value":"short"}]},{"matcher":{"id":"byName","options":"Volume free"},"properties":[{"id":"unit","value":"percentunit"},{"id":"thresholds","value":{"mode":"absolute","steps":[{"color":"red","value":null},{"color":"green","value":0.15}]}},{"id":"custom.cellOptions","value":{"type":"color-text"}}]},{"matcher":{"id":"byName","options":"Requests"},"properties":[{"id":"unit","value":"reqps"}]},{"matcher":{"id":"byName","options":"Cluster"},"properties":[{"id":"links","value":[{"title":"Open cluster","url":"/d/althing-cluster?${__url_time_range}\u0026${datasource:queryparam}\u0026var-namespace=${__data.fields.Namespace}\u0026var-cluster=${__data.fields.Cluster}"}]}]}]},"gridPos":{"h":7,"w":24,"x":0,"y":14},"id":13,"links":[],"options":{"showHeader":true,"sortBy":[{"desc":false,"displayName":"Ready"}]},"targets":[{"expr":"max by (namespace, althing_cluster) (label_join(althing_cluster_condition{namespace=~\"$namespace\",type=\"Ready\",status=\"True\"}, \"althing_cluster\", \"\", \"name\"))","format":"table","instant":true,"legendFormat":"","refId":"A"},{"expr":"max by (namespace, althing_cluster) (label_join(althing_cluster_condition{namespace=~\"$namespace\",type=\"QuorumHealthy\",status=\"True\"}, \"althing_cluster\", \"\", \"name\"))","format":"table","instant":true,"legendFormat":"","refId":"B"},{"expr":"count by (namespace, althing_cluster) (up{job=\"althing\",namespace=~\"$namespace\"} == 1)","format":"table","instant":true,"legendFormat":"","refId":"C"},{"expr":"max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared{namespace=~\"$namespace\"}, \"althing_cluster\", \"\", \"name\"))","format":"table","instant":true,"legendFormat":"","refId":"D"},{"expr":"max by (namespace, althing_cluster, pod) (althing_raft_leader{namespace=~\"$namespace\",shard=\"1\"} == 1)","format":"table","instant":true,"legendFormat":"","refId":"E"},{"expr":"min by (namespace, althing_cluster) (althing_volume_free_bytes{namespace=~\"$namespace\"} / althing_volume_size_bytes{namespace=~\"$namespace\"})","format":"table","instant":true,"legendFormat":"","refId":"F"},{"expr":"sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{namespace=~\"$namespace\"}[$__rate_interval]))","format":"table","instant":true,"legendFormat":"","refId":"G"},{"expr":"max by (namespace, althing_cluster, version) (althing_member_info{namespace=~\"$namespace\"})","format":"table","instant":true,"legendFormat":"","refId":"H"}],"title":"All clusters","transformations":[{"id":"merge","options":{}},{"id":"organize","options":{"excludeByName":{"Time":true,"Value #E":true,"Value #H":true},"indexByName":{"Value #A":2,"Value #B":3,"Value #C":4,"Value #D":5,"Value #F":7,"Value #G":8,"althing_cluster":1,"namespace":0,"pod":6,"version":9},"renameByName":{"Value #A":"Ready","Value #B":"Quorum","Value #C":"Up","Value #D":"Declared","Value #F":"Volume free","Value #G":"Requests","althing_cluster":"Cluster","namespace":"Namespace","pod":"Leader","version":"Version"}}}],"type":"table"}],"refresh":"30s","schemaVersion":39,"tags":["althing"],"templating":{"list":[{"hide":0,"label":"Data source","name":"datasource","query":"prometheus","refresh":1,"type":"datasource"},{"allValue":".*","current":{"text":"All","value":"$__all"},"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":true,"label":"Namespace","multi":true,"name":"namespace","query":{"query":"label_values(althing_cluster_members_declared, namespace)","refId":"namespace"},"refresh":2,"sort":3,"type":"query"}]},"time":{"from":"now-1h","to":"now"},"timezone":"browser","title":"Althing / All clusters","uid":"althing-overview","version":1}
   shards.json: |
     {"annotations":{"list":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"enable":true,"expr":"count(max by (shard) (althing_raft_term{namespace=\"$namespace\",althing_cluster=\"$cluster\"}) \u003e max by (shard) (althing_raft_term{namespace=\"$namespace\",althing_cluster=\"$cluster\"} offset $__interval))","hide":false,"iconColor":"blue","name":"New leader","step":"15s","textFormat":"The terms on the dashboard of shards say where","titleFormat":"New leader","useValueForTime":false},{"datasource":{"type":"prometheus","uid":"${datasource}"},"enable":true,"expr":"sum by (kind) (althing_operations_ended_total{namespace=\"$namespace\",althing_cluster=\"$cluster\",kind=~\"split|merge|move\"} \u003e althing_operations_ended_total{namespace=\"$namespace\",althing_cluster=\"$cluster\"} offset $__interval)","hide":false,"iconColor":"yellow","name":"Split, merge or move","step":"15s","textFormat":"{{kind}}","titleFormat":"Split, merge or move","useValueForTime":false},{"datasource":{"type":"prometheus","uid":"${datasource}"},"enable":true,"expr":"max by (pod) (process_cpu_seconds_total{namespace=\"$namespace\",althing_cluster=\"$cluster\"} unless process_cpu_seconds_total{namespace=\"$namespace\",althing_cluster=\"$cluster\"} \u003e= process_cpu_seconds_total{namespace=\"$namespace\",althing_cluster=\"$cluster\"} offset $__interval)","hide":false,"iconColor":"red","name":"Restart","step":"15s","textFormat":"{{pod}} has started, or answers again","titleFormat":"Restart","useValueForTime":false},{"datasource":{"type":"prometheus","uid":"${datasource}"},"enable":true,"expr":"sum by (name) (althing_operator_steps_total{namespace=\"$namespace\",name=\"$cluster\",step=~\"StartMember|StopMember|AddLearner|RemoveMember\"} \u003e althing_operator_steps_total{namespace=\"$namespace\",name=\"$cluster\"} offset $__interval)","hide":false,"iconColor":"purple","name":"Rollout or repair","step":"15s","textFormat":"kubectl get events says why","titleFormat":"Rollout or repair","useValueForTime":false},{"datasource":{"type":"prometheus","uid":"${datasource}"},"enable":true,"expr":"sum by (schedule, work) (althing_backup_newest_timestamp_seconds{namespace=\"$namespace\",name=\"$cluster\"} \u003e althing_backup_newest_timestamp_seconds{namespace=\"$namespace\",name=\"$cluster\"} offset $__interval)","hide":false,"iconColor":"green","name":"Backup","step":"15s","textFormat":"{{schedule}} {{work}}","titleFormat":"Backup","useValueForTime":false}]},"description":"The shards of a cluster. Each member reports 32 shards by their ids, and the others together as `other`. Shard 0 stores the shard map.","editable":true,"graphTooltip":1,"links":[{"asDropdown":false,"icon":"external link","includeVars":true,"keepTime":true,"tags":["althing"],"targetBlank":false,"title":"Althing","tooltip":"","type":"dashboards","url":""},{"icon":"doc","targetBlank":true,"title":"Runbooks","type":"link","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks"}],"panels":[{"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":0},"id":1,"panels":[],"title":"Golden signals","type":"row"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Time from the proposal of a write until a majority has it on disk: 99th percentile.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":0.001,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"s"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":0,"y":1},"id":2,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"histogram_quantile(0.99, sum by (shard, le) (rate(althing_commit_duration_seconds_bucket{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[$__rate_interval])))","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Latency of commits, p99","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Writes that were applied.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":6,"y":1},"id":3,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (shard) (rate(althing_proposals_total{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\",outcome=\"applied\"}[$__rate_interval]))","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Traffic: writes","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Writes that were refused, or whose outcome is unknown to the client. Some are normal while a shard moves.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":12,"y":1},"id":4,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (shard) (rate(althing_proposals_total{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\",outcome!=\"applied\"}[$__rate_interval])) or sum by (shard) (rate(althing_proposals_total{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[$__rate_interval])) * 0","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Errors of writes","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Log entries that wait to be applied, or to reach the member that is furthest behind.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":18,"y":1},"id":5,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max by (shard) (althing_apply_lag{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"} or althing_raft_peer_lag{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Saturation: entries that wait","type":"timeseries"},{"collapsed":false,"gridPos":{"h":1,"w":24,"x":0,"y":9},"id":6,"panels":[],"title":"Is it well?","type":"row"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Raft groups with a leader: shards, sequencers and the meta group.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"blue","value":null}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":6,"x":0,"y":10},"id":7,"links":[],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"sum(althing_groups_led{namespace=\"$namespace\",althing_cluster=\"$cluster\"})","instant":true,"legendFormat":"","refId":"A"}],"title":"Shards","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Shards for which no member knows a leader. They accept no writes.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"green","value":null},{"color":"red","value":1}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":6,"x":6,"y":10},"id":8,"links":[{"targetBlank":true,"title":"Runbook AlthingNoLeader","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingNoLeader.md"}],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"count(max by (shard) (althing_raft_has_leader{namespace=\"$namespace\",althing_cluster=\"$cluster\"}) == 0) or vector(0)","instant":true,"legendFormat":"","refId":"A"}],"title":"Leaderless shards","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Leader changes of the shard that had most.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"green","value":null},{"color":"orange","value":3},{"color":"red","value":10}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":6,"x":12,"y":10},"id":9,"links":[{"targetBlank":true,"title":"Runbook AlthingLeaderChangesOften","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingLeaderChangesOften.md"}],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"round(max(increase(althing_raft_leader_changes_total{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[1h])))","instant":true,"legendFormat":"","refId":"A"}],"title":"New leaders, 1 h","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Splits, merges and moves of shards, and new keyspaces.","fieldConfig":{"defaults":{"decimals":0,"thresholds":{"mode":"absolute","steps":[{"color":"blue","value":null}]},"unit":"short"},"overrides":[]},"gridPos":{"h":4,"w":6,"x":18,"y":10},"id":10,"links":[],"options":{"colorMode":"value","graphMode":"none","reduceOptions":{"calcs":["lastNotNull"]}},"targets":[{"expr":"sum(althing_operations{namespace=\"$namespace\",althing_cluster=\"$cluster\"})","instant":true,"legendFormat":"","refId":"A"}],"title":"Operations under way","type":"stat"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The busiest first.","fieldConfig":{"defaults":{"unit":"short"},"overrides":[{"matcher":{"id":"byName","options":"Writes"},"properties":[{"id":"unit","value":"ops"}]},{"matcher":{"id":"byName","options":"Reads"},"properties":[{"id":"unit","value":"ops"}]},{"matcher":{"id":"byName","options":"Size"},"properties":[{"id":"unit","value":"bytes"}]},{"matcher":{"id":"byName","options":"Keys"},"properties":[{"id":"unit","value":"short"}]},{"matcher":{"id":"byName","options":"Voters"},"properties":[{"id":"unit","value":"short"}]},{"matcher":{"id":"byName","options":"Learners"},"properties":[{"id":"unit","value":"short"}]}]},"gridPos":{"h":10,"w":24,"x":0,"y":14},"id":11,"links":[],"options":{"showHeader":true,"sortBy":[{"desc":true,"displayName":"Writes"}]},"targets":[{"expr":"max by (shard, pod) (althing_raft_leader{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"} == 1)","format":"table","instant":true,"legendFormat":"","refId":"A"},{"expr":"sum by (shard) (rate(althing_proposals_total{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\",outcome=\"applied\"}[$__rate_interval]))","format":"table","instant":true,"legendFormat":"","refId":"B"},{"expr":"sum by (shard) (rate(althing_reads_local{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[$__rate_interval]) + rate(althing_reads_by_index{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[$__rate_interval]))","format":"table","instant":true,"legendFormat":"","refId":"C"},{"expr":"max by (shard) (althing_shard_bytes{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","format":"table","instant":true,"legendFormat":"","refId":"D"},{"expr":"max by (shard) (althing_shard_keys{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","format":"table","instant":true,"legendFormat":"","refId":"E"},{"expr":"max by (shard) (althing_raft_voters{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","format":"table","instant":true,"legendFormat":"","refId":"F"},{"expr":"max by (shard) (althing_raft_learners{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","format":"table","instant":true,"legendFormat":"","refId":"G"}],"title":"Shards","transformations":[{"id":"merge","options":{}},{"id":"organize","options":{"excludeByName":{"Time":true,"Value #A":true},"indexByName":{"Value #B":2,"Value #C":3,"Value #D":4,"Value #E":5,"Value #F":6,"Value #G":7,"pod":1,"shard":0},"renameByName":{"Value #B":"Writes","Value #C":"Reads","Value #D":"Size","Value #E":"Keys","Value #F":"Voters","Value #G":"Learners","pod":"Leader","shard":"Shard"}}}],"type":"table"},{"collapsed":true,"gridPos":{"h":1,"w":24,"x":0,"y":24},"id":12,"panels":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Linearizable reads.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":0,"y":25},"id":13,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (shard) (rate(althing_reads_local{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[$__rate_interval]) + rate(althing_reads_by_index{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[$__rate_interval]))","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Reads per shard","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Size of a shard's rows, as in a fresh copy.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1024,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"bytes"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":8,"y":25},"id":14,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max by (shard) (althing_shard_bytes{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Bytes per shard","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Present keys, without older revisions.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":8,"x":16,"y":25},"id":15,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max by (shard) (althing_shard_keys{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Keys per shard","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Bytes of the shards that each member has replicas of.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1024,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"bytes"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":0,"y":33},"id":16,"links":[{"title":"More: members","url":"/d/althing-members?${__url_time_range}\u0026${__all_variables}"}],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (pod) (althing_shard_bytes{namespace=\"$namespace\",althing_cluster=\"$cluster\"})","legendFormat":"{{pod}}","refId":"A"}],"title":"Bytes per member","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Replicas at each member, and how many of them hibernate or know no leader.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"stepAfter","lineWidth":1,"showPoints":"never"},"decimals":0,"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":12,"y":33},"id":17,"links":[{"targetBlank":true,"title":"Runbook AlthingShardsWithoutLeader","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingShardsWithoutLeader.md"}],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (pod) (althing_groups{namespace=\"$namespace\",althing_cluster=\"$cluster\"})","legendFormat":"{{pod}}","refId":"A"},{"expr":"sum by (pod) (althing_groups_hibernating{namespace=\"$namespace\",althing_cluster=\"$cluster\"})","legendFormat":"{{pod}} hibernating","refId":"B"},{"expr":"sum by (pod) (althing_groups_leaderless{namespace=\"$namespace\",althing_cluster=\"$cluster\"})","legendFormat":"{{pod}} without leader","refId":"C"}],"title":"Shards per member","type":"timeseries"}],"title":"Load and size","type":"row"},{"collapsed":true,"gridPos":{"h":1,"w":24,"x":0,"y":25},"id":18,"panels":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"How many of the chosen shards each member leads. Choose one shard to see which member led it when.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"stepAfter","lineWidth":1,"showPoints":"never"},"decimals":0,"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":0,"y":26},"id":19,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (pod) (althing_raft_leader{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"{{pod}}","refId":"A"}],"title":"Leaders per member","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"The Raft term. It rises with each election.","fieldConfig":{"defaults":{"custom":{"drawStyle":"line","fillOpacity":5,"lineInterpolation":"stepAfter","lineWidth":1,"showPoints":"never"},"decimals":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":6,"y":26},"id":20,"links":[{"targetBlank":true,"title":"Runbook AlthingLeaderChangesOften","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingLeaderChangesOften.md"}],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max by (shard) (althing_raft_term{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Term","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Zero while clients write is a stall.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"ops"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":12,"y":26},"id":21,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max by (shard) (rate(althing_raft_commit_index{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}[$__rate_interval]))","legendFormat":"shard {{shard}}","refId":"A"}],"title":"Entries committed","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Committed entries that a member has not applied, and entries that the leader has and a member lacks, in the chosen shard where they are most.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":6,"x":18,"y":26},"id":22,"links":[{"targetBlank":true,"title":"Runbook AlthingApplyLag","url":"https://github.com/althing-dev/althing/blob/main/docs/runbooks/AlthingApplyLag.md"}],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max by (pod) (althing_apply_lag{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"{{pod}} to apply","refId":"A"},{"expr":"max by (peer) (althing_raft_peer_lag{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"}) * on (peer) group_left (pod) max by (peer, pod) (label_join(althing_member_info{namespace=\"$namespace\",althing_cluster=\"$cluster\"}, \"peer\", \"\", \"member_id\"))","legendFormat":"{{pod}} to receive","refId":"B"}],"title":"Entries that wait","type":"timeseries"}],"title":"Leaders","type":"row"},{"collapsed":true,"gridPos":{"h":1,"w":24,"x":0,"y":26},"id":23,"panels":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Splits, merges and moves of shards, and the creation of keyspaces and sequencers.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"stepAfter","lineWidth":1,"showPoints":"never"},"decimals":0,"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":0,"y":27},"id":24,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (kind) (althing_operations{namespace=\"$namespace\",althing_cluster=\"$cluster\"})","legendFormat":"{{kind}}","refId":"A"}],"title":"Operations under way","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"Operations that ended in the last hour, completed or given up.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"linear","lineWidth":1,"showPoints":"never"},"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":12,"y":27},"id":25,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"round(sum by (kind) (increase(althing_operations_ended_total{namespace=\"$namespace\",althing_cluster=\"$cluster\"}[1h])))","legendFormat":"{{kind}}","refId":"A"}],"title":"Operations ended, 1 h","type":"timeseries"}],"title":"Splits, merges and moves","type":"row"},{"collapsed":true,"gridPos":{"h":1,"w":24,"x":0,"y":27},"id":26,"panels":[{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"In how many of the chosen shards a member may answer linearizable reads without asking the leader.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"stepAfter","lineWidth":1,"showPoints":"never"},"decimals":0,"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":0,"y":28},"id":27,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"sum by (pod) (althing_read_lease{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"{{pod}}","refId":"A"}],"title":"Read leases","type":"timeseries"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"description":"How many followers may answer linearizable reads without asking the leader, and how many rosters this term had before, each in the chosen shard that has most.","fieldConfig":{"defaults":{"custom":{"axisSoftMax":1,"drawStyle":"line","fillOpacity":5,"lineInterpolation":"stepAfter","lineWidth":1,"showPoints":"never"},"decimals":0,"min":0,"unit":"short"},"overrides":[]},"gridPos":{"h":8,"w":12,"x":12,"y":28},"id":28,"links":[],"options":{"legend":{"calcs":[],"displayMode":"list","placement":"bottom","showLegend":true},"tooltip":{"mode":"multi","sort":"desc"}},"targets":[{"expr":"max(althing_roster_responders{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"responders","refId":"A"},{"expr":"max(althing_roster_epoch{namespace=\"$namespace\",althing_cluster=\"$cluster\",shard=~\"$shard\"})","legendFormat":"earlier rosters","refId":"B"}],"title":"Rosters","type":"timeseries"}],"title":"Linearizable reads","type":"row"}],"refresh":"30s","schemaVersion":39,"tags":["althing"],"templating":{"list":[{"hide":0,"label":"Data source","name":"datasource","query":"prometheus","refresh":1,"type":"datasource"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"label":"Namespace","name":"namespace","query":{"query":"label_values(althing_member_info, namespace)","refId":"namespace"},"refresh":2,"sort":1,"type":"query"},{"datasource":{"type":"prometheus","uid":"${datasource}"},"label":"Cluster","name":"cluster","query":{"query":"label_values(althing_member_info{namespace=\"$namespace\"}, althing_cluster)","refId":"cluster"},"refresh":2,"sort":1,"type":"query"},{"allValue":".*","current":{"text":"All","value":"$__all"},"datasource":{"type":"prometheus","uid":"${datasource}"},"includeAll":true,"label":"Shard","multi":true,"name":"shard","query":{"query":"label_values(althing_raft_term{namespace=\"$namespace\",althing_cluster=\"$cluster\"}, shard)","refId":"shard"},"refresh":2,"sort":3,"type":"query"}]},"time":{"from":"now-1h","to":"now"},"timezone":"browser","title":"Althing / Shards","uid":"althing-shards","version":1}
-
 ---
 # Source: althing/templates/crds.yaml
 # Generated by `cargo run -p althing-crds --bin crdgen -- charts/althing/definitions`. Do not edit.
@@ -123,7 +120,7 @@ spec:
                 description: The cluster, in the same namespace.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -133,17 +130,16 @@ spec:
               continuous:
                 default: false
                 description: |-
-                  With false: all keys, as of one revision. With true: every change since the newest backup there, seconds after it
-                  happens, until this object is deleted; so each moment can be restored. All keys are saved first only if there is no
-                  backup yet.
+                  With false: a full backup at one revision. With true: continuous backup for point-in-time recovery, with an RPO
+                  of seconds, until this object is deleted. It starts with a full backup only if the storage has none.
                 type: boolean
               keep:
-                description: Which backups stay in the storage after this one; all if not given.
+                description: Retention policy, applied after this backup; nothing is deleted if not given.
                 nullable: true
                 properties:
                   backups:
                     default: 7
-                    description: So many of the newest full backups.
+                    description: Number of full backups to keep.
                     format: int32
                     maximum: 10000.0
                     minimum: 1.0
@@ -152,7 +148,7 @@ spec:
                     - message: spec.keep.backups must be from 1 to 10000
                       rule: self >= 1 && self <= 10000
                   days:
-                    description: Also whatever restores a moment of the last so many days.
+                    description: Also keep what point-in-time recovery needs for this many days.
                     format: int32
                     maximum: 3650.0
                     minimum: 1.0
@@ -172,7 +168,7 @@ spec:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               storage:
-                description: Where to.
+                description: Where the backup is stored.
                 properties:
                   keySecretName:
                     description: |-
@@ -183,11 +179,11 @@ spec:
                     nullable: true
                     type: string
                   s3:
-                    description: A bucket of S3, or of anything that speaks its protocol.
+                    description: An S3 or S3-compatible bucket.
                     nullable: true
                     properties:
                       bucket:
-                        description: Its name.
+                        description: Name of the bucket.
                         maxLength: 63
                         minLength: 3
                         type: string
@@ -197,9 +193,9 @@ spec:
                             a folder
                           rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
                       caSecretName:
-                        description: |-
-                          The Secret whose entry `ca.crt` has the authorities to trust, in PEM, if the server's certificate is from a
-                          private one. They replace the public ones.
+                        description: >-
+                          The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                          server. It replaces the public CAs.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -216,7 +212,7 @@ spec:
                             without a user and a path
                           rule: self.matches('^https?://[^/@]+/?$')
                       folder:
-                        description: The folder in it; the whole bucket if not given.
+                        description: Key prefix in the bucket; the whole bucket if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -234,8 +230,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Without it,
-                          the cloud gives the rights to the cluster's ServiceAccount.
+                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -253,7 +249,7 @@ spec:
                         minLength: 1
                         type: string
                       folder:
-                        description: The folder in it; the whole volume if not given.
+                        description: Directory in the volume; its root if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -349,12 +345,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endedAt:
-                description: When it was complete, or had failed.
+                description: When it completed or failed.
                 format: date-time
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -383,8 +379,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
-
 ---
 # Source: althing/templates/crds.yaml
 # Generated by `cargo run -p althing-crds --bin crdgen -- charts/althing/definitions`. Do not edit.
@@ -441,7 +435,7 @@ spec:
                 description: The cluster, in the same namespace.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -451,8 +445,8 @@ spec:
               continuous:
                 default: false
                 description: >-
-                  Whether every change between full backups is saved too, seconds after it
-                  happens, so that each moment can be restored.
+                  Continuous backup between full backups, for point-in-time recovery with an RPO
+                  of seconds.
                 type: boolean
               everySeconds:
                 default: 86400
@@ -467,11 +461,11 @@ spec:
               keep:
                 default:
                   backups: 7
-                description: Which backups stay in the storage.
+                description: Retention policy.
                 properties:
                   backups:
                     default: 7
-                    description: So many of the newest full backups.
+                    description: Number of full backups to keep.
                     format: int32
                     maximum: 10000.0
                     minimum: 1.0
@@ -480,7 +474,7 @@ spec:
                     - message: spec.keep.backups must be from 1 to 10000
                       rule: self >= 1 && self <= 10000
                   days:
-                    description: Also whatever restores a moment of the last so many days.
+                    description: Also keep what point-in-time recovery needs for this many days.
                     format: int32
                     maximum: 3650.0
                     minimum: 1.0
@@ -504,7 +498,7 @@ spec:
                 description: While true, no backup and no test begins.
                 type: boolean
               storage:
-                description: Where to.
+                description: Where backups are stored.
                 properties:
                   keySecretName:
                     description: |-
@@ -515,11 +509,11 @@ spec:
                     nullable: true
                     type: string
                   s3:
-                    description: A bucket of S3, or of anything that speaks its protocol.
+                    description: An S3 or S3-compatible bucket.
                     nullable: true
                     properties:
                       bucket:
-                        description: Its name.
+                        description: Name of the bucket.
                         maxLength: 63
                         minLength: 3
                         type: string
@@ -529,9 +523,9 @@ spec:
                             a folder
                           rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
                       caSecretName:
-                        description: |-
-                          The Secret whose entry `ca.crt` has the authorities to trust, in PEM, if the server's certificate is from a
-                          private one. They replace the public ones.
+                        description: >-
+                          The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                          server. It replaces the public CAs.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -548,7 +542,7 @@ spec:
                             without a user and a path
                           rule: self.matches('^https?://[^/@]+/?$')
                       folder:
-                        description: The folder in it; the whole bucket if not given.
+                        description: Key prefix in the bucket; the whole bucket if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -566,8 +560,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Without it,
-                          the cloud gives the rights to the cluster's ServiceAccount.
+                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -585,7 +579,7 @@ spec:
                         minLength: 1
                         type: string
                       folder:
-                        description: The folder in it; the whole volume if not given.
+                        description: Directory in the volume; its root if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -603,17 +597,17 @@ spec:
                 - message: "spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"
                   rule: has(self.s3) != has(self.volume)
               test:
-                description: Restores the newest backup now and then, to show that it can be done.
+                description: Periodic restore test of the newest backup.
                 nullable: true
                 properties:
                   clusterRef:
                     description: >-
-                      The cluster that has room for the copy, in the same namespace; the saved one if
-                      not given.
+                      The cluster to restore into, in the same namespace; the source cluster if not
+                      given.
                     nullable: true
                     properties:
                       name:
-                        description: Its name.
+                        description: Name of the RaftCluster.
                         maxLength: 40
                         minLength: 1
                         type: string
@@ -700,17 +694,17 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               lastBackupAt:
-                description: When the newest full backup began that is complete.
+                description: Start time of the newest complete full backup.
                 format: date-time
                 nullable: true
                 type: string
               lastTestAt:
-                description: When the newest test began that succeeded.
+                description: Start time of the newest successful restore test.
                 format: date-time
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -730,8 +724,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
-
 ---
 # Source: althing/templates/crds.yaml
 # Generated by `cargo run -p althing-crds --bin crdgen -- charts/althing/definitions`. Do not edit.
@@ -801,8 +793,8 @@ spec:
                     type: string
                   pullSecrets:
                     description: >-
-                      Secrets of the cluster's namespace that open a private registry, by name; those
-                      of the operator's own settings are used too.
+                      Names of image pull Secrets in the cluster's namespace, in addition to those in
+                      the operator's settings.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -823,7 +815,7 @@ spec:
                     type: string
                 type: object
               limits:
-                description: What clients may ask for at most; etcd's defaults if not given.
+                description: Request limits; etcd's defaults if not given.
                 properties:
                   maxRequestBytes:
                     description: >-
@@ -868,8 +860,8 @@ spec:
               paused:
                 default: false
                 description: |-
-                  While true, the operator changes nothing: no scaling, no new version, no repair of members that have lost their volume. Only
-                  declared pods that are lost or evicted are started again, as members served last. Status is still kept.
+                  While true, the operator does not scale, upgrade or replace members. It still updates the status, and recreates
+                  lost or evicted pods with the settings that last served.
                 type: boolean
               podTemplate:
                 default: {}
@@ -1542,8 +1534,8 @@ spec:
                     type: object
                   spec:
                     description: |-
-                      Part of a pod's spec, laid over the pod as `kubectl patch` and kustomize do (strategic merge: containers, env, volumes and
-                      others are merged by name), after the fields above; the members' container is called member.
+                      A strategic merge patch of the pod's spec, applied after the other fields; the members' container is called
+                      member.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   tolerations:
@@ -1655,9 +1647,9 @@ spec:
               replaceLostMembersAfterSeconds:
                 default: 900
                 description: |-
-                  Seconds after which a member is replaced whose node does not answer: a new member with an empty volume copies the data from
-                  the others, and the old volume is deleted. It happens only while the others have a quorum. With 0, a person decides, by
-                  deleting the member's volume claim.
+                  Seconds after which a member on an unreachable node is replaced: a new member copies the data from the others,
+                  and the old volume is deleted. The others must have a quorum. With 0, a member is replaced only when you delete
+                  its volume claim.
                 format: int32
                 maximum: 604800.0
                 minimum: 0.0
@@ -1669,8 +1661,8 @@ spec:
                   rule: self == 0 || (self >= 60 && self <= 604800)
               restartedAt:
                 description: >-
-                  Restarts the members one by one, the leader last, whenever it changes; write
-                  the present time, such as 2026-01-31T12:00:00Z.
+                  Any change causes a rolling restart, the leader last. Use the current time,
+                  such as 2026-01-31T12:00:00Z.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -1721,7 +1713,7 @@ spec:
                     type: object
                   sampleRatio:
                     default: 0.05
-                    description: The part of requests that is traced, from 0 to 1.
+                    description: Fraction of requests that are traced, from 0 to 1.
                     format: double
                     maximum: 1.0
                     minimum: 0.0
@@ -1735,19 +1727,17 @@ spec:
               tls:
                 default:
                   mode: Auto
-                description: Encryption on the wire.
+                description: TLS for clients, peers and the admin API.
                 properties:
                   authorityRenewedAt:
-                    description: >-
-                      Replaces the cluster's own authority whenever it changes, in mode Auto; write
-                      the present time.
+                    description: Any change rotates the cluster's CA, in mode Auto. Use the current time.
                     maxLength: 64
                     nullable: true
                     type: string
                   clientsFollowSeconds:
                     description: >-
-                      How many seconds clients may take to use new files when an authority is
-                      replaced; a week if not given.
+                      Seconds that clients have to load new files during a CA rotation; a week if not
+                      given.
                     format: int32
                     maximum: 31536000.0
                     minimum: 0.0
@@ -1758,8 +1748,8 @@ spec:
                       rule: self >= 0 && self <= 31536000
                   hosts:
                     description: >-
-                      More host names and addresses by which clients reach members, for certificates
-                      in the modes Auto and CertManager.
+                      Additional SANs (host names and IP addresses) for the members' certificate, in
+                      the modes Auto and CertManager.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -1790,7 +1780,7 @@ spec:
                         minLength: 1
                         type: string
                       name:
-                        description: Its name.
+                        description: Name of the issuer.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1809,7 +1799,9 @@ spec:
                     - Disabled
                     type: string
                   secretName:
-                    description: "The Secret with the certificate for all members, in mode Provided: tls.crt, tls.key, and the authorities in ca.crt."
+                    description: |-
+                      The Secret with the certificate for all members, in mode Provided: tls.crt, tls.key, and the CA bundle in
+                      ca.crt.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1821,7 +1813,9 @@ spec:
                 - message: "spec.tls.secretName names the Secret with the members' certificate: write it with mode Provided, and only then"
                   rule: has(self.secretName) == (self.mode == 'Provided')
               version:
-                description: Version of the members' program, the tag of their image.
+                description: >-
+                  Version of the members' binary, the tag of their image. For a rollback, set the
+                  previous version.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
@@ -1831,7 +1825,7 @@ spec:
                 default:
                   whenDeleted: Retain
                   whenScaled: Delete
-                description: What becomes of volumes that are no longer needed.
+                description: Retention policy for volumes that are no longer needed.
                 properties:
                   whenDeleted:
                     default: Retain
@@ -1942,7 +1936,7 @@ spec:
                 format: int32
                 type: integer
               image:
-                description: The image that members served with last.
+                description: The image that members last served with.
                 nullable: true
                 type: string
               leader:
@@ -1959,7 +1953,7 @@ spec:
                       description: Whether it is being drained of its replicas.
                       type: boolean
                     lag:
-                      description: Log entries that it lacks, as the leader sees it.
+                      description: Replication lag in log entries, as the leader sees it.
                       format: int64
                       nullable: true
                       type: integer
@@ -1993,7 +1987,7 @@ spec:
                       description: Leader, Voter, Learner or None.
                       type: string
                     version:
-                      description: Version of the program that it runs, or ran last.
+                      description: Version of the binary that it runs, or ran last.
                       nullable: true
                       type: string
                   required:
@@ -2007,7 +2001,7 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -2021,7 +2015,7 @@ spec:
                 nullable: true
                 type: string
               served:
-                description: What else members served with last.
+                description: The other pod settings that members last served with.
                 nullable: true
                 properties:
                   podTemplate:
@@ -2040,7 +2034,7 @@ spec:
                 - workloadHash
                 type: object
               trial:
-                description: The member that restarted first for the newest change.
+                description: "The canary: the member that restarted first for the newest change."
                 nullable: true
                 properties:
                   generation:
@@ -2090,8 +2084,6 @@ spec:
         specReplicasPath: .spec.members
         statusReplicasPath: .status.currentMembers
       status: {}
-
-
 ---
 # Source: althing/templates/crds.yaml
 # Generated by `cargo run -p althing-crds --bin crdgen -- charts/althing/definitions`. Do not edit.
@@ -2131,7 +2123,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Has one survivor go on alone after a RaftCluster has lost its quorum for good.
+        description: "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss."
         properties:
           spec:
             description: A cluster that has lost its quorum for good, and what may be lost with it.
@@ -2145,14 +2137,16 @@ spec:
                 - message: spec.cluster cannot change; make another RaftRecovery
                   rule: self == oldSelf
               consent:
-                description: >-
-                  Nothing happens until this is what `status.consent` says. Read
-                  `status.mayBeLost` before.
+                description: |-
+                  Set it to `status.consent` to start the recovery. Read `status.mayBeLost` first: acknowledged writes can be
+                  lost.
                 maxLength: 1024
                 nullable: true
                 type: string
               lost:
-                description: Names of the members that are gone for good, with their data, such as orders-1.
+                description: >-
+                  Names of the members that are permanently lost, with their data, such as
+                  orders-1.
                 items:
                   type: string
                 maxItems: 9
@@ -2176,7 +2170,7 @@ spec:
                 nullable: true
                 type: string
               decision:
-                description: What the members are asked.
+                description: The recovery request that is sent to the members.
                 nullable: true
                 properties:
                   clusterId:
@@ -2208,11 +2202,11 @@ spec:
                 x-kubernetes-list-type: atomic
               message:
                 default: ""
-                description: Why, for people.
+                description: Human-readable reason for the phase.
                 type: string
               phase:
                 default: Refused
-                description: How far it is.
+                description: Progress of the recovery.
                 enum:
                 - Refused
                 - AwaitsConsent
@@ -2221,7 +2215,7 @@ spec:
                 - NotNeeded
                 type: string
               survivor:
-                description: "The member that goes on: the one with most."
+                description: "The member that the cluster is rebuilt from: the most up-to-date survivor."
                 nullable: true
                 type: string
             type: object
@@ -2233,8 +2227,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
-
 ---
 # Source: althing/templates/crds.yaml
 # Generated by `cargo run -p althing-crds --bin crdgen -- charts/althing/definitions`. Do not edit.
@@ -2291,7 +2283,7 @@ spec:
                   object.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -2308,7 +2300,7 @@ spec:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               prefix:
-                description: Restores only keys that begin with this text.
+                description: Restores only keys with this prefix.
                 maxLength: 1024
                 minLength: 1
                 nullable: true
@@ -2343,11 +2335,11 @@ spec:
                     nullable: true
                     type: string
                   s3:
-                    description: A bucket of S3, or of anything that speaks its protocol.
+                    description: An S3 or S3-compatible bucket.
                     nullable: true
                     properties:
                       bucket:
-                        description: Its name.
+                        description: Name of the bucket.
                         maxLength: 63
                         minLength: 3
                         type: string
@@ -2357,9 +2349,9 @@ spec:
                             a folder
                           rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
                       caSecretName:
-                        description: |-
-                          The Secret whose entry `ca.crt` has the authorities to trust, in PEM, if the server's certificate is from a
-                          private one. They replace the public ones.
+                        description: >-
+                          The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                          server. It replaces the public CAs.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2376,7 +2368,7 @@ spec:
                             without a user and a path
                           rule: self.matches('^https?://[^/@]+/?$')
                       folder:
-                        description: The folder in it; the whole bucket if not given.
+                        description: Key prefix in the bucket; the whole bucket if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -2394,8 +2386,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Without it,
-                          the cloud gives the rights to the cluster's ServiceAccount.
+                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2413,7 +2405,7 @@ spec:
                         minLength: 1
                         type: string
                       folder:
-                        description: The folder in it; the whole volume if not given.
+                        description: Directory in the volume; its root if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -2432,10 +2424,10 @@ spec:
                   rule: has(self.s3) != has(self.volume)
               test:
                 default: false
-                description: "Whether it is only to show that the backup can be restored: the keyspace is deleted afterwards."
+                description: "Makes this a restore test: the keyspace is deleted afterwards."
                 type: boolean
               time:
-                description: Restores the keys as they were at this time, such as 2026-01-31T12:00:00Z.
+                description: "Point-in-time recovery: restores the keys as they were at this time, such as 2026-01-31T12:00:00Z."
                 maxLength: 64
                 minLength: 1
                 nullable: true
@@ -2524,12 +2516,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endedAt:
-                description: When it was complete, or had failed.
+                description: When it completed or failed.
                 format: date-time
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -2558,8 +2550,6 @@ spec:
     storage: true
     subresources:
       status: {}
-
-
 ---
 # Source: althing/templates/crds.yaml
 # Generated by `cargo run -p althing-crds --bin crdgen -- charts/althing/definitions`. Do not edit.
@@ -2605,16 +2595,16 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One keyspace of a RaftCluster and how it is cut into shards.
+        description: One keyspace of a RaftCluster and how it is split into shards.
         properties:
           spec:
-            description: One keyspace of a cluster and how it is cut into shards.
+            description: One keyspace of a cluster and how it is split into shards.
             properties:
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -2645,11 +2635,13 @@ spec:
                 - message: "spec.keyspace must be a DNS label of at most 40 characters such as default or audit-eu: small letters, digits and '-', beginning and ending with a letter or digit"
                   rule: size(self) <= 40 && self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               limits:
-                description: What the keyspace's clients may take of the members; no limits if not given.
+                description: Rate limits and other limits for the keyspace's clients; none if not given.
                 nullable: true
                 properties:
                   bytesPerSecond:
-                    description: Bytes of requests and answers in a second, at each member, such as 20Mi.
+                    description: >-
+                      Rate limit in bytes of requests and responses per second, at each member, such
+                      as 20Mi.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -2658,7 +2650,7 @@ spec:
                     - message: spec.limits.bytesPerSecond must be a positive quantity such as 20Mi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
                   connections:
-                    description: Connections to spec.port at a time, at each member.
+                    description: Concurrent connections to spec.port, at each member.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -2668,7 +2660,7 @@ spec:
                     - message: spec.limits.connections must be from 1 to 1000000, such as 100
                       rule: self >= 1 && self <= 1000000
                   leases:
-                    description: Leases at a time, in the whole keyspace.
+                    description: Concurrent leases, in the whole keyspace.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -2678,7 +2670,7 @@ spec:
                     - message: spec.limits.leases must be from 1 to 1000000, such as 5000
                       rule: self >= 1 && self <= 1000000
                   requestsPerSecond:
-                    description: Requests in a second, at each member.
+                    description: Rate limit in requests per second, at each member.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -2688,7 +2680,7 @@ spec:
                     - message: spec.limits.requestsPerSecond must be from 1 to 1000000, such as 500
                       rule: self >= 1 && self <= 1000000
                   watches:
-                    description: Watches at a time, at each member.
+                    description: Concurrent watches, at each member.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -2698,7 +2690,7 @@ spec:
                     - message: spec.limits.watches must be from 1 to 1000000, such as 5000
                       rule: self >= 1 && self <= 1000000
                   weight:
-                    description: The keyspace's part where keyspaces take turns, 1 to 1000; 100 if not given.
+                    description: The keyspace's weight in fair queuing, 1 to 1000; 100 if not given.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
@@ -2783,8 +2775,8 @@ spec:
                   rule: "!(self in [2379, 2380, 2381])"
               quota:
                 description: |-
-                  The most that the keyspace's shards hold together, such as 8Gi. Writes beyond it are refused, as etcd does when out of
-                  space; deletes and compactions are not.
+                  Storage quota of all shards together, such as 8Gi. Beyond it, writes are refused as in etcd; deletes and
+                  compactions are not.
                 maxLength: 32
                 minLength: 1
                 nullable: true
@@ -2793,11 +2785,13 @@ spec:
                 - message: spec.quota must be a positive quantity such as 8Gi
                   rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
               reads:
-                description: "How every shard answers linearizable reads. Not given: as it was asked through the admin API, else by ReadIndex."
+                description: "How shards serve linearizable reads. Not given: as set through the admin API, else by ReadIndex."
                 nullable: true
                 properties:
                   leaseMillis:
-                    description: "Length of a lease in milliseconds: for so long a responder that dies may stop writes. 1000 if not given."
+                    description: |-
+                      Length of a read lease in milliseconds: a responder that fails can block writes for this long. 1000 if not
+                      given.
                     format: int32
                     maximum: 60000.0
                     minimum: 100.0
@@ -2815,13 +2809,13 @@ spec:
                     - RosterLease
                     type: string
                   responders:
-                    description: Which replicas answer by themselves.
+                    description: Which replicas serve reads locally.
                     enum:
                     - All
                     nullable: true
                     type: string
                   revisions:
-                    description: What the revision beside an answer tells.
+                    description: What the revision in a response header guarantees.
                     enum:
                     - Current
                     - OfKeys
@@ -2869,17 +2863,17 @@ spec:
                 - message: spec.shards must be from 1 to 1024
                   rule: self >= 1 && self <= 1024
               tls:
-                description: Whose certificates open spec.port; those of the cluster's clients if not given.
+                description: Client authentication (mTLS) on spec.port; by the cluster's CA if not given.
                 nullable: true
                 properties:
                   clientCA:
                     description: |-
-                      Authorities of the keyspace's own clients. Their certificates open spec.port and nothing else. Of the cluster's
-                      certificates, only those for this keyspace still do.
+                      The CA of the keyspace's own clients. Its certificates are accepted on spec.port only. Of the cluster's
+                      certificates, that port then accepts only those for this keyspace.
                     nullable: true
                     properties:
                       secretName:
-                        description: The Secret that has their certificates in ca.crt; it needs no keys.
+                        description: The Secret with the CA bundle in ca.crt; it needs no private key.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2910,7 +2904,7 @@ spec:
             nullable: true
             properties:
               bytes:
-                description: Bytes of all shards together, coarsely.
+                description: Bytes of all shards together, approximately.
                 format: int64
                 nullable: true
                 type: integer
@@ -2978,7 +2972,7 @@ spec:
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -2997,7 +2991,7 @@ spec:
                       type: string
                     phase:
                       default: ""
-                      description: How far it is.
+                      description: Its current phase.
                       type: string
                     reason:
                       default: ""
@@ -3021,7 +3015,7 @@ spec:
                 - id
                 x-kubernetes-list-type: map
               retainedBytes:
-                description: Bytes of history that clients have compacted, coarsely.
+                description: Bytes of history that clients have compacted, approximately.
                 format: int64
                 nullable: true
                 type: integer
@@ -3036,19 +3030,19 @@ spec:
                   description: One shard.
                   properties:
                     bytes:
-                      description: Bytes that it holds, coarsely.
+                      description: Bytes that it holds, approximately.
                       format: int64
                       nullable: true
                       type: integer
                     hibernating:
-                      description: Whether it sleeps for want of work.
+                      description: Whether it is idle and hibernates.
                       type: boolean
                     id:
                       description: Raft group.
                       format: int64
                       type: integer
                     lag:
-                      description: Log entries that its slowest voter lacks, coarsely.
+                      description: Approximate replication lag of its slowest voter, in log entries.
                       format: int64
                       nullable: true
                       type: integer
@@ -3120,8 +3114,6 @@ spec:
         specReplicasPath: .spec.shards
         statusReplicasPath: .status.currentShards
       status: {}
-
-
 ---
 # Source: althing/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3187,7 +3179,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get]
-
 ---
 # Source: althing/templates/rbac.yaml
 # To read the zone of a member's node, so that replicas of a shard are spread over zones. Nodes have no namespace, so an
@@ -3206,7 +3197,6 @@ rules:
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get]
-
 ---
 # Source: althing/templates/rbac.yaml
 # Users' rights on Althing's objects, aggregated into Kubernetes' own roles view, edit and admin.
@@ -3230,7 +3220,6 @@ rules:
   - apiGroups: [althing.dev]
     resources: [raftbackups, raftbackups/status, raftbackupschedules, raftbackupschedules/status, raftrestores, raftrestores/status]
     verbs: [get, list, watch]
-
 ---
 # Source: althing/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3249,7 +3238,6 @@ rules:
   - apiGroups: [althing.dev]
     resources: [raftclusters, raftclusters/scale, raftrecoveries, shardlayouts, shardlayouts/scale, raftbackups, raftbackupschedules, raftrestores]
     verbs: [create, delete, deletecollection, patch, update]
-
 ---
 # Source: althing/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3264,7 +3252,6 @@ metadata:
     helm.sh/chart: althing-0.1.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: althing-system:althing-operator}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
-
 ---
 # Source: althing/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3279,7 +3266,6 @@ metadata:
     helm.sh/chart: althing-0.1.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: althing-system:althing-operator-nodes}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
-
 ---
 # Source: althing/templates/rbac.yaml
 # The lease for the operators' leader election is in the operator's own namespace.
@@ -3298,7 +3284,6 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create, get, update]
-
 ---
 # Source: althing/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -3314,7 +3299,6 @@ metadata:
     helm.sh/chart: althing-0.1.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: althing-operator-lease}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
-
 ---
 # Source: althing/templates/service.yaml
 apiVersion: v1
@@ -3334,7 +3318,6 @@ spec:
     app.kubernetes.io/instance: althing
   ports:
     - {name: metrics, port: 8080, targetPort: metrics}
-
 ---
 # Source: althing/templates/deployment.yaml
 apiVersion: apps/v1

@@ -14,18 +14,18 @@ use serde::{Deserialize, Serialize};
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupCluster {
-    /// Its name.
+    /// Name of the RaftCluster.
     #[schemars(length(min = 1, max = 40))]
     pub name: String,
 }
 
-/// Where backups are kept: exactly one of the two places. Everything that reading them takes is here.
+/// Backup storage: exactly one of S3 and a volume, with the credentials to read it.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)")
     .message("spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"))]
 pub struct BackupStorage {
-    /// A bucket of S3, or of anything that speaks its protocol.
+    /// An S3 or S3-compatible bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Storage>,
     /// A volume in the same namespace.
@@ -38,16 +38,16 @@ pub struct BackupStorage {
     pub key_secret_name: Option<String>,
 }
 
-/// A bucket of S3.
+/// An S3 bucket.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct S3Storage {
-    /// Its name.
+    /// Name of the bucket.
     #[schemars(length(min = 3, max = 63))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')")
         .message("spec.storage.s3.bucket must be the name of a bucket, without s3:// and without a folder"))]
     pub bucket: String,
-    /// The folder in it; the whole bucket if not given.
+    /// Key prefix in the bucket; the whole bucket if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')")
@@ -63,13 +63,12 @@ pub struct S3Storage {
     #[x_kube(validation = Rule::new("self.matches('^https?://[^/@]+/?$')")
         .message("spec.storage.s3.endpoint must be a URL such as https://minio.storage.svc:9000, without a user and a path"))]
     pub endpoint: Option<String>,
-    /// The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Without it,
-    /// the cloud gives the rights to the cluster's ServiceAccount.
+    /// The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+    /// Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// The Secret whose entry `ca.crt` has the authorities to trust, in PEM, if the server's certificate is from a
-    /// private one. They replace the public ones.
+    /// The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the server. It replaces the public CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
@@ -82,7 +81,7 @@ pub struct VolumeStorage {
     /// The name of its PersistentVolumeClaim.
     #[schemars(length(min = 1, max = 253))]
     pub claim_name: String,
-    /// The folder in it; the whole volume if not given.
+    /// Directory in the volume; its root if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')")
@@ -90,16 +89,16 @@ pub struct VolumeStorage {
     pub folder: Option<String>,
 }
 
-/// Which backups are kept. Those that a kept one needs are kept too.
+/// Retention policy. A backup that a retained one depends on is retained too.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRetention {
-    /// So many of the newest full backups.
+    /// Number of full backups to keep.
     #[serde(default = "week_of_days")]
     #[schemars(range(min = 1, max = 10_000))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 10000").message("spec.keep.backups must be from 1 to 10000"))]
     pub backups: i32,
-    /// Also whatever restores a moment of the last so many days.
+    /// Also keep what point-in-time recovery needs for this many days.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 3650))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 3650")
@@ -124,7 +123,7 @@ fn week_of_days() -> i32 {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackupRunStatus {
-    /// The generation of the spec that the rest of the status is about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Ready, Progressing, Degraded.
@@ -133,7 +132,7 @@ pub struct BackupRunStatus {
     /// Waiting, Running, Complete or Failed. The last two are final.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub phase: Option<String>,
-    /// When it was complete, or had failed.
+    /// When it completed or failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
     /// The newest revision that was saved, or restored.

@@ -13,8 +13,8 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-/// The members' pods: what is declared here is laid over the pod that the operator builds. The common fields stand by themselves;
-/// `spec` takes any other field of a pod. A change restarts the members one by one.
+/// An overlay for the members' pods. Common fields are listed here; `spec` takes any other field of a pod. A change
+/// causes a rolling restart.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PodTemplate {
@@ -50,9 +50,9 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub priority_class_name: Option<String>,
-    /// Part of a pod's spec, laid over the pod as `kubectl patch` and kustomize do (strategic merge: containers, env, volumes and
-    /// others are merged by name), after the fields above; the members' container is called member. For sidecars, variables, volumes,
-    /// securityContext, dnsConfig, terminationGracePeriodSeconds and whatever else a pod has.
+    /// A strategic merge patch of the pod's spec, applied after the other fields; the members' container is called
+    /// member. For sidecars, environment variables, volumes, securityContext, dnsConfig, terminationGracePeriodSeconds
+    /// and other fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "any_object")]
     pub spec: Option<Map<String, Value>>,

@@ -52,14 +52,13 @@ pub struct RaftBackupSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
-    /// Where to.
+    /// Where the backup is stored.
     pub storage: BackupStorage,
-    /// With false: all keys, as of one revision. With true: every change since the newest backup there, seconds after it
-    /// happens, until this object is deleted; so each moment can be restored. All keys are saved first only if there is no
-    /// backup yet.
+    /// With false: a full backup at one revision. With true: continuous backup for point-in-time recovery, with an RPO
+    /// of seconds, until this object is deleted. It starts with a full backup only if the storage has none.
     #[serde(default)]
     pub continuous: bool,
-    /// Which backups stay in the storage after this one; all if not given.
+    /// Retention policy, applied after this backup; nothing is deleted if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<BackupRetention>,
 }

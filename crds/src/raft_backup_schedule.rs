@@ -51,7 +51,7 @@ pub struct RaftBackupScheduleSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
-    /// Where to.
+    /// Where backups are stored.
     pub storage: BackupStorage,
     /// Seconds from one full backup to the next; a day if not given.
     #[serde(default = "day")]
@@ -59,13 +59,13 @@ pub struct RaftBackupScheduleSpec {
     #[x_kube(validation = Rule::new("self >= 300 && self <= 31536000")
         .message("spec.everySeconds must be from 300 (five minutes) to 31536000 (a year)"))]
     pub every_seconds: i32,
-    /// Whether every change between full backups is saved too, seconds after it happens, so that each moment can be restored.
+    /// Continuous backup between full backups, for point-in-time recovery with an RPO of seconds.
     #[serde(default)]
     pub continuous: bool,
-    /// Which backups stay in the storage.
+    /// Retention policy.
     #[serde(default)]
     pub keep: BackupRetention,
-    /// Restores the newest backup now and then, to show that it can be done.
+    /// Periodic restore test of the newest backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test: Option<RestoreTest>,
     /// While true, no backup and no test begins.
@@ -87,7 +87,7 @@ pub struct RestoreTest {
     #[x_kube(validation = Rule::new("self >= 3600 && self <= 31536000")
         .message("spec.test.everySeconds must be from 3600 (an hour) to 31536000 (a year)"))]
     pub every_seconds: i32,
-    /// The cluster that has room for the copy, in the same namespace; the saved one if not given.
+    /// The cluster to restore into, in the same namespace; the source cluster if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<BackupCluster>,
 }
@@ -100,16 +100,16 @@ fn week() -> i32 {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RaftBackupScheduleStatus {
-    /// The generation of the spec that the rest of the status is about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Ready, Progressing, Degraded.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
-    /// When the newest full backup began that is complete.
+    /// Start time of the newest complete full backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
-    /// When the newest test began that succeeded.
+    /// Start time of the newest successful restore test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_test_at: Option<Time>,
 }

@@ -64,7 +64,7 @@ pub struct RaftClusterSpec {
             .message("spec.members must be odd; write 1, 3, 5, 7 or 9, or 0 to stop all members: an even number tolerates no more failures than one member fewer")
     )]
     pub members: i32,
-    /// Version of the members' program, the tag of their image.
+    /// Version of the members' binary, the tag of their image. For a rollback, set the previous version.
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9]+[.][0-9]+[.][0-9]+(-[0-9A-Za-z.-]+)?$')")
         .message("spec.version must be a version such as 0.1.0 or 0.2.0-rc.1, without a leading v"))]
@@ -74,35 +74,35 @@ pub struct RaftClusterSpec {
     pub image: Option<ImageOverride>,
     /// The members' volumes.
     pub storage: Storage,
-    /// Encryption on the wire.
+    /// TLS for clients, peers and the admin API.
     #[serde(default)]
     pub tls: Tls,
     /// Traces.
     #[serde(default)]
     pub telemetry: Telemetry,
-    /// What clients may ask for at most; etcd's defaults if not given.
+    /// Request limits; etcd's defaults if not given.
     #[serde(default, skip_serializing_if = "Limits::is_default")]
     pub limits: Limits,
     /// Placement and size of the members' pods.
     #[serde(default)]
     pub pod_template: PodTemplate,
-    /// While true, the operator changes nothing: no scaling, no new version, no repair of members that have lost their volume. Only
-    /// declared pods that are lost or evicted are started again, as members served last. Status is still kept.
+    /// While true, the operator does not scale, upgrade or replace members. It still updates the status, and recreates
+    /// lost or evicted pods with the settings that last served.
     #[serde(default)]
     pub paused: bool,
-    /// Restarts the members one by one, the leader last, whenever it changes; write the present time, such as 2026-01-31T12:00:00Z.
+    /// Any change causes a rolling restart, the leader last. Use the current time, such as 2026-01-31T12:00:00Z.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub restarted_at: Option<String>,
-    /// Seconds after which a member is replaced whose node does not answer: a new member with an empty volume copies the data from
-    /// the others, and the old volume is deleted. It happens only while the others have a quorum. With 0, a person decides, by
-    /// deleting the member's volume claim.
+    /// Seconds after which a member on an unreachable node is replaced: a new member copies the data from the others,
+    /// and the old volume is deleted. The others must have a quorum. With 0, a member is replaced only when you delete
+    /// its volume claim.
     #[serde(default = "default_replace_lost_after")]
     #[schemars(range(min = 0, max = 604_800))]
     #[x_kube(validation = Rule::new("self == 0 || (self >= 60 && self <= 604800)")
         .message("spec.replaceLostMembersAfterSeconds must be from 60 (a minute) to 604800 (a week), or 0 for never"))]
     pub replace_lost_members_after_seconds: i32,
-    /// What becomes of volumes that are no longer needed.
+    /// Retention policy for volumes that are no longer needed.
     #[serde(default)]
     pub volume_retention: VolumeRetention,
 }
@@ -124,10 +124,10 @@ pub struct ImageOverride {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     pub tag: Option<String>,
-    /// When to pull.
+    /// Image pull policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pull_policy: Option<PullPolicy>,
-    /// Secrets of the cluster's namespace that open a private registry, by name; those of the operator's own settings are used too.
+    /// Names of image pull Secrets in the cluster's namespace, in addition to those in the operator's settings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 253)))]
     pub pull_secrets: Vec<String>,
@@ -162,7 +162,7 @@ pub struct Storage {
     pub storage_class_name: Option<String>,
 }
 
-/// Encryption on the wire.
+/// TLS for clients, peers and the admin API.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -178,21 +178,22 @@ pub struct Tls {
     /// The issuer of cert-manager that signs certificates, in mode CertManager.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// The Secret with the certificate for all members, in mode Provided: tls.crt, tls.key, and the authorities in ca.crt.
+    /// The Secret with the certificate for all members, in mode Provided: tls.crt, tls.key, and the CA bundle in
+    /// ca.crt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// More host names and addresses by which clients reach members, for certificates in the modes Auto and CertManager.
+    /// Additional SANs (host names and IP addresses) for the members' certificate, in the modes Auto and CertManager.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
     #[x_kube(validation = Rule::new("self.all(host, host.matches('^([*][.])?[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$|^[0-9A-Fa-f:.]+$'))")
         .message("spec.tls.hosts must be host names such as orders.example.com, or addresses such as 10.0.0.7"))]
     pub hosts: Vec<String>,
-    /// Replaces the cluster's own authority whenever it changes, in mode Auto; write the present time.
+    /// Any change rotates the cluster's CA, in mode Auto. Use the current time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub authority_renewed_at: Option<String>,
-    /// How many seconds clients may take to use new files when an authority is replaced; a week if not given.
+    /// Seconds that clients have to load new files during a CA rotation; a week if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 31_536_000))]
     #[x_kube(validation = Rule::new("self >= 0 && self <= 31536000")
@@ -203,12 +204,12 @@ pub struct Tls {
 /// Where certificates come from.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TlsMode {
-    /// The operator signs them, with an authority of the cluster's own.
+    /// The operator signs them with the cluster's own CA.
     #[default]
     Auto,
     /// cert-manager signs them.
     CertManager,
-    /// A person provides them in a Secret.
+    /// You provide them in a Secret.
     Provided,
     /// There are none: traffic is not encrypted.
     Disabled,
@@ -218,7 +219,7 @@ pub enum TlsMode {
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
-    /// Its name.
+    /// Name of the issuer.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
     /// Its kind, such as Issuer or ClusterIssuer.
@@ -239,7 +240,7 @@ fn cert_manager() -> String {
     "cert-manager.io".to_owned()
 }
 
-/// What clients may ask for at most.
+/// Request limits.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Limits {
@@ -279,7 +280,7 @@ pub struct Telemetry {
     /// Where traces go; nowhere if not given. Metrics are always served for Prometheus.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub otlp: Option<Otlp>,
-    /// The part of requests that is traced, from 0 to 1.
+    /// Fraction of requests that are traced, from 0 to 1.
     #[serde(default = "default_sample_ratio")]
     #[schemars(range(min = 0.0, max = 1.0))]
     #[x_kube(validation = Rule::new("self >= 0.0 && self <= 1.0")

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
     namespaced,
     status = "RaftRecoveryStatus",
     derive = "PartialEq",
-    doc = "Has one survivor go on alone after a RaftCluster has lost its quorum for good.",
+    doc = "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss.",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Survivor", type_ = "string", json_path = ".status.survivor"),
@@ -35,11 +35,12 @@ pub struct RaftRecoverySpec {
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("spec.cluster cannot change; make another RaftRecovery"))]
     pub cluster: String,
-    /// Names of the members that are gone for good, with their data, such as orders-1.
+    /// Names of the members that are permanently lost, with their data, such as orders-1.
     #[schemars(length(min = 1, max = 9))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("spec.lost cannot change: consent was given for these members; make another RaftRecovery"))]
     pub lost: Vec<String>,
-    /// Nothing happens until this is what `status.consent` says. Read `status.mayBeLost` before.
+    /// Set it to `status.consent` to start the recovery. Read `status.mayBeLost` first: acknowledged writes can be
+    /// lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub consent: Option<String>,
@@ -66,11 +67,11 @@ pub enum RecoveryPhase {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RaftRecoveryStatus {
-    /// How far it is.
+    /// Progress of the recovery.
     pub phase: RecoveryPhase,
-    /// Why, for people.
+    /// Human-readable reason for the phase.
     pub message: String,
-    /// The member that goes on: the one with most.
+    /// The member that the cluster is rebuilt from: the most up-to-date survivor.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub survivor: Option<String>,
     /// What the cluster may lose, one sentence each.
@@ -79,7 +80,7 @@ pub struct RaftRecoveryStatus {
     /// What `spec.consent` must say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub consent: Option<String>,
-    /// What the members are asked.
+    /// The recovery request that is sent to the members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decision: Option<RecoveryDecision>,
 }

@@ -66,17 +66,17 @@ pub struct RaftRestoreSpec {
     #[schemars(range(min = 1))]
     #[x_kube(validation = Rule::new("self >= 1").message("spec.revision must be at least 1"))]
     pub revision: Option<i64>,
-    /// Restores the keys as they were at this time, such as 2026-01-31T12:00:00Z.
+    /// Point-in-time recovery: restores the keys as they were at this time, such as 2026-01-31T12:00:00Z.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}([.][0-9]+)?(Z|[+-][0-9]{2}:[0-9]{2})$')")
         .message("spec.time must be a time such as 2026-01-31T12:00:00Z"))]
     pub time: Option<String>,
-    /// Restores only keys that begin with this text.
+    /// Restores only keys with this prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub prefix: Option<String>,
-    /// Whether it is only to show that the backup can be restored: the keyspace is deleted afterwards.
+    /// Makes this a restore test: the keyspace is deleted afterwards.
     #[serde(default)]
     pub test: bool,
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::status::ShardLayoutStatus;
 
-/// One keyspace of a cluster and how it is cut into shards.
+/// One keyspace of a cluster and how it is split into shards.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "althing.dev",
@@ -23,7 +23,7 @@ use crate::status::ShardLayoutStatus;
     namespaced,
     status = "ShardLayoutStatus",
     derive = "PartialEq",
-    doc = "One keyspace of a RaftCluster and how it is cut into shards.",
+    doc = "One keyspace of a RaftCluster and how it is split into shards.",
     scale(spec_replicas_path = ".spec.shards", status_replicas_path = ".status.currentShards"),
     selectable = ".spec.clusterRef.name",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
@@ -89,8 +89,8 @@ pub struct ShardLayoutSpec {
             .message("spec.port cannot be 2379, 2380 or 2381: the members use them for clients, peers and admin; write another one such as 2479")
     )]
     pub port: Option<i32>,
-    /// The most that the keyspace's shards hold together, such as 8Gi. Writes beyond it are refused, as etcd does when out of
-    /// space; deletes and compactions are not.
+    /// Storage quota of all shards together, such as 8Gi. Beyond it, writes are refused as in etcd; deletes and
+    /// compactions are not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))")
@@ -103,13 +103,13 @@ pub struct ShardLayoutSpec {
     #[x_kube(validation = Rule::new("self.matches('^([1-9][0-9]{0,3}m|[1-9][0-9]{0,2}h)$')")
         .message("spec.retention must be minutes or hours, such as 30m or 2h"))]
     pub retention: Option<String>,
-    /// How every shard answers linearizable reads. Not given: as it was asked through the admin API, else by ReadIndex.
+    /// How shards serve linearizable reads. Not given: as set through the admin API, else by ReadIndex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads: Option<Reads>,
-    /// What the keyspace's clients may take of the members; no limits if not given.
+    /// Rate limits and other limits for the keyspace's clients; none if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<KeyspaceLimits>,
-    /// Whose certificates open spec.port; those of the cluster's clients if not given.
+    /// Client authentication (mTLS) on spec.port; by the cluster's CA if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<KeyspaceTls>,
     /// What becomes of the keyspace when this ShardLayout is deleted.
@@ -139,7 +139,7 @@ pub enum DeletionPolicy {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterRef {
-    /// Its name.
+    /// Name of the RaftCluster.
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self == oldSelf")
         .message("spec.clusterRef.name cannot change: a keyspace lives in one cluster; make another ShardLayout"))]
@@ -195,41 +195,41 @@ pub struct HashPartitioning {
     pub prefix_segments: Option<i32>,
 }
 
-/// What the clients of a keyspace may take.
+/// Limits for the clients of a keyspace.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyspaceLimits {
-    /// Requests in a second, at each member.
+    /// Rate limit in requests per second, at each member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 1000000")
         .message("spec.limits.requestsPerSecond must be from 1 to 1000000, such as 500"))]
     pub requests_per_second: Option<i32>,
-    /// Bytes of requests and answers in a second, at each member, such as 20Mi.
+    /// Rate limit in bytes of requests and responses per second, at each member, such as 20Mi.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))")
         .message("spec.limits.bytesPerSecond must be a positive quantity such as 20Mi"))]
     pub bytes_per_second: Option<String>,
-    /// Watches at a time, at each member.
+    /// Concurrent watches, at each member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 1000000")
         .message("spec.limits.watches must be from 1 to 1000000, such as 5000"))]
     pub watches: Option<i32>,
-    /// Leases at a time, in the whole keyspace.
+    /// Concurrent leases, in the whole keyspace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 1000000")
         .message("spec.limits.leases must be from 1 to 1000000, such as 5000"))]
     pub leases: Option<i32>,
-    /// Connections to spec.port at a time, at each member.
+    /// Concurrent connections to spec.port, at each member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 1000000")
         .message("spec.limits.connections must be from 1 to 1000000, such as 100"))]
     pub connections: Option<i32>,
-    /// The keyspace's part where keyspaces take turns, 1 to 1000; 100 if not given.
+    /// The keyspace's weight in fair queuing, 1 to 1000; 100 if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 1000")
@@ -237,26 +237,26 @@ pub struct KeyspaceLimits {
     pub weight: Option<i32>,
 }
 
-/// Whose certificates open the port of a keyspace.
+/// Client authentication (mTLS) on the port of a keyspace.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyspaceTls {
-    /// Authorities of the keyspace's own clients. Their certificates open spec.port and nothing else. Of the cluster's
-    /// certificates, only those for this keyspace still do.
+    /// The CA of the keyspace's own clients. Its certificates are accepted on spec.port only. Of the cluster's
+    /// certificates, that port then accepts only those for this keyspace.
     #[serde(default, rename = "clientCA", skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<ClientCa>,
 }
 
-/// Authorities that sign certificates of clients.
+/// A CA bundle for client certificates.
 #[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientCa {
-    /// The Secret that has their certificates in ca.crt; it needs no keys.
+    /// The Secret with the CA bundle in ca.crt; it needs no private key.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }
 
-/// How linearizable reads are answered.
+/// How linearizable reads are served.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.mode != 'ReadIndex' || (!has(self.responders) && !has(self.revisions) && !has(self.leaseMillis))")
@@ -265,13 +265,14 @@ pub struct Reads {
     /// The protocol.
     #[serde(default)]
     pub mode: ReadMode,
-    /// Which replicas answer by themselves under a roster lease.
+    /// Which replicas serve reads locally under a roster lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub responders: Option<ReadResponders>,
-    /// What the revision beside an answer tells, where a replica answers by itself; Current if not given.
+    /// What the revision in the response header of a local read guarantees; Current if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revisions: Option<ReadRevisions>,
-    /// Length of a lease in milliseconds: for so long a responder that dies may stop writes. 1000 if not given.
+    /// Length of a read lease in milliseconds: a responder that fails can block writes for this long. 1000 if not
+    /// given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 100, max = 60000))]
     #[x_kube(validation = Rule::new("self >= 100 && self <= 60000")
@@ -291,7 +292,7 @@ pub enum ReadMode {
     RosterLease,
 }
 
-/// Which replicas answer by themselves.
+/// Which replicas serve reads locally.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadResponders {
     /// All that vote.
@@ -299,7 +300,7 @@ pub enum ReadResponders {
     All,
 }
 
-/// What the revision beside an answer tells.
+/// What the revision in a response header guarantees.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadRevisions {
     /// No client has seen a newer one: a local read waits for all writes in progress. Kubernetes needs this.

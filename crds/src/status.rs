@@ -11,7 +11,7 @@ use crate::pod_template::{PodTemplate, any_object};
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RaftClusterStatus {
-    /// The generation of the spec that the rest of the status is about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Ready, Available, Progressing, Degraded, QuorumHealthy, Spread, EnoughSpace, CertificatesValid (with TLS).
@@ -36,14 +36,14 @@ pub struct RaftClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub volume_size: Option<String>,
-    /// The image that members served with last.
+    /// The image that members last served with.
     // Lost members start with it while a version is refused, and until a member has served as declared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// What else members served with last.
+    /// The other pod settings that members last served with.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub served: Option<ServedMembers>,
-    /// The member that restarted first for the newest change.
+    /// The canary: the member that restarted first for the newest change.
     // Until it has served, all others stay as they served last. Without this record, a lost pod would look like
     // the one that tries.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -106,7 +106,7 @@ pub struct MemberStatus {
     /// Why not, or what is going on; empty when ready.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// Log entries that it lacks, as the leader sees it.
+    /// Replication lag in log entries, as the leader sees it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,
     /// Replicas of shards that it holds; absent if not known.
@@ -118,7 +118,7 @@ pub struct MemberStatus {
     /// The Kubernetes node or machine that it runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// Version of the program that it runs, or ran last.
+    /// Version of the binary that it runs, or ran last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }
@@ -127,7 +127,7 @@ pub struct MemberStatus {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ShardLayoutStatus {
-    /// The generation of the spec that the rest of the status is about.
+    /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
     /// Ready, Progressing, Degraded.
@@ -142,10 +142,10 @@ pub struct ShardLayoutStatus {
     /// keyspace's name leads to it).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
-    /// Bytes of all shards together, coarsely.
+    /// Bytes of all shards together, approximately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
-    /// Bytes of history that clients have compacted, coarsely.
+    /// Bytes of history that clients have compacted, approximately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retained_bytes: Option<i64>,
     /// The shards, in order of their ranges; of many, those that need attention first.
@@ -198,13 +198,13 @@ pub struct ShardState {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub voters: Vec<String>,
-    /// Bytes that it holds, coarsely.
+    /// Bytes that it holds, approximately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
-    /// Log entries that its slowest voter lacks, coarsely.
+    /// Approximate replication lag of its slowest voter, in log entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,
-    /// Whether it sleeps for want of work.
+    /// Whether it is idle and hibernates.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernating: bool,
 }
@@ -231,7 +231,7 @@ pub struct LayoutOperation {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub shards: Vec<i64>,
-    /// How far it is.
+    /// Its current phase.
     #[serde(default)]
     pub phase: String,
     /// Why it is done.

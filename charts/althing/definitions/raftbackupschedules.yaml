@@ -51,7 +51,7 @@ spec:
                 description: The cluster, in the same namespace.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -61,8 +61,8 @@ spec:
               continuous:
                 default: false
                 description: >-
-                  Whether every change between full backups is saved too, seconds after it
-                  happens, so that each moment can be restored.
+                  Continuous backup between full backups, for point-in-time recovery with an RPO
+                  of seconds.
                 type: boolean
               everySeconds:
                 default: 86400
@@ -77,11 +77,11 @@ spec:
               keep:
                 default:
                   backups: 7
-                description: Which backups stay in the storage.
+                description: Retention policy.
                 properties:
                   backups:
                     default: 7
-                    description: So many of the newest full backups.
+                    description: Number of full backups to keep.
                     format: int32
                     maximum: 10000.0
                     minimum: 1.0
@@ -90,7 +90,7 @@ spec:
                     - message: spec.keep.backups must be from 1 to 10000
                       rule: self >= 1 && self <= 10000
                   days:
-                    description: Also whatever restores a moment of the last so many days.
+                    description: Also keep what point-in-time recovery needs for this many days.
                     format: int32
                     maximum: 3650.0
                     minimum: 1.0
@@ -114,7 +114,7 @@ spec:
                 description: While true, no backup and no test begins.
                 type: boolean
               storage:
-                description: Where to.
+                description: Where backups are stored.
                 properties:
                   keySecretName:
                     description: |-
@@ -125,11 +125,11 @@ spec:
                     nullable: true
                     type: string
                   s3:
-                    description: A bucket of S3, or of anything that speaks its protocol.
+                    description: An S3 or S3-compatible bucket.
                     nullable: true
                     properties:
                       bucket:
-                        description: Its name.
+                        description: Name of the bucket.
                         maxLength: 63
                         minLength: 3
                         type: string
@@ -139,9 +139,9 @@ spec:
                             a folder
                           rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
                       caSecretName:
-                        description: |-
-                          The Secret whose entry `ca.crt` has the authorities to trust, in PEM, if the server's certificate is from a
-                          private one. They replace the public ones.
+                        description: >-
+                          The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                          server. It replaces the public CAs.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -158,7 +158,7 @@ spec:
                             without a user and a path
                           rule: self.matches('^https?://[^/@]+/?$')
                       folder:
-                        description: The folder in it; the whole bucket if not given.
+                        description: Key prefix in the bucket; the whole bucket if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -176,8 +176,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Without it,
-                          the cloud gives the rights to the cluster's ServiceAccount.
+                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -195,7 +195,7 @@ spec:
                         minLength: 1
                         type: string
                       folder:
-                        description: The folder in it; the whole volume if not given.
+                        description: Directory in the volume; its root if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -213,17 +213,17 @@ spec:
                 - message: "spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"
                   rule: has(self.s3) != has(self.volume)
               test:
-                description: Restores the newest backup now and then, to show that it can be done.
+                description: Periodic restore test of the newest backup.
                 nullable: true
                 properties:
                   clusterRef:
                     description: >-
-                      The cluster that has room for the copy, in the same namespace; the saved one if
-                      not given.
+                      The cluster to restore into, in the same namespace; the source cluster if not
+                      given.
                     nullable: true
                     properties:
                       name:
-                        description: Its name.
+                        description: Name of the RaftCluster.
                         maxLength: 40
                         minLength: 1
                         type: string
@@ -310,17 +310,17 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               lastBackupAt:
-                description: When the newest full backup began that is complete.
+                description: Start time of the newest complete full backup.
                 format: date-time
                 nullable: true
                 type: string
               lastTestAt:
-                description: When the newest test began that succeeded.
+                description: Start time of the newest successful restore test.
                 format: date-time
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer

@@ -34,7 +34,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Has one survivor go on alone after a RaftCluster has lost its quorum for good.
+        description: "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss."
         properties:
           spec:
             description: A cluster that has lost its quorum for good, and what may be lost with it.
@@ -48,14 +48,16 @@ spec:
                 - message: spec.cluster cannot change; make another RaftRecovery
                   rule: self == oldSelf
               consent:
-                description: >-
-                  Nothing happens until this is what `status.consent` says. Read
-                  `status.mayBeLost` before.
+                description: |-
+                  Set it to `status.consent` to start the recovery. Read `status.mayBeLost` first: acknowledged writes can be
+                  lost.
                 maxLength: 1024
                 nullable: true
                 type: string
               lost:
-                description: Names of the members that are gone for good, with their data, such as orders-1.
+                description: >-
+                  Names of the members that are permanently lost, with their data, such as
+                  orders-1.
                 items:
                   type: string
                 maxItems: 9
@@ -79,7 +81,7 @@ spec:
                 nullable: true
                 type: string
               decision:
-                description: What the members are asked.
+                description: The recovery request that is sent to the members.
                 nullable: true
                 properties:
                   clusterId:
@@ -111,11 +113,11 @@ spec:
                 x-kubernetes-list-type: atomic
               message:
                 default: ""
-                description: Why, for people.
+                description: Human-readable reason for the phase.
                 type: string
               phase:
                 default: Refused
-                description: How far it is.
+                description: Progress of the recovery.
                 enum:
                 - Refused
                 - AwaitsConsent
@@ -124,7 +126,7 @@ spec:
                 - NotNeeded
                 type: string
               survivor:
-                description: "The member that goes on: the one with most."
+                description: "The member that the cluster is rebuilt from: the most up-to-date survivor."
                 nullable: true
                 type: string
             type: object

@@ -33,7 +33,7 @@ spec:
       kind: RaftCluster
       name: raftclusters.althing.dev
       version: v1alpha1
-    - description: Has one survivor go on alone after a RaftCluster has lost its quorum for good.
+    - description: "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss."
       displayName: RaftRecovery
       kind: RaftRecovery
       name: raftrecoveries.althing.dev
@@ -45,7 +45,7 @@ spec:
       kind: RaftRestore
       name: raftrestores.althing.dev
       version: v1alpha1
-    - description: One keyspace of a RaftCluster and how it is cut into shards.
+    - description: One keyspace of a RaftCluster and how it is split into shards.
       displayName: ShardLayout
       kind: ShardLayout
       name: shardlayouts.althing.dev

@@ -52,7 +52,7 @@ spec:
                 description: The cluster, in the same namespace.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -62,17 +62,16 @@ spec:
               continuous:
                 default: false
                 description: |-
-                  With false: all keys, as of one revision. With true: every change since the newest backup there, seconds after it
-                  happens, until this object is deleted; so each moment can be restored. All keys are saved first only if there is no
-                  backup yet.
+                  With false: a full backup at one revision. With true: continuous backup for point-in-time recovery, with an RPO
+                  of seconds, until this object is deleted. It starts with a full backup only if the storage has none.
                 type: boolean
               keep:
-                description: Which backups stay in the storage after this one; all if not given.
+                description: Retention policy, applied after this backup; nothing is deleted if not given.
                 nullable: true
                 properties:
                   backups:
                     default: 7
-                    description: So many of the newest full backups.
+                    description: Number of full backups to keep.
                     format: int32
                     maximum: 10000.0
                     minimum: 1.0
@@ -81,7 +80,7 @@ spec:
                     - message: spec.keep.backups must be from 1 to 10000
                       rule: self >= 1 && self <= 10000
                   days:
-                    description: Also whatever restores a moment of the last so many days.
+                    description: Also keep what point-in-time recovery needs for this many days.
                     format: int32
                     maximum: 3650.0
                     minimum: 1.0
@@ -101,7 +100,7 @@ spec:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               storage:
-                description: Where to.
+                description: Where the backup is stored.
                 properties:
                   keySecretName:
                     description: |-
@@ -112,11 +111,11 @@ spec:
                     nullable: true
                     type: string
                   s3:
-                    description: A bucket of S3, or of anything that speaks its protocol.
+                    description: An S3 or S3-compatible bucket.
                     nullable: true
                     properties:
                       bucket:
-                        description: Its name.
+                        description: Name of the bucket.
                         maxLength: 63
                         minLength: 3
                         type: string
@@ -126,9 +125,9 @@ spec:
                             a folder
                           rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
                       caSecretName:
-                        description: |-
-                          The Secret whose entry `ca.crt` has the authorities to trust, in PEM, if the server's certificate is from a
-                          private one. They replace the public ones.
+                        description: >-
+                          The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                          server. It replaces the public CAs.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -145,7 +144,7 @@ spec:
                             without a user and a path
                           rule: self.matches('^https?://[^/@]+/?$')
                       folder:
-                        description: The folder in it; the whole bucket if not given.
+                        description: Key prefix in the bucket; the whole bucket if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -163,8 +162,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Without it,
-                          the cloud gives the rights to the cluster's ServiceAccount.
+                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -182,7 +181,7 @@ spec:
                         minLength: 1
                         type: string
                       folder:
-                        description: The folder in it; the whole volume if not given.
+                        description: Directory in the volume; its root if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -278,12 +277,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endedAt:
-                description: When it was complete, or had failed.
+                description: When it completed or failed.
                 format: date-time
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer

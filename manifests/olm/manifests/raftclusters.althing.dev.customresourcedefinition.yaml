@@ -64,8 +64,8 @@ spec:
                     type: string
                   pullSecrets:
                     description: >-
-                      Secrets of the cluster's namespace that open a private registry, by name; those
-                      of the operator's own settings are used too.
+                      Names of image pull Secrets in the cluster's namespace, in addition to those in
+                      the operator's settings.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -86,7 +86,7 @@ spec:
                     type: string
                 type: object
               limits:
-                description: What clients may ask for at most; etcd's defaults if not given.
+                description: Request limits; etcd's defaults if not given.
                 properties:
                   maxRequestBytes:
                     description: >-
@@ -131,8 +131,8 @@ spec:
               paused:
                 default: false
                 description: |-
-                  While true, the operator changes nothing: no scaling, no new version, no repair of members that have lost their volume. Only
-                  declared pods that are lost or evicted are started again, as members served last. Status is still kept.
+                  While true, the operator does not scale, upgrade or replace members. It still updates the status, and recreates
+                  lost or evicted pods with the settings that last served.
                 type: boolean
               podTemplate:
                 default: {}
@@ -805,8 +805,8 @@ spec:
                     type: object
                   spec:
                     description: |-
-                      Part of a pod's spec, laid over the pod as `kubectl patch` and kustomize do (strategic merge: containers, env, volumes and
-                      others are merged by name), after the fields above; the members' container is called member.
+                      A strategic merge patch of the pod's spec, applied after the other fields; the members' container is called
+                      member.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   tolerations:
@@ -918,9 +918,9 @@ spec:
               replaceLostMembersAfterSeconds:
                 default: 900
                 description: |-
-                  Seconds after which a member is replaced whose node does not answer: a new member with an empty volume copies the data from
-                  the others, and the old volume is deleted. It happens only while the others have a quorum. With 0, a person decides, by
-                  deleting the member's volume claim.
+                  Seconds after which a member on an unreachable node is replaced: a new member copies the data from the others,
+                  and the old volume is deleted. The others must have a quorum. With 0, a member is replaced only when you delete
+                  its volume claim.
                 format: int32
                 maximum: 604800.0
                 minimum: 0.0
@@ -932,8 +932,8 @@ spec:
                   rule: self == 0 || (self >= 60 && self <= 604800)
               restartedAt:
                 description: >-
-                  Restarts the members one by one, the leader last, whenever it changes; write
-                  the present time, such as 2026-01-31T12:00:00Z.
+                  Any change causes a rolling restart, the leader last. Use the current time,
+                  such as 2026-01-31T12:00:00Z.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -984,7 +984,7 @@ spec:
                     type: object
                   sampleRatio:
                     default: 0.05
-                    description: The part of requests that is traced, from 0 to 1.
+                    description: Fraction of requests that are traced, from 0 to 1.
                     format: double
                     maximum: 1.0
                     minimum: 0.0
@@ -998,19 +998,17 @@ spec:
               tls:
                 default:
                   mode: Auto
-                description: Encryption on the wire.
+                description: TLS for clients, peers and the admin API.
                 properties:
                   authorityRenewedAt:
-                    description: >-
-                      Replaces the cluster's own authority whenever it changes, in mode Auto; write
-                      the present time.
+                    description: Any change rotates the cluster's CA, in mode Auto. Use the current time.
                     maxLength: 64
                     nullable: true
                     type: string
                   clientsFollowSeconds:
                     description: >-
-                      How many seconds clients may take to use new files when an authority is
-                      replaced; a week if not given.
+                      Seconds that clients have to load new files during a CA rotation; a week if not
+                      given.
                     format: int32
                     maximum: 31536000.0
                     minimum: 0.0
@@ -1021,8 +1019,8 @@ spec:
                       rule: self >= 0 && self <= 31536000
                   hosts:
                     description: >-
-                      More host names and addresses by which clients reach members, for certificates
-                      in the modes Auto and CertManager.
+                      Additional SANs (host names and IP addresses) for the members' certificate, in
+                      the modes Auto and CertManager.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -1053,7 +1051,7 @@ spec:
                         minLength: 1
                         type: string
                       name:
-                        description: Its name.
+                        description: Name of the issuer.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1072,7 +1070,9 @@ spec:
                     - Disabled
                     type: string
                   secretName:
-                    description: "The Secret with the certificate for all members, in mode Provided: tls.crt, tls.key, and the authorities in ca.crt."
+                    description: |-
+                      The Secret with the certificate for all members, in mode Provided: tls.crt, tls.key, and the CA bundle in
+                      ca.crt.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1084,7 +1084,9 @@ spec:
                 - message: "spec.tls.secretName names the Secret with the members' certificate: write it with mode Provided, and only then"
                   rule: has(self.secretName) == (self.mode == 'Provided')
               version:
-                description: Version of the members' program, the tag of their image.
+                description: >-
+                  Version of the members' binary, the tag of their image. For a rollback, set the
+                  previous version.
                 maxLength: 64
                 type: string
                 x-kubernetes-validations:
@@ -1094,7 +1096,7 @@ spec:
                 default:
                   whenDeleted: Retain
                   whenScaled: Delete
-                description: What becomes of volumes that are no longer needed.
+                description: Retention policy for volumes that are no longer needed.
                 properties:
                   whenDeleted:
                     default: Retain
@@ -1205,7 +1207,7 @@ spec:
                 format: int32
                 type: integer
               image:
-                description: The image that members served with last.
+                description: The image that members last served with.
                 nullable: true
                 type: string
               leader:
@@ -1222,7 +1224,7 @@ spec:
                       description: Whether it is being drained of its replicas.
                       type: boolean
                     lag:
-                      description: Log entries that it lacks, as the leader sees it.
+                      description: Replication lag in log entries, as the leader sees it.
                       format: int64
                       nullable: true
                       type: integer
@@ -1256,7 +1258,7 @@ spec:
                       description: Leader, Voter, Learner or None.
                       type: string
                     version:
-                      description: Version of the program that it runs, or ran last.
+                      description: Version of the binary that it runs, or ran last.
                       nullable: true
                       type: string
                   required:
@@ -1270,7 +1272,7 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -1284,7 +1286,7 @@ spec:
                 nullable: true
                 type: string
               served:
-                description: What else members served with last.
+                description: The other pod settings that members last served with.
                 nullable: true
                 properties:
                   podTemplate:
@@ -1303,7 +1305,7 @@ spec:
                 - workloadHash
                 type: object
               trial:
-                description: The member that restarted first for the newest change.
+                description: "The canary: the member that restarted first for the newest change."
                 nullable: true
                 properties:
                   generation:

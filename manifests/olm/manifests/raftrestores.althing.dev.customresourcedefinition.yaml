@@ -51,7 +51,7 @@ spec:
                   object.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -68,7 +68,7 @@ spec:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               prefix:
-                description: Restores only keys that begin with this text.
+                description: Restores only keys with this prefix.
                 maxLength: 1024
                 minLength: 1
                 nullable: true
@@ -103,11 +103,11 @@ spec:
                     nullable: true
                     type: string
                   s3:
-                    description: A bucket of S3, or of anything that speaks its protocol.
+                    description: An S3 or S3-compatible bucket.
                     nullable: true
                     properties:
                       bucket:
-                        description: Its name.
+                        description: Name of the bucket.
                         maxLength: 63
                         minLength: 3
                         type: string
@@ -117,9 +117,9 @@ spec:
                             a folder
                           rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
                       caSecretName:
-                        description: |-
-                          The Secret whose entry `ca.crt` has the authorities to trust, in PEM, if the server's certificate is from a
-                          private one. They replace the public ones.
+                        description: >-
+                          The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                          server. It replaces the public CAs.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -136,7 +136,7 @@ spec:
                             without a user and a path
                           rule: self.matches('^https?://[^/@]+/?$')
                       folder:
-                        description: The folder in it; the whole bucket if not given.
+                        description: Key prefix in the bucket; the whole bucket if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -154,8 +154,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_SESSION_TOKEN if there is one. Without it,
-                          the cloud gives the rights to the cluster's ServiceAccount.
+                          The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -173,7 +173,7 @@ spec:
                         minLength: 1
                         type: string
                       folder:
-                        description: The folder in it; the whole volume if not given.
+                        description: Directory in the volume; its root if not given.
                         maxLength: 255
                         minLength: 1
                         nullable: true
@@ -192,10 +192,10 @@ spec:
                   rule: has(self.s3) != has(self.volume)
               test:
                 default: false
-                description: "Whether it is only to show that the backup can be restored: the keyspace is deleted afterwards."
+                description: "Makes this a restore test: the keyspace is deleted afterwards."
                 type: boolean
               time:
-                description: Restores the keys as they were at this time, such as 2026-01-31T12:00:00Z.
+                description: "Point-in-time recovery: restores the keys as they were at this time, such as 2026-01-31T12:00:00Z."
                 maxLength: 64
                 minLength: 1
                 nullable: true
@@ -284,12 +284,12 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endedAt:
-                description: When it was complete, or had failed.
+                description: When it completed or failed.
                 format: date-time
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer

@@ -40,16 +40,16 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One keyspace of a RaftCluster and how it is cut into shards.
+        description: One keyspace of a RaftCluster and how it is split into shards.
         properties:
           spec:
-            description: One keyspace of a cluster and how it is cut into shards.
+            description: One keyspace of a cluster and how it is split into shards.
             properties:
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:
                   name:
-                    description: Its name.
+                    description: Name of the RaftCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
@@ -80,11 +80,13 @@ spec:
                 - message: "spec.keyspace must be a DNS label of at most 40 characters such as default or audit-eu: small letters, digits and '-', beginning and ending with a letter or digit"
                   rule: size(self) <= 40 && self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
               limits:
-                description: What the keyspace's clients may take of the members; no limits if not given.
+                description: Rate limits and other limits for the keyspace's clients; none if not given.
                 nullable: true
                 properties:
                   bytesPerSecond:
-                    description: Bytes of requests and answers in a second, at each member, such as 20Mi.
+                    description: >-
+                      Rate limit in bytes of requests and responses per second, at each member, such
+                      as 20Mi.
                     maxLength: 32
                     minLength: 1
                     nullable: true
@@ -93,7 +95,7 @@ spec:
                     - message: spec.limits.bytesPerSecond must be a positive quantity such as 20Mi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
                   connections:
-                    description: Connections to spec.port at a time, at each member.
+                    description: Concurrent connections to spec.port, at each member.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -103,7 +105,7 @@ spec:
                     - message: spec.limits.connections must be from 1 to 1000000, such as 100
                       rule: self >= 1 && self <= 1000000
                   leases:
-                    description: Leases at a time, in the whole keyspace.
+                    description: Concurrent leases, in the whole keyspace.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -113,7 +115,7 @@ spec:
                     - message: spec.limits.leases must be from 1 to 1000000, such as 5000
                       rule: self >= 1 && self <= 1000000
                   requestsPerSecond:
-                    description: Requests in a second, at each member.
+                    description: Rate limit in requests per second, at each member.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -123,7 +125,7 @@ spec:
                     - message: spec.limits.requestsPerSecond must be from 1 to 1000000, such as 500
                       rule: self >= 1 && self <= 1000000
                   watches:
-                    description: Watches at a time, at each member.
+                    description: Concurrent watches, at each member.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -133,7 +135,7 @@ spec:
                     - message: spec.limits.watches must be from 1 to 1000000, such as 5000
                       rule: self >= 1 && self <= 1000000
                   weight:
-                    description: The keyspace's part where keyspaces take turns, 1 to 1000; 100 if not given.
+                    description: The keyspace's weight in fair queuing, 1 to 1000; 100 if not given.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
@@ -218,8 +220,8 @@ spec:
                   rule: "!(self in [2379, 2380, 2381])"
               quota:
                 description: |-
-                  The most that the keyspace's shards hold together, such as 8Gi. Writes beyond it are refused, as etcd does when out of
-                  space; deletes and compactions are not.
+                  Storage quota of all shards together, such as 8Gi. Beyond it, writes are refused as in etcd; deletes and
+                  compactions are not.
                 maxLength: 32
                 minLength: 1
                 nullable: true
@@ -228,11 +230,13 @@ spec:
                 - message: spec.quota must be a positive quantity such as 8Gi
                   rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
               reads:
-                description: "How every shard answers linearizable reads. Not given: as it was asked through the admin API, else by ReadIndex."
+                description: "How shards serve linearizable reads. Not given: as set through the admin API, else by ReadIndex."
                 nullable: true
                 properties:
                   leaseMillis:
-                    description: "Length of a lease in milliseconds: for so long a responder that dies may stop writes. 1000 if not given."
+                    description: |-
+                      Length of a read lease in milliseconds: a responder that fails can block writes for this long. 1000 if not
+                      given.
                     format: int32
                     maximum: 60000.0
                     minimum: 100.0
@@ -250,13 +254,13 @@ spec:
                     - RosterLease
                     type: string
                   responders:
-                    description: Which replicas answer by themselves.
+                    description: Which replicas serve reads locally.
                     enum:
                     - All
                     nullable: true
                     type: string
                   revisions:
-                    description: What the revision beside an answer tells.
+                    description: What the revision in a response header guarantees.
                     enum:
                     - Current
                     - OfKeys
@@ -304,17 +308,17 @@ spec:
                 - message: spec.shards must be from 1 to 1024
                   rule: self >= 1 && self <= 1024
               tls:
-                description: Whose certificates open spec.port; those of the cluster's clients if not given.
+                description: Client authentication (mTLS) on spec.port; by the cluster's CA if not given.
                 nullable: true
                 properties:
                   clientCA:
                     description: |-
-                      Authorities of the keyspace's own clients. Their certificates open spec.port and nothing else. Of the cluster's
-                      certificates, only those for this keyspace still do.
+                      The CA of the keyspace's own clients. Its certificates are accepted on spec.port only. Of the cluster's
+                      certificates, that port then accepts only those for this keyspace.
                     nullable: true
                     properties:
                       secretName:
-                        description: The Secret that has their certificates in ca.crt; it needs no keys.
+                        description: The Secret with the CA bundle in ca.crt; it needs no private key.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -345,7 +349,7 @@ spec:
             nullable: true
             properties:
               bytes:
-                description: Bytes of all shards together, coarsely.
+                description: Bytes of all shards together, approximately.
                 format: int64
                 nullable: true
                 type: integer
@@ -413,7 +417,7 @@ spec:
                 nullable: true
                 type: string
               observedGeneration:
-                description: The generation of the spec that the rest of the status is about.
+                description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
@@ -432,7 +436,7 @@ spec:
                       type: string
                     phase:
                       default: ""
-                      description: How far it is.
+                      description: Its current phase.
                       type: string
                     reason:
                       default: ""
@@ -456,7 +460,7 @@ spec:
                 - id
                 x-kubernetes-list-type: map
               retainedBytes:
-                description: Bytes of history that clients have compacted, coarsely.
+                description: Bytes of history that clients have compacted, approximately.
                 format: int64
                 nullable: true
                 type: integer
@@ -471,19 +475,19 @@ spec:
                   description: One shard.
                   properties:
                     bytes:
-                      description: Bytes that it holds, coarsely.
+                      description: Bytes that it holds, approximately.
                       format: int64
                       nullable: true
                       type: integer
                     hibernating:
-                      description: Whether it sleeps for want of work.
+                      description: Whether it is idle and hibernates.
                       type: boolean
                     id:
                       description: Raft group.
                       format: int64
                       type: integer
                     lag:
-                      description: Log entries that its slowest voter lacks, coarsely.
+                      description: Approximate replication lag of its slowest voter, in log entries.
                       format: int64
                       nullable: true
                       type: integer
