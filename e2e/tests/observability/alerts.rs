@@ -85,6 +85,88 @@ fn every_alert_leads_to_a_dashboard_and_a_panel_there_to_its_runbook() {
 }
 
 #[test]
+fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
+    let alerts: BTreeSet<String> = monitoring().alerts.into_iter().map(|alert| alert.name).collect();
+    let pages = fs::read_dir(checkout().join("docs/runbooks"))
+        .unwrap()
+        .map(|page| page.unwrap().path());
+    let pages: BTreeSet<String> = pages
+        .map(|page| {
+            let name = page.file_stem().unwrap().to_str().unwrap().to_owned();
+            assert!(
+                fs::read_to_string(&page).unwrap().starts_with(&format!("# {name}\n")),
+                "{name}.md has another title"
+            );
+            name
+        })
+        .collect();
+    assert_eq!(alerts, pages);
+}
+
+#[test]
+fn every_runbook_links_to_pages_and_headings_that_exist() {
+    let folder = checkout().join("docs/runbooks");
+    for page in fs::read_dir(&folder).unwrap().map(|page| page.unwrap().path()) {
+        let text = fs::read_to_string(&page).unwrap();
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.starts_with("https://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() {
+                page.clone()
+            } else {
+                folder.join(file)
+            };
+            assert!(target.exists(), "{} links to {link}", page.display());
+            assert!(
+                anchor.is_empty() || anchors(&fs::read_to_string(&target).unwrap()).contains(anchor),
+                "{} links to {link}, and no heading there has this name",
+                page.display()
+            );
+        }
+    }
+}
+
+/// The anchors that GitHub gives to the headings of a page.
+fn anchors(markdown: &str) -> BTreeSet<String> {
+    let headings = markdown.lines().filter(|line| line.starts_with('#'));
+    let name = |line: &str| {
+        let kept = line.trim_start_matches('#').trim().to_lowercase();
+        let kept = kept
+            .chars()
+            .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+        kept.map(|c| if c == ' ' { '-' } else { c }).collect()
+    };
+    headings.map(name).collect()
+}
+
+#[test]
+fn every_alert_is_tested_to_fire() {
+    let tests: Value = serde_saphyr::from_str(&read("charts/althing/rules/althing_test.yaml")).unwrap();
+    let cases = tests["tests"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .flat_map(|test| test["alert_rule_test"].as_array().unwrap());
+    let fires = cases.filter(|case| !case["exp_alerts"].as_array().unwrap().is_empty());
+    let tested: BTreeSet<&str> = fires.map(|case| case["alertname"].as_str().unwrap()).collect();
+    let monitoring = monitoring();
+    let alerts: BTreeSet<&str> = monitoring.alerts.iter().map(|alert| alert.name.as_str()).collect();
+    assert_eq!(tested, alerts);
+}
+
+#[test]
+fn every_alert_is_tested_to_stay_silent_in_an_hour_of_normal_work() {
+    let tests: Value = serde_saphyr::from_str(&read("charts/althing/rules/althing_test.yaml")).unwrap();
+    let mut tests = tests["tests"].as_array().unwrap().iter();
+    let hour = tests.find(|test| test["name"].as_str().unwrap().starts_with("an hour of normal work"));
+    let cases = hour.unwrap()["alert_rule_test"].as_array().unwrap();
+    let silent: BTreeSet<&str> = cases.iter().map(|case| case["alertname"].as_str().unwrap()).collect();
+    let monitoring = monitoring();
+    let alerts: BTreeSet<&str> = monitoring.alerts.iter().map(|alert| alert.name.as_str()).collect();
+    assert_eq!(silent, alerts);
+}
+
+#[test]
 #[ignore = "needs Prometheus: cargo xtask setup"]
 fn promtool_accepts_the_rules_and_their_tests() {
     let promtool = PROMETHEUS.path("promtool").unwrap();
