@@ -1,7 +1,7 @@
 //! Coverage marks: rare branches report when they are taken, so that the simulator can name those that its runs never
 //! reached. A search proves nothing about code that it does not run.
 //!
-//! Without the feature `mutants`, which only `althing-sim` enables, [`Mark::hit`] does nothing.
+//! Without the feature `mutants`, which only tests and `althing-sim` enable, [`Mark::hit`] does nothing.
 
 macro_rules! marks {
     ($($(#[$doc:meta])* $name:ident,)*) => {

@@ -2,8 +2,8 @@
 //! layer. The simulator breaks one at a time and must notice: a search that finds nothing proves something only if it
 //! finds the bugs that are there.
 //!
-//! Without the feature `mutants`, which only `althing-sim` enables, [`Mutant::active`] is a constant and none of this
-//! is in the program.
+//! Without the feature `mutants`, which only tests and `althing-sim` enable, [`Mutant::active`] is a constant and none
+//! of this is in the program.
 
 macro_rules! mutants {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -49,6 +49,8 @@ mutants! {
     CutTailOnEveryAppend,
     /// A leader whose disk does not answer goes on leading.
     LeadWithoutDisk,
+    /// A leader with a stalled disk does not count a voter that campaigns as working, and so does not hand over.
+    StallIgnoresCandidates,
     /// A member whose disk does not answer campaigns, and grants pre-votes.
     PromiseWithoutDisk,
     /// A leader whose state machine stalls goes on leading.
@@ -86,6 +88,8 @@ mutants! {
     SnapshotWithoutMembers,
     /// A snapshot replaces a log that has more entries (pitfall P13).
     SnapshotOverLongerLog,
+    /// An acknowledgement from before a snapshot makes the leader send another snapshot.
+    SnapshotOnStaleAck,
     /// A heartbeat carries a commit index beyond what the follower has (pitfall P29).
     HeartbeatBeyondMatch,
     /// A restart trusts the stored commit index although more is applied (pitfall P16).
@@ -138,6 +142,8 @@ mutants! {
     AnswerOfAnotherBoot,
     /// A request that a lost leader may have replicated is reported as certainly refused.
     LostMeansRefused,
+    /// A committed request can still time out, and then gets a second response from the state machine.
+    TimeoutAfterCommit,
     /// The log is compacted beyond what the state machine has made durable (pitfall P14).
     CompactUndurable,
     /// The log is compacted although a member still needs the entries.
@@ -216,6 +222,12 @@ mutants! {
     AttachUnknownLease,
     /// A lease that an earlier lessor found expired is revoked, although the present one gave it more time.
     ExpireForAnother,
+    /// A lease is reported as missing because a shard that did not know it was merged into its home.
+    LeaseLostInMerge,
+    /// A read that restarted at a newer revision accepts a late response to its earlier attempt.
+    ReadAcceptsEarlierAttempt,
+    /// The shard map learns that a shard has moved for a merge only after the shard's transactions have ended.
+    MergeHidesMove,
     /// A request that waits for certain transactions to end also waits for later ones.
     WaitForLaterLocks,
     /// Of several requests that wait for a lock, the latest one gets it first.

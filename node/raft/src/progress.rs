@@ -223,7 +223,8 @@ impl Progress {
         match &mut self.flow {
             // This answer may be older than the snapshot, which the follower may still be installing. Going back to
             // `matched` would make another snapshot necessary.
-            Flow::Probe { .. } if self.matched < self.covered && self.covered < self.next => {}
+            Flow::Probe { .. }
+                if self.matched < self.covered && self.covered < self.next && !Mutant::SnapshotOnStaleAck.active() => {}
             Flow::Probe { .. } => {
                 self.next = self.matched.next();
                 self.replicate();
@@ -350,5 +351,10 @@ mod tests {
         progress.accepted(Index(1), Index::ZERO);
         assert_eq!(progress.room(3, 100), 100);
         assert_eq!(progress.room(3, 0), 1, "the first one always may");
+    }
+
+    #[test]
+    fn broken_rules_are_noticed() {
+        assert!(Mutant::SnapshotOnStaleAck.fails(words_from_before_a_snapshot_ask_for_no_second_one));
     }
 }

@@ -125,7 +125,7 @@ impl Raft {
     fn stands(&self, progress: &Progress) -> bool {
         let patience = self.config.election_timeout * CANDIDATE_PATIENCE;
         let stood = progress.stood_at.filter(|at| *at >= progress.last_heard);
-        stood.is_some_and(|at| self.now.since(at) < patience)
+        stood.is_some_and(|at| self.now.since(at) < patience) && !Mutant::StallIgnoresCandidates.active()
     }
 
     /// Whether a member answers, and its disk does too.

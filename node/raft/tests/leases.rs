@@ -690,7 +690,6 @@ fn lease_traffic_is_a_question_and_an_answer_for_each_pair_and_heartbeat() {
     assert!(count <= 2 * 5 * 4 * (beats + 1), "{count}");
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_that_seeds_rarely_show_are_noticed() {
     use althing_raft::mutant::Mutant;

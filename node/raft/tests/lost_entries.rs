@@ -124,7 +124,6 @@ fn a_voter_that_restarts_before_it_hears_of_its_loss_is_told_again() {
     assert_eq!(net.lost, [(id(1), expected), (lost, expected)]);
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_is_noticed() {
     use althing_raft::mutant::Mutant;

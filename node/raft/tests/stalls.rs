@@ -299,7 +299,6 @@ fn a_member_whose_state_machine_stands_still_votes_and_leads_if_no_other_member_
     assert_eq!(net.raft(leader.0).view().soft.term, term, "and it goes on leading");
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_that_seeds_rarely_show_are_noticed() {
     use althing_raft::mutant::Mutant;
@@ -311,5 +310,9 @@ fn broken_rules_that_seeds_rarely_show_are_noticed() {
     assert!(Mutant::LeadWithoutDisk.fails(a_leader_whose_disk_does_not_answer_hands_over_after_an_election_timeout));
     assert!(
         Mutant::PromiseWithoutDisk.fails(a_member_whose_disk_does_not_answer_neither_campaigns_nor_grants_a_pre_vote)
+    );
+    assert!(
+        Mutant::StallIgnoresCandidates
+            .fails(a_leader_whose_disk_does_not_answer_hands_over_also_if_a_voter_does_not_hear_it)
     );
 }

@@ -2,6 +2,7 @@
 
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::RequestId;
+use althing_raft::mutant::Mutant;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How far a request has come. It decides what a client hears if the request ends early.
@@ -93,7 +94,7 @@ impl Requests {
             return false;
         };
         pending.stage = stage;
-        if stage == Stage::Committed {
+        if stage == Stage::Committed && !Mutant::TimeoutAfterCommit.active() {
             self.deadlines.remove(&(pending.deadline, request));
         }
         true

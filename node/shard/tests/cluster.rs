@@ -585,11 +585,12 @@ fn a_member_without_a_leader_answers_signs_of_life_of_nodes_that_it_knows_nothin
     assert_eq!(answers(&mut cluster, HEARTBEAT), 1);
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_that_seeds_rarely_show_is_noticed() {
     use althing_raft::mutant::Mutant;
     assert!(
         Mutant::CutBehindTransfer.fails(a_member_that_was_away_briefly_gets_what_left_memory_from_the_leaders_disk)
     );
+    assert!(Mutant::TimeoutAfterCommit.fails(a_committed_request_is_answered_by_the_state_machine_alone_however_late));
+    assert!(Mutant::AnswerOfAnotherBoot.fails(an_entry_of_an_earlier_boot_answers_no_request));
 }

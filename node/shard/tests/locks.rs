@@ -198,3 +198,9 @@ fn a_request_queues_after_its_first_lock_and_leaves_before_its_client_does() {
         Next::Refuse
     );
 }
+
+#[test]
+fn broken_rules_are_noticed() {
+    use althing_raft::mutant::Mutant;
+    assert!(Mutant::LatestTakesTheLock.fails(requests_for_the_same_keys_go_in_the_order_in_which_they_came));
+}

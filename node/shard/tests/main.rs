@@ -12,6 +12,7 @@ mod resolve;
 mod revision_allocation;
 mod route;
 mod scheduler;
+mod search;
 mod support;
 mod tenancy;
 mod transactions;

@@ -609,9 +609,13 @@ fn a_leader_that_falls_uses_no_stamp_and_its_own_commands_go_to_the_next_one() {
     assert!(cluster.nodes.values().all(|node| node.revisions == expected));
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_that_seeds_rarely_show_is_noticed() {
     use althing_raft::mutant::Mutant;
     assert!(Mutant::EarlierTicketServes.fails(a_command_takes_no_revision_that_was_asked_for_before_it_came));
+    assert!(
+        Mutant::StampsOutliveLeadership
+            .fails(a_leader_that_falls_uses_no_stamp_and_its_own_commands_go_to_the_next_one)
+    );
+    assert!(Mutant::ResolveForgetsTickets.fails(a_resolve_waits_for_tickets_under_way_and_for_no_later_one));
 }

@@ -640,3 +640,9 @@ fn a_revoked_lease_is_gone_on_all_shards_with_its_keys_at_one_revision() {
     let (_, left) = keyspace.read(Request::Range(&all), revision).unwrap();
     assert_eq!(left, OpResult::Range(Default::default()));
 }
+
+#[test]
+fn broken_rules_are_noticed() {
+    use althing_raft::mutant::Mutant;
+    assert!(Mutant::ReadAcceptsEarlierAttempt.fails(a_late_answer_as_of_an_earlier_revision_is_not_taken));
+}

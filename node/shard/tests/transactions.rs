@@ -104,7 +104,6 @@ fn a_member_that_frees_locks_asks_what_was_decided() {
     assert_eq!(out, [finish]);
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_that_seeds_rarely_show_are_noticed() {
     use althing_raft::mutant::Mutant;

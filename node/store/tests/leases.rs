@@ -477,7 +477,6 @@ proptest! {
     }
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_that_seeds_rarely_show_is_noticed() {
     use althing_raft::mutant::Mutant;

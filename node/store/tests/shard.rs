@@ -276,10 +276,10 @@ fn tags_tell_what_takes_a_stamp_and_what_ends_a_batch() {
     assert!(!codec::needs_stamp(&Bytes::new()) && !codec::ends_batch(&Bytes::from_static(b"\x01")));
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn a_broken_rule_that_seeds_rarely_show_is_noticed() {
     use althing_raft::mutant::Mutant;
     let test = a_sequenced_shard_compacts_up_to_the_revision_before_the_compactions_own_and_never_beyond;
     assert!(Mutant::FutureCompacted.fails(test));
+    assert!(Mutant::SealedTakesCommands.fails(a_sealed_shard_refuses_every_client_until_its_operation_unseals_it));
 }

@@ -550,7 +550,6 @@ fn the_index_keeps_a_row_that_a_late_one_makes_old_in_the_middle_of_a_sweep() {
     }
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_that_seeds_rarely_show_are_noticed() {
     use althing_raft::mutant::Mutant;

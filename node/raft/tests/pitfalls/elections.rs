@@ -224,7 +224,6 @@ fn p23_a_transfer_to_a_silent_member_is_given_up_after_an_election_timeout() {
     assert_eq!(net.commands(3), ["a", "b"]);
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_are_noticed() {
     use althing_raft::mutant::Mutant;

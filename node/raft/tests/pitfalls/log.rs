@@ -416,7 +416,6 @@ fn a_follower_whose_reads_wait_for_a_commit_hears_of_it_at_once() {
     );
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_are_noticed() {
     use althing_raft::mutant::Mutant;

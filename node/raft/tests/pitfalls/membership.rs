@@ -342,7 +342,6 @@ fn p9_a_promoted_member_that_does_not_know_and_has_the_longer_log_hears_of_its_v
     assert_eq!(net.commands(1), ["only at the promoted member"]);
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_that_seeds_rarely_show_are_noticed() {
     use althing_raft::mutant::Mutant;

@@ -385,7 +385,6 @@ fn a_request_confirms_a_leader_only_if_both_are_a_majority_of_each_half_of_a_joi
     }
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_are_noticed() {
     use althing_raft::mutant::Mutant;

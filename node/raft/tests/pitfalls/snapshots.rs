@@ -188,7 +188,6 @@ fn p15_a_state_machine_ahead_of_its_log_resets_the_log() {
     }
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn broken_rules_are_noticed() {
     use althing_raft::mutant::Mutant;

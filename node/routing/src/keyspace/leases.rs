@@ -8,6 +8,7 @@ use crate::platform::Platform;
 use crate::queue::within;
 use crate::retry::RetryState;
 use althing_raft::ids::GroupId;
+use althing_raft::mutant::Mutant;
 use althing_raft::roster::Footprint;
 use althing_shard::lessor::{TTL_MAX, TTL_MIN};
 use althing_shard::map::RouteTable;
@@ -230,7 +231,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         // Only the home knows which leases exist. The shard that refused the command may have become part of it before
         // the lease was attached there.
         let needed = leases_elsewhere(asked, command);
-        let moved = !attached && !needed.is_subset(tried);
+        let moved = !attached && !needed.is_subset(tried) && !Mutant::LeaseLostInMerge.active();
         if moved {
             self.again(OpError::WrongShard.into(), retry).await?;
         }

@@ -21,6 +21,7 @@ use crate::watch::Feeds;
 use althing_raft::entry::{ConfigState, SnapshotMeta};
 use althing_raft::ids::{GroupId, LogPosition, MemberId, Now, Term};
 use althing_raft::io::{Role, SoftState, Start};
+use althing_raft::mutant::Mutant;
 use althing_raft::roster::Footprint;
 use althing_shard::map::{KeyspaceId, MemberRecord, ShardRecord};
 use althing_shard::meta::{Counters, KeyspaceSpec, MetaChange, MetaState};
@@ -498,4 +499,12 @@ fn a_command_that_the_log_cannot_hold_is_never_proposed() {
     let keyspace = KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer);
     assert_eq!(block_on(keyspace.execute(put)).err(), Some(KeyspaceError::TooLarge));
     assert_eq!(member.proposed(), 0);
+}
+
+#[test]
+fn broken_rules_are_noticed() {
+    assert!(
+        Mutant::LeaseLostInMerge
+            .fails(a_lease_is_not_gone_because_a_shard_did_not_know_it_that_is_part_of_the_home_now)
+    );
 }

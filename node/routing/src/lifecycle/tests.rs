@@ -298,3 +298,11 @@ fn a_shard_that_was_split_off_starts_once_its_state_is_durable() {
     block_on(split_off(&member, PARENT, GROUP)).unwrap();
     assert_eq!(member.take_steps(), ["the state is cleared"], "it was here before");
 }
+
+#[test]
+fn broken_rules_are_noticed() {
+    assert!(Mutant::CloseBeforeDurable.fails(a_replica_that_is_closed_and_opened_again_keeps_its_term_and_vote));
+    assert!(Mutant::ForgetVoteOfRetired.fails(a_replica_that_is_closed_and_opened_again_keeps_its_term_and_vote));
+    assert!(Mutant::CloseWithoutGuard.fails(a_replica_that_has_changed_since_is_not_closed));
+    assert!(Mutant::ChildBeforeDurable.fails(a_shard_that_was_split_off_starts_once_its_state_is_durable));
+}

@@ -248,7 +248,8 @@ impl<'a> PlanBuilder<'a> {
         }
         let left = self.align(merge.left, &target, Subject::Operation(merge.id));
         let right = self.align(merge.right, &target, Subject::Operation(merge.id));
-        if right == Aligned::Yes && merge.right_record.replicas != merge.left_record.replicas {
+        let hidden = Mutant::MergeHidesMove.active() && right == Aligned::Yes && !self.drained_for_merge(merge);
+        if right == Aligned::Yes && merge.right_record.replicas != merge.left_record.replicas && !hidden {
             // The map needs this at once, because requests for the right shard follow it. Among them are those that end
             // the transactions that the merge waits for below.
             let record = ShardRecord {

@@ -3,6 +3,7 @@
 use crate::route::{Mismatch, Parts};
 use crate::txn::Failure;
 use althing_raft::ids::GroupId;
+use althing_raft::mutant::Mutant;
 use althing_store::compare_holds;
 use althing_store::ops::{
     Compare, CompareTarget, KeyRange, KeyValue, Op, OpError, OpResult, Range, RangeResult, Revision, Txn, TxnId,
@@ -134,7 +135,7 @@ impl SnapshotRead {
                 }
             }
             ReadInput::Answered { group, attempt, answer } => {
-                if attempt == self.restarts {
+                if attempt == self.restarts || Mutant::ReadAcceptsEarlierAttempt.active() {
                     self.answered(group, answer, out);
                 }
             }

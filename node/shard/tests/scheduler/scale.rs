@@ -1,5 +1,6 @@
-//! A thousand members with ten thousand shards: how long a plan takes, how many replicas move, and that balancing ends.
+//! Up to 1,000 members with 10,000 shards: how long a plan takes, how many replicas move, and that balancing ends.
 
+use crate::search::amount;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now, Term};
 use althing_raft::io::Role;
@@ -14,8 +15,6 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-const MEMBERS: u64 = 1_000;
-const SHARDS: u64 = 10_000;
 const REPLICAS: u64 = 3;
 const ZONES: u64 = 10;
 /// Wide limits: what converges with them also converges with narrow ones, later.
@@ -25,6 +24,14 @@ const LIMITS: Limits = Limits {
     closes: 10_000,
     ..Limits::PRODUCTION
 };
+
+fn member_count() -> u64 {
+    amount(200, 1_000)
+}
+
+fn shard_count() -> u64 {
+    10 * member_count()
+}
 
 /// A cluster whose members perform every action at once.
 struct Cluster {
@@ -61,11 +68,12 @@ impl Cluster {
     /// Places every shard by rendezvous hashing with zones, one after another.
     fn new() -> (Self, Duration) {
         let mut state = MetaState::default();
-        let members: BTreeMap<MemberId, MemberRecord> = (1..=MEMBERS).map(|id| (MemberId(id), record(id))).collect();
+        let members: BTreeMap<MemberId, MemberRecord> =
+            (1..=member_count()).map(|id| (MemberId(id), record(id))).collect();
         let change = state.initial_map(&members).unwrap();
         state.apply(&change);
         let keyspace: &mut KeyspaceRecord = state.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap();
-        keyspace.shards = u32::try_from(SHARDS).unwrap();
+        keyspace.shards = u32::try_from(shard_count()).unwrap();
         keyspace.replicas = Some(u32::try_from(REPLICAS).unwrap());
         keyspace.source = RevisionSource::Sequenced;
         state.shards.clear();
@@ -78,14 +86,14 @@ impl Cluster {
                 placement.shift(&nowhere, &placed);
                 (GroupId(id), placed)
             };
-            (1..=SHARDS).map(place).collect::<BTreeMap<_, _>>()
+            (1..=shard_count()).map(place).collect::<BTreeMap<_, _>>()
         });
         for (group, replicas) in &placed {
             let shard = ShardRecord {
                 keyspace: KeyspaceId::DEFAULT,
                 span: Span {
                     start: if group.0 == 1 { Bytes::new() } else { boundary(group.0) },
-                    end: (group.0 < SHARDS).then(|| boundary(group.0 + 1)),
+                    end: (group.0 < shard_count()).then(|| boundary(group.0 + 1)),
                 },
                 epoch: 1,
                 replicas: replicas.iter().copied().collect(),
@@ -94,7 +102,7 @@ impl Cluster {
             };
             state.shards.insert(*group, shard);
         }
-        state.counters.next_group = SHARDS + 1;
+        state.counters.next_group = shard_count() + 1;
         let mut cluster = Self {
             state,
             seen: Observed::default(),
@@ -104,7 +112,7 @@ impl Cluster {
             copies: 0,
         };
         cluster.seen.since = cluster.now;
-        for id in 1..=MEMBERS {
+        for id in 1..=member_count() {
             cluster.join(id);
         }
         for (group, shard) in cluster.state.shards.clone() {
@@ -304,11 +312,13 @@ impl Cluster {
 }
 
 #[test]
-fn a_thousand_members_with_ten_thousand_shards_converge_and_move_the_least() {
+fn many_members_with_thousands_of_shards_converge_and_move_the_least() {
     let (mut cluster, time) = Cluster::new();
     let (fewest, most) = cluster.loads();
     println!(
-        "placing {SHARDS} shards of {REPLICAS} replicas on {MEMBERS} members from scratch: {time:?}, loads {fewest} to {most}"
+        "placing {} shards of {REPLICAS} replicas on {} members from scratch: {time:?}, loads {fewest} to {most}",
+        shard_count(),
+        member_count()
     );
     assert!(most - fewest <= 2, "{fewest} to {most}");
     let rounds = cluster.settle();
@@ -316,9 +326,9 @@ fn a_thousand_members_with_ten_thousand_shards_converge_and_move_the_least() {
     cluster.check();
 
     // A new member gets its share from the others, and nothing else moves.
-    cluster.join(MEMBERS + 1);
+    cluster.join(member_count() + 1);
     let rounds = cluster.settle();
-    let share = usize::try_from(SHARDS * REPLICAS / (MEMBERS + 1)).unwrap();
+    let share = usize::try_from(shard_count() * REPLICAS / (member_count() + 1)).unwrap();
     let moved = cluster.copies;
     cluster.tell("one member more", rounds, share);
     cluster.check();
@@ -345,7 +355,7 @@ fn a_thousand_members_with_ten_thousand_shards_converge_and_move_the_least() {
     );
 
     // A member dies: the same, after a while.
-    let victim = MemberId(500);
+    let victim = MemberId(member_count() / 2);
     let held = cluster.state.placed_on(victim).len();
     cluster.now = cluster.now.after(LIMITS.replace_after * 2);
     for (id, view) in &mut cluster.seen.members {

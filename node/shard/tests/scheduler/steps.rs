@@ -595,3 +595,9 @@ fn all_shards_retain_the_history_that_the_map_notes_and_hardly_any_without_room(
     world.check_rest();
     assert_eq!(world.groups[&GroupId::FIRST_SHARD].now().retained, None);
 }
+
+#[test]
+fn broken_rules_are_noticed() {
+    use althing_raft::mutant::Mutant;
+    assert!(Mutant::MergeHidesMove.fails(a_shard_that_waits_for_its_merge_is_where_the_map_says));
+}

@@ -1,6 +1,7 @@
 //! Longer histories of a simulated cluster.
 
 use super::world::{Faults, Mutant, World};
+use crate::search::amount;
 use althing_raft::ids::MemberId;
 use althing_shard::map::MemberState;
 use althing_shard::meta::KeyspaceSpec;
@@ -234,13 +235,14 @@ const ENDS_MIN: u64 = 5;
 #[test]
 fn whatever_goes_wrong_nothing_is_lost_and_the_world_comes_to_rest() {
     let mut ended: BTreeMap<&str, u64> = BTreeMap::new();
-    for seed in 0..WORLDS {
+    let (worlds, ends_min) = (amount(WORLDS / 4, WORLDS), amount(1, ENDS_MIN));
+    for seed in 0..worlds {
         let world = ordeal(seed, HARSH, None);
         for (kind, count) in world.ended {
             *ended.entry(kind).or_default() += count;
         }
     }
-    println!("operations of {WORLDS} worlds: {ended:?}");
+    println!("operations of {worlds} worlds: {ended:?}");
     let kinds = [
         "create",
         "sequence",
@@ -255,7 +257,7 @@ fn whatever_goes_wrong_nothing_is_lost_and_the_world_comes_to_rest() {
     ];
     for kind in kinds {
         assert!(
-            ended.get(kind).is_some_and(|count| *count >= ENDS_MIN),
+            ended.get(kind).is_some_and(|count| *count >= ends_min),
             "too few ends by {kind}: {ended:?}"
         );
     }
@@ -285,14 +287,16 @@ fn the_world_notices_what_breaks_the_contracts_of_actions() {
     assert_eq!(survivors, vec![], "no invariant noticed these");
 }
 
-#[cfg(feature = "mutants")]
+#[test]
+fn replicas_that_lag_behind_splits_and_merges_catch_up() {
+    for seed in 0..amount(5, 20) {
+        println!("seed {seed}");
+        let _ = ordeal(seed, LAGGING, None);
+    }
+}
+
 #[test]
 fn no_shard_takes_another_over_before_every_replica_has_all_of_it() {
     use althing_raft::mutant::Mutant;
-    fn lagging() {
-        for seed in 0..WORLDS {
-            let _ = ordeal(seed, LAGGING, None);
-        }
-    }
-    assert!(Mutant::AbsorbUnconfirmed.fails(lagging));
+    assert!(Mutant::AbsorbUnconfirmed.fails(replicas_that_lag_behind_splits_and_merges_catch_up));
 }

@@ -515,7 +515,8 @@ impl World {
                     let old = holder.groups.insert(child, Replica::at(incarnation, 1));
                     assert!(
                         old.is_none(),
-                        "member {member} has a replica of {child} before it comes to the split that makes it"
+                        "member {member} has a replica of {child} before it comes to the split of {id} that makes it: {:?}",
+                        self.meta.shards
                     );
                     holder.had.insert(child);
                 }
