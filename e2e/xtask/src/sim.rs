@@ -1,6 +1,6 @@
 //! `cargo xtask sim`: runs the simulator in release mode. It is a separate program, so that xtask builds quickly.
 
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use althing_harness::{Error, Result, command, paths};
 use clap::Args;
@@ -32,9 +32,23 @@ pub(crate) struct Arguments {
     /// Continue after a failing seed.
     #[arg(long)]
     keep_going: bool,
+    /// Replace the stale seeds and cases in node/sim/regressions instead, trying up to --seeds seeds for each.
+    #[arg(long, conflicts_with_all = ["profile", "seed", "base", "seconds", "mutant", "mutants", "keep_going"])]
+    record: bool,
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode> {
+/// Records in the build profile of the tests, because a debug assertion may be what kills a mutant.
+fn record_command(seeds: u64) -> Command {
+    let mut command = command::cargo();
+    command
+        .args(["test", "--locked", "--package", "althing-sim", "--test", "all", "--"])
+        .args(["--ignored", "--nocapture", "--exact", "regressions::helper_record"])
+        .env("ALTHING_RECORD_SEEDS", seeds.to_string())
+        .current_dir(paths::checkout());
+    command
+}
+
+fn search_command(arguments: &Arguments) -> Command {
     let mut command = command::cargo();
     command
         .args([
@@ -65,6 +79,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode> {
             command.arg(name);
         }
     }
+    command
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode> {
+    let mut command = if arguments.record {
+        record_command(arguments.seeds)
+    } else {
+        search_command(arguments)
+    };
     let status = command.status().map_err(Error::io("start", "cargo"))?;
     Ok(if status.success() {
         ExitCode::SUCCESS

@@ -1,5 +1,6 @@
 //! Many groups on three nodes: they are quiet while idle, and recover soon when a node fails.
 
+use crate::search::amount;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::RequestId;
 use althing_sim::Mutant;
@@ -39,10 +40,10 @@ fn write_some(cluster: &mut Cluster, rng: &mut Rng, groups: u64, count: u64, val
 }
 
 #[test]
-fn ten_thousand_groups_sleep_and_wake_as_they_are_wanted_and_survive_a_node() {
-    const GROUPS: u64 = 10_000;
+fn thousands_of_groups_sleep_and_wake_as_they_are_wanted_and_survive_a_node() {
+    let groups = amount(2_000, 10_000);
     let mut rng = Rng::split(7, "herd", 0);
-    let mut cluster = Cluster::new(3, GROUPS);
+    let mut cluster = Cluster::new(3, groups);
     let within = |cluster: &mut Cluster, what, limit, holds: fn(&Cluster) -> bool| {
         let took = cluster
             .until(what, limit, holds)
@@ -72,12 +73,12 @@ fn ten_thousand_groups_sleep_and_wake_as_they_are_wanted_and_survive_a_node() {
         "three nodes, two neighbours each, ten heartbeats a second"
     );
 
-    let written = write_some(&mut cluster, &mut rng, GROUPS, 100, 1);
+    let written = write_some(&mut cluster, &mut rng, groups, 100, 1);
     println!("{written} groups written to: {}", cluster.take_sent());
     for (member, asleep) in cluster.asleep() {
         assert_eq!(
             asleep as u64,
-            GROUPS - written as u64,
+            groups - written as u64,
             "{member} wakes only the groups that are written to"
         );
     }
@@ -111,7 +112,7 @@ fn ten_thousand_groups_sleep_and_wake_as_they_are_wanted_and_survive_a_node() {
         "the leader of {lost} groups dies: new leaders after {half} ms (half), {most} (90 %), {nearly} (99 %), {all} (all)"
     );
     println!("meanwhile {}", cluster.take_sent());
-    write_some(&mut cluster, &mut rng, GROUPS, 100, 2);
+    write_some(&mut cluster, &mut rng, groups, 100, 2);
     cluster.take_sent();
     cluster.run(Duration::from_secs(1));
     println!("awake, a node is down: {} in 1 s", cluster.take_sent());
@@ -140,7 +141,7 @@ fn ten_thousand_groups_sleep_and_wake_as_they_are_wanted_and_survive_a_node() {
         HIBERNATE_AFTER * 5,
         Cluster::all_asleep,
     );
-    write_some(&mut cluster, &mut rng, GROUPS, 100, 3);
+    write_some(&mut cluster, &mut rng, groups, 100, 3);
     assert!(cluster.violations().is_empty(), "{:?}", cluster.violations());
 }
 

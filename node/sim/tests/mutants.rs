@@ -1,189 +1,217 @@
-//! Proves that the simulator finds bugs: it breaks every rule, and each broken rule must be noticed.
+//! Proves that the checks find bugs: `regressions/mutants.txt` says what kills each mutant.
 
+use crate::kept_cases::has_kept_case;
+use crate::regressions::{RECORD_HINT, files, read, read_table, write_table};
+use crate::search::{BASE, number, seeds};
 use althing_sim::many_groups::failing_scenes;
-use althing_sim::rng::mix;
-use althing_sim::{Mutant, Profile, Run, repeat, run, shrink};
+use althing_sim::{Case, Mutant, Profile, Report, Run, repeat, run, shrink};
+use std::fmt;
+use std::path::{Path, PathBuf};
 
-/// The seeds are derived from it.
-const BASE: u64 = 0x0a17_4149;
-/// Seeds within which every rule must be noticed that no test breaks by name: most take fewer than ten, and those that
-/// need several faults at once take some hundreds.
-const SEEDS: u64 = 2_000;
+const TABLE: &str = "mutants.txt";
+/// Enough for every node of a hibernation scene to lead several groups.
+const SCENE_GROUPS: u64 = 12;
 
-/// Rules that other tests break by name, with the tests. These cause the necessary faults directly; a search would need
-/// hundreds or thousands of seeds, or find none.
-const BY_NAME: [(&str, &str); 24] = [
-    ("lead-without-disk", "althing-raft, stalls"),
-    ("lead-without-store", "althing-raft, stalls"),
-    ("promise-without-disk", "althing-raft, stalls"),
-    ("skip-incarnation", "althing-raft, leases"),
-    ("count-learners", "althing-raft, leases"),
-    ("stand-through-change", "althing-raft, pitfalls"),
-    ("commit-is-kept-secret", "althing-raft, pitfalls"),
-    ("witness-of-any-term", "althing-raft, pitfalls"),
-    ("wait-for-later-locks", "althing-store, txns"),
-    ("drain-is-never-ended", "althing-store, txns"),
-    ("future-compacted", "althing-store, shard"),
-    ("expire-for-another", "althing-store, leases"),
-    ("cut-behind-transfer", "althing-shard, cluster"),
-    ("earlier-ticket-serves", "althing-shard, revision_allocation"),
-    ("last-decision-stands", "althing-shard, transactions"),
-    ("recovery-presumes-abort", "althing-shard, transactions"),
-    (
-        "unknown-revision-read",
-        "althing-shard, transactions: what the shard refuses; shards::checker::headers: what comes of it",
-    ),
-    ("header-after-read", "shards::checker::headers"),
-    ("absorb-unconfirmed", "althing-shard, scheduler"),
-    (
-        "close-without-guard",
-        "althing-shard, scheduler: stories with CloseAnyway",
-    ),
-    ("latest-takes-the-lock", "cross_shard::Rule::LocksGoInOrder"),
-    (
-        "stamps-outlive-leadership",
-        "cross_shard::Rule::StampsDieWithLeadership",
-    ),
-    ("sequencer-unconfirmed", "cross_shard::Rule::SequencerConfirms"),
-    ("clean-up-the-living", "cross_shard::Rule::ForgetTheDead"),
-];
-
-fn seeds() -> impl Iterator<Item = u64> {
-    (0..SEEDS).map(|number| mix(BASE.wrapping_add(mix(number))))
+#[derive(Clone)]
+enum MutantKiller {
+    Seed(Profile, u64),
+    /// The scenes of `many_groups`.
+    Scene,
+    /// A file below `node/` with a test that asserts `Mutant::fails`. It runs with the tests of its own crate.
+    Test(PathBuf),
+    /// A case that `kept_cases` replays with and without the mutant.
+    Case,
 }
 
-/// Seeds of the search in every test run.
-const QUICK_SEEDS: u64 = 60;
-/// Number of rules of one group that so few seeds must notice. The others need rarer faults.
-const QUICKLY_NOTICED: usize = 40;
-
-#[test]
-fn most_broken_rules_of_one_group_are_noticed_at_once() {
-    let of_one_group = Mutant::all().filter(|mutant| {
-        let profile = mutant.profile();
-        !mutant.of_hibernation() && (profile == Profile::Swarm || profile == Profile::LeaseHeavy)
-    });
-    let (mut noticed, mut later) = (0, Vec::new());
-    for mutant in of_one_group {
-        let shows = |seed| {
-            let report = run(Run {
-                mutant: Some(mutant),
-                ..Run::of(mutant.profile(), seed)
-            });
-            !report.violations.is_empty()
-        };
-        if seeds().take(QUICK_SEEDS as usize).any(shows) {
-            noticed += 1;
-        } else {
-            later.push(mutant.to_string());
+impl MutantKiller {
+    /// Panics if a seed or scene also fails without the mutant: that is a bug, not a stale row.
+    fn kills(&self, mutant: Mutant) -> bool {
+        match self {
+            Self::Seed(profile, seed) => {
+                if run_with(mutant, *profile, *seed).violations.is_empty() {
+                    return false;
+                }
+                let clean = run(Run::of(*profile, *seed));
+                assert!(clean.violations.is_empty(), "{clean}");
+                true
+            }
+            Self::Case => has_kept_case(mutant),
+            Self::Scene => {
+                assert_eq!(failing_scenes(None, SCENE_GROUPS), []);
+                !failing_scenes(Some(mutant), SCENE_GROUPS).is_empty()
+            }
+            Self::Test(file) => {
+                let path = node_directory().join(file);
+                path.is_file() && asserts_failure(&read(&path), mutant)
+            }
         }
     }
-    println!("{noticed} noticed; not within {QUICK_SEEDS} seeds: {later:?}");
-    assert!(noticed >= QUICKLY_NOTICED, "only {noticed} noticed; not: {later:?}");
-}
 
-/// Seeds with many clients and several shards: in each of them, shards answer one after another.
-const HOT_SEEDS: usize = 12;
-
-#[test]
-fn broken_rules_of_reads_of_one_shard_are_noticed_at_once() {
-    for name in ["header-of-shard", "settled-unapplied"] {
-        let mutant: Mutant = name.parse().expect("there is one of this name");
-        let shows = |seed| {
-            let report = run(Run {
-                mutant: Some(mutant),
-                ..Run::of(Profile::HotKeys, seed)
-            });
-            !report.violations.is_empty()
-        };
-        assert!(seeds().take(HOT_SEEDS).any(shows), "{name}");
-    }
-}
-
-/// Broken rules of watches and leases that most seeds with shards show.
-const OF_WATCHES_AND_LEASES: [&str; 7] = [
-    "watch-unsettled",
-    "resolve-without-index",
-    "watch-behind-start",
-    "join-without-past",
-    "inherit-without-time",
-    "revoke-at-home",
-    "attach-unknown-lease",
-];
-/// Seeds within which each of them must be noticed. Only some have several shards, clients with leases, or the fault
-/// that it takes.
-const SHARD_SEEDS: usize = 100;
-
-#[test]
-fn broken_rules_of_watches_and_leases_are_noticed() {
-    let mut survivors = Vec::new();
-    for name in OF_WATCHES_AND_LEASES {
-        let mutant: Mutant = name.parse().expect("there is one of this name");
-        let noticed = seeds().take(SHARD_SEEDS).enumerate().find_map(|(number, seed)| {
-            let report = run(Run {
-                mutant: Some(mutant),
-                ..Run::of(Profile::Shards, seed)
-            });
-            Some((number, report.violations.first()?.clone()))
-        });
-        match noticed {
-            Some((number, violation)) => println!("{name:<24}{number:>4}  {violation}"),
-            None => survivors.push(name),
+    fn profile(&self) -> Option<Profile> {
+        match self {
+            Self::Seed(profile, _) => Some(*profile),
+            Self::Scene | Self::Test(_) | Self::Case => None,
         }
     }
-    assert!(survivors.is_empty(), "{SHARD_SEEDS} seeds did not notice {survivors:?}");
 }
 
-#[test]
-fn rules_that_other_tests_break_are_known_by_their_names() {
-    for (name, _) in BY_NAME {
-        assert!(name.parse::<Mutant>().is_ok(), "{name}");
+impl fmt::Display for MutantKiller {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Seed(profile, seed) => write!(f, "{profile:<12} {seed:#018x}"),
+            Self::Scene => f.write_str("scene"),
+            Self::Case => f.write_str("case"),
+            Self::Test(file) => write!(f, "{:<12} {}", "test", file.display()),
+        }
     }
 }
 
-#[test]
-#[ignore = "takes up to an hour: cargo test -p althing-sim --test all mutants -- --ignored"]
-fn every_broken_rule_is_noticed() {
-    let mut survivors = Vec::new();
+fn node_directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+fn run_with(mutant: Mutant, profile: Profile, seed: u64) -> Report {
+    run(Run {
+        mutant: Some(mutant),
+        ..Run::of(profile, seed)
+    })
+}
+
+/// Whether a test in this source asserts `Mutant::fails` for the mutant. The test may have no other attribute, because
+/// `ignore` or `cfg` could switch it off.
+fn asserts_failure(source: &str, mutant: Mutant) -> bool {
+    let Mutant::Core(variant) = mutant else { return false };
+    let code = source.lines().filter_map(|line| line.split("//").next());
+    let code: String = code.flat_map(str::split_whitespace).collect();
+    let before = code.split_once(&format!("assert!(Mutant::{variant:?}.fails("));
+    let test = before.and_then(|(before, _)| before.rsplit_once("#[test]"));
+    test.is_some_and(|(above, body)| {
+        let still_open = |to: usize| body[..=to].matches('{').count() > body[..=to].matches('}').count();
+        let inside = body.match_indices('}').all(|(at, _)| still_open(at));
+        inside && !above.ends_with(']') && !body.contains("#[")
+    })
+}
+
+fn table() -> Vec<(Mutant, MutantKiller)> {
+    read_table(TABLE, |words| {
+        let killer = match words {
+            [_, "case"] => MutantKiller::Case,
+            [_, "scene"] => MutantKiller::Scene,
+            [_, "test", file] => MutantKiller::Test(PathBuf::from(file)),
+            [_, profile, seed] => MutantKiller::Seed(profile.parse().ok()?, number(seed)),
+            _ => return None,
+        };
+        Some((words[0].parse().ok()?, killer))
+    })
+}
+
+fn recorded(mutant: Mutant) -> Option<MutantKiller> {
+    table()
+        .into_iter()
+        .find_map(|(other, killer)| (other == mutant).then_some(killer))
+}
+
+/// The decisions of the recorded run that kills a mutant, if its profile has cases.
+pub(crate) fn killing_case(mutant: Mutant) -> Option<Case> {
+    let MutantKiller::Seed(profile, seed) = recorded(mutant)? else {
+        return None;
+    };
+    let report = run_with(mutant, profile, seed);
+    report.case.filter(|_| !report.violations.is_empty())
+}
+
+/// Falls back on the other kinds only if the search finds no seed.
+fn find_killer(mutant: Mutant, profile: Profile, seeds_max: u64) -> Option<MutantKiller> {
+    let node = node_directory();
+    let sources = files(&node, "rs");
+    let tests = sources.iter().filter_map(|path| path.strip_prefix(&node).ok());
+    seeds(BASE, seeds_max)
+        .map(|seed| MutantKiller::Seed(profile, seed))
+        .chain(mutant.of_hibernation().then_some(MutantKiller::Scene))
+        .chain(tests.map(|file| MutantKiller::Test(file.to_owned())))
+        .chain([MutantKiller::Case])
+        .find(|killer| killer.kills(mutant))
+}
+
+/// Replaces stale rows and adds missing ones. Returns the mutants that survive.
+pub(crate) fn record(seeds_max: u64) -> Vec<String> {
+    let (mut rows, mut survivors) = (Vec::new(), Vec::new());
     for mutant in Mutant::all() {
-        let name = mutant.to_string();
-        // Scripted scenes notice rules that need several groups or a particular silence.
-        let staged = mutant.of_hibernation().then(|| failing_scenes(Some(mutant), 12));
-        if let Some((scene, wrong)) = staged.and_then(|failed| failed.into_iter().next()) {
-            println!("{name:<28} scene: {scene}: {wrong}");
-            continue;
+        let mut killer = recorded(mutant);
+        if !killer.as_ref().is_some_and(|killer| killer.kills(mutant)) {
+            let profile = killer.as_ref().and_then(MutantKiller::profile);
+            match find_killer(mutant, profile.unwrap_or(mutant.profile()), seeds_max) {
+                Some(found) => {
+                    println!("{mutant:<28} {found}");
+                    killer = Some(found);
+                }
+                None => survivors.push(mutant.to_string()),
+            }
         }
-        if let Some((_, place)) = BY_NAME.iter().find(|(known, _)| *known == name) {
-            println!("{name:<28} by name: {place}");
-            continue;
-        }
-        let found = seeds().zip(1..).find_map(|(seed, count): (u64, u64)| {
-            let report = run(Run {
-                mutant: Some(mutant),
-                ..Run::of(mutant.profile(), seed)
-            });
-            let violation = report.violations.first()?.lines().next()?.to_owned();
-            Some((count, violation))
-        });
-        match found {
-            Some((count, violation)) => println!("{name:<28} {count:>4} seeds  {violation}"),
-            None => survivors.push(name),
-        }
+        rows.extend(killer.map(|killer| format!("{mutant:<28} {killer}")));
     }
-    assert!(survivors.is_empty(), "{SEEDS} seeds did not notice {survivors:?}");
+    write_table(TABLE, rows.into_iter());
+    survivors
+}
+
+fn check_rows(selected: fn(Option<Profile>) -> bool) {
+    let mut rows = table();
+    rows.retain(|(_, killer)| selected(killer.profile()));
+    assert!(!rows.is_empty(), "{TABLE} has no row of this kind");
+    let survivors = rows.iter().filter(|(mutant, killer)| !killer.kills(*mutant));
+    let survivors: Vec<String> = survivors.map(|(mutant, _)| mutant.to_string()).collect();
+    assert!(
+        survivors.is_empty(),
+        "{survivors:?} survive their rows in {TABLE}: {RECORD_HINT}"
+    );
+}
+
+#[test]
+fn every_mutant_has_one_row() {
+    let table = table();
+    for mutant in Mutant::all() {
+        let rows = table.iter().filter(|(other, _)| *other == mutant).count();
+        assert_eq!(rows, 1, "rows of {mutant} in {TABLE}: {RECORD_HINT}");
+    }
+}
+
+#[test]
+fn recorded_seeds_of_one_group_kill_their_mutants() {
+    check_rows(|profile| profile.is_some_and(Profile::has_cases));
+}
+
+#[test]
+fn recorded_seeds_with_shards_kill_their_mutants() {
+    check_rows(|profile| profile.is_some_and(|profile| !profile.has_cases()));
+}
+
+#[test]
+fn mutants_without_a_seed_have_a_scene_a_case_or_a_directed_test() {
+    check_rows(|profile| profile.is_none());
+}
+
+#[test]
+fn only_an_assertion_in_an_enabled_test_counts_as_a_directed_test() {
+    let counts = |source: &str| {
+        let source = source.replace("KILL", &format!("assert!(Mutant::{}.fails(votes));", "VoteTwice"));
+        asserts_failure(&source, "vote-twice".parse().unwrap())
+    };
+    assert!(counts("#[test] fn t() { fn votes() {} KILL }"));
+    for source in [
+        "#[test] fn t() {}",
+        "#[test] fn t() {\n// KILL\n}",
+        "#[test] fn t() {} fn unused() { KILL }",
+        "#[test] #[ignore] fn t() { KILL }",
+        "#[cfg(any())] #[test] fn t() { KILL }",
+    ] {
+        assert!(!counts(source), "{source}");
+    }
 }
 
 #[test]
 fn a_failing_run_shrinks_to_a_handful_of_decisions() {
     let mutant: Mutant = "forgetful-change".parse().expect("there is one of this name");
-    let failing = seeds().find_map(|seed| {
-        let report = run(Run {
-            mutant: Some(mutant),
-            ..Run::of(Profile::Swarm, seed)
-        });
-        report.case.filter(|_| !report.violations.is_empty())
-    });
-    let case = failing.expect("some seed notices it");
+    let case = killing_case(mutant).expect(RECORD_HINT);
     let small = shrink(&case, Some(mutant), 600);
     println!(
         "{} faults and {} operations became {} and {}",

@@ -16,6 +16,8 @@ mod checker;
 mod client;
 mod conditions;
 mod convergence;
+#[cfg(test)]
+mod directed_tests;
 mod io_layer;
 mod lease_client;
 mod load_client;
