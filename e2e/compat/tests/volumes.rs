@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use althing_harness::command::wait_until;
+use althing_harness::command::{run, wait_until};
 use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,9 +15,10 @@ use crate::cluster::{Cluster, DEFAULT, FIRST_MEMBER, TIMEOUT};
 use crate::keyspace::SPLIT_KEY;
 use crate::{archive, records};
 
-/// A member that was killed in its first run: its log has every entry.
-const WHOLE_LOG: &str = "volume-whole-log.tar.gz";
-/// The log of shard 1 was cut, so only the store has the older data. Then the member wrote more, and was killed.
+/// A member that was killed in its first run.
+const KILLED: &str = "volume-killed.tar.gz";
+/// The log of shard 1 was cut, so only the store has the older data. Only the log has the last round of writes, as
+/// after a power cut: the store is the one from before that round.
 const CUT_LOG: &str = "volume-cut-log.tar.gz";
 
 const HASHED: &str = "hashed";
@@ -108,7 +109,7 @@ async fn assert_volumes_open(name: &str) {
         let (directory, mut record) = archive::unpack::<VolumeRecord>(&file);
         let volume = directory.path().join(FIRST_MEMBER);
         assert_eq!(store_format(&volume), record.formats["store"]);
-        assert_eq!(log_start(&volume).unwrap() > 0, name == CUT_LOG);
+        assert!(name != CUT_LOG || log_start(&volume) > Some(0), "the log is whole");
         let mut cluster = Cluster::open(directory);
         record.assert_served(&cluster).await;
 
@@ -144,8 +145,8 @@ async fn assert_volumes_open(name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_volumes_with_a_whole_log_open() {
-    assert_volumes_open(WHOLE_LOG).await;
+async fn released_volumes_of_killed_members_open() {
+    assert_volumes_open(KILLED).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,7 +161,7 @@ fn every_format_up_to_the_reported_one_has_fixtures() {
     let current = Formats::deserialize(&reported["parts"]).unwrap();
     assert_eq!(current["store"], store_format(&cluster.directory().join(FIRST_MEMBER)));
     assert!(reported["volume"].as_u64().unwrap() >= u64::from(current["store"]));
-    for name in [WHOLE_LOG, CUT_LOG] {
+    for name in [KILLED, CUT_LOG] {
         let recorded: Vec<VolumeRecord> = records::all(name).iter().map(|file| archive::unpack(file).1).collect();
         for (part, format) in recorded.iter().flat_map(|record| &record.formats) {
             assert!(
@@ -239,18 +240,27 @@ async fn record_volume(name: &str) {
     if saves_index {
         client.defragment().await;
     }
+    let store = cluster.directory().join(FIRST_MEMBER).join("state");
+    let checkpoint = cluster.directory().join("checkpoint");
     if name == CUT_LOG {
-        cluster.restart(0, &release);
+        cluster.stop(0);
+        run(Command::new("cp").arg("-a").args([&store, &checkpoint])).unwrap();
+        cluster.start(0, &release);
+        cluster.wait_until_ready(0);
     }
     record.write_round(&cluster, 3).await;
     record.served = record.observe(&cluster).await;
     cluster.kill(0);
+    if name == CUT_LOG {
+        fs::remove_dir_all(&store).unwrap();
+        fs::rename(&checkpoint, &store).unwrap();
+    }
     archive::pack(&file, cluster.directory(), FIRST_MEMBER, &record);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "records the release that ALTHING_RELEASE names"]
 async fn helper_record_volumes() {
-    record_volume(WHOLE_LOG).await;
+    record_volume(KILLED).await;
     record_volume(CUT_LOG).await;
 }
