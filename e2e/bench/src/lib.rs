@@ -40,6 +40,7 @@ pub mod plan;
 pub mod profile;
 pub mod reads;
 pub mod report;
+pub mod result_file;
 pub mod shards;
 pub mod sql;
 pub mod tenants;
@@ -263,9 +264,8 @@ impl Folder {
 /// The file cannot be written.
 pub fn save_figures(name: &str, report: &impl serde::Serialize, out: &Path) -> Result<()> {
     fs::create_dir_all(out).map_err(Error::io("create", out))?;
-    let json = serde_json::to_string_pretty(report).expect("invariant: a report is plain data");
     let path = out.join(format!("{name}.json"));
-    fs::write(&path, json + "\n").map_err(Error::io("write", &path))?;
+    fs::write(&path, result_file::render(report)).map_err(Error::io("write", &path))?;
     println!("{name}.json is in {}", out.display());
     Ok(())
 }

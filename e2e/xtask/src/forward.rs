@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 use althing_harness::{Error, command};
 use clap::Args;
@@ -19,6 +20,9 @@ pub(crate) struct Arguments {
 /// Returns only if Cargo does not start.
 pub(crate) fn exec(package: &str, task: &str, arguments: &Arguments) -> Error {
     let mut cargo = command::cargo_run(package, package, "dev");
+    // For the result files of benchmarks.
+    let typed = command::describe(Command::new("cargo").args(["xtask", task]).args(&arguments.arguments));
+    cargo.env("ALTHING_XTASK_COMMAND", typed);
     let source = cargo.arg(task).args(&arguments.arguments).exec();
     command::start_error(&cargo, source)
 }

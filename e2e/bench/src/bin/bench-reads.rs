@@ -60,8 +60,10 @@ fn run(cli: Cli) -> Result<bool> {
         node: cli.node,
     })?;
     fs::create_dir_all(&cli.out).map_err(Error::io("create", &cli.out))?;
-    let json = serde_json::to_string_pretty(&report).expect("invariant: a report is plain data");
-    write(&cli.out.join("reads.json"), &(json + "\n"))?;
+    write(
+        &cli.out.join("reads.json"),
+        &althing_bench::result_file::render(&report),
+    )?;
     write(&cli.out.join("reads.svg"), &chart::svg(&report))?;
     println!("\n{}\n\n{}\n", latencies(&report), costs(&report));
     print_trials(&report);

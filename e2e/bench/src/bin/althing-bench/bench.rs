@@ -325,8 +325,7 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
 }
 
 fn write_json(path: &Path, report: &impl Serialize) -> Result<()> {
-    let json = serde_json::to_string_pretty(report).expect("invariant: a report is plain data");
-    write(path, &(json + "\n"))
+    write(path, &althing_bench::result_file::render(report))
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {
