@@ -23,6 +23,7 @@ fn others<'a>(nodes: &'a [Node], name: &str) -> Vec<&'a Node> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to attach filters to the sockets of members"]
 async fn a_member_whose_machine_was_lost_serves_and_votes_within_seconds_of_its_return() {
     let mut nodes = three().await;
     let all: Vec<_> = nodes.iter().collect();
