@@ -453,6 +453,8 @@ fn an_entry_of_an_earlier_boot_answers_no_request() {
             deadline,
         }],
     );
+    // The read is lost, so it still waits when the command commits.
+    cluster.deliver();
     cluster.cut.clear();
     cluster.wire.extend(wire);
     cluster.run(HEARTBEAT * 2);

@@ -452,7 +452,12 @@ impl World {
         group.states.push(state);
         group.terms.push(group.term);
         for member in having {
-            self.replica_mut(member, id).unwrap().log = last + 1;
+            let replica = self.replica_mut(member, id).unwrap();
+            if replica.applied == 0 {
+                // As in `replicate`: an empty replica gets a snapshot before any entry.
+                (replica.applied, replica.durable) = (last, last);
+            }
+            replica.log = last + 1;
         }
         self.apply(leader, id, last + 1);
         true
