@@ -5,7 +5,7 @@ use crate::map::{KeyspaceState, MemberRecord, MemberState, OperationId, Sequence
 use crate::scheduler::plan_builder::PlanBuilder;
 use crate::scheduler::view::Leader;
 use crate::scheduler::{Action, CloseGuard, GroupReport, Subject};
-use althing_raft::ids::{GroupId, Index, MemberId};
+use althing_raft::ids::{GroupId, MemberId};
 use althing_store::ops::ShardCommand;
 use althing_store::partition::RevisionSource;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,12 +91,8 @@ impl<'a> PlanBuilder<'a> {
     /// the split, and an empty one would be in its way. A member that got the parent by a snapshot never applies the
     /// split.
     pub(super) fn may_open(&self, member: MemberId, group: GroupId) -> bool {
-        let Some(
-            child @ ShardRecord {
-                parent: Some(parent), ..
-            },
-        ) = self.state.shards.get(&group)
-        else {
+        let parent = self.state.shards.get(&group).and_then(|record| record.parent);
+        let Some(parent) = parent else {
             return true;
         };
         match self.view.replica(member, parent.group) {
@@ -107,20 +103,9 @@ impl<'a> PlanBuilder<'a> {
                 let listed = self.state.shards.get(&parent.group);
                 let expected = config.is_some_and(|config| config.contains(member))
                     || listed.is_some_and(|record| record.replicas.contains(&member));
-                !expected && !self.has_unsplit_ancestor(member, child, parent.epoch)
+                !expected
             }
         }
-    }
-
-    /// Whether a member has a replica from before `epoch` that still owns the first key of `child`. Applying its log
-    /// creates the child's parent and then the child, even if the parent has since moved to other members.
-    fn has_unsplit_ancestor(&self, member: MemberId, child: &ShardRecord, epoch: u64) -> bool {
-        let shards = self.state.shards.iter();
-        shards
-            .filter(|(_, shard)| shard.keyspace == child.keyspace && !shard.sequencer)
-            .filter_map(|(group, _)| self.view.replica(member, *group))
-            .filter(|seen| seen.applied.index > Index::ZERO && seen.shard_range.epoch < epoch)
-            .any(|seen| seen.shard_range.span.contains(&child.span.start))
     }
 
     /// Ends a seal or a drain that came late, for an operation that is over. Ids of operations are never reused, so an
