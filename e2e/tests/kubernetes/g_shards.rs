@@ -57,14 +57,17 @@ fn one_shard_becomes_eight_and_three_under_load_while_members_join_and_one_is_lo
         cluster.wait_layout("shards", 8).as_secs_f64()
     );
     assert_ne!(cluster.member_id(victim), id, "an empty volume is another member");
-    println!("{}", shards(&cluster));
-    for (member, replicas) in cluster.replicas() {
-        println!("{member}: {replicas} replicas");
-        assert!(
-            replicas > 0,
-            "{member} holds no replica: the shards were not spread over the new members"
-        );
-    }
+    // A layout is Ready while replicas still move for balance.
+    let replicas = wait_until("the shards are spread over all members", CHANGE_LIMIT, || {
+        let replicas = cluster.replicas();
+        let spread = replicas.len() == 5 && replicas.iter().all(|(_, count)| *count > 0);
+        if spread {
+            Ok(replicas)
+        } else {
+            Err(format!("{replicas:?}"))
+        }
+    });
+    println!("{}replicas: {:?}", shards(&cluster), replicas.unwrap());
 
     cluster.scale_layout("shards", 3);
     println!("8 to 3 shards: {:.1} s", cluster.wait_layout("shards", 3).as_secs_f64());
