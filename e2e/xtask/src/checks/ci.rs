@@ -76,7 +76,7 @@ pub(super) const CHECKS: &[Check] = &[
 fn product() -> althing_harness::Result<String> {
     let mut tree = althing_harness::command::cargo();
     let listed = run_quietly(
-        tree.args(["tree", "--locked", "--depth=0"])
+        tree.args(["tree", "--locked", "--depth=0", "--prefix=none"])
             .current_dir(paths::checkout()),
     )?;
     let names = listed.lines().filter_map(|line| line.split_whitespace().next());
