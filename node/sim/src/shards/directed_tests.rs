@@ -11,10 +11,10 @@ use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_raft::io::{Role, Witness};
 use althing_raft::mutant::Mutant;
-use althing_routing::message::{ShardRequest, ShardResponse};
+use althing_routing::message::{ReadTerms, ShardRequest, ShardResponse};
 use althing_routing::platform::Replicas as _;
 use althing_shard::map::{KeyspaceId, RouteTable};
-use althing_store::ops::{OpError, Revision, RevisionSource};
+use althing_store::ops::{self, KeyRange, OpError, Range, Revision, RevisionSource, Txn};
 use std::cell::{Cell, RefCell, RefMut};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,8 +26,8 @@ const SECOND: u64 = 1_000 * MS;
 /// Several round trips, and less than any timeout.
 const ROUND_TRIPS: u64 = 50 * MS;
 const WAIT_MAX: u64 = 120 * SECOND;
-/// After the split, the first and the last key are in different shards.
-const KEYS: [&str; 4] = ["a", "h", "p", "z"];
+/// After the split, the first and the last key are in different shards. The checker follows keys that begin with `k`.
+const KEYS: [&str; 4] = ["ka", "kh", "kp", "kz"];
 
 /// Filled when its task has ended.
 type TaskResult<T> = Rc<RefCell<Option<T>>>;
@@ -294,6 +294,29 @@ fn a_serializable_read_at_a_future_revision_is_refused() {
     let response = cluster.response(&cluster.request(0, Ask::Look(wanted)));
     assert!(
         matches!(response, Told::Refused(OpError::FutureRevision)),
+        "{response:?}"
+    );
+
+    // A member whose map still has one shard does not ask the sequencer first.
+    let range = Range {
+        revision: Some(Revision(1_000_000_000_000)),
+        ..Range::of(KeyRange::Single(KEYS[0].into()))
+    };
+    let request = ShardRequest::Read {
+        group: GroupId::FIRST_SHARD,
+        terms: ReadTerms {
+            serializable: true,
+            ..ReadTerms::default()
+        },
+        txn: Txn {
+            success: vec![ops::Op::Range(range)],
+            ..Txn::default()
+        },
+    };
+    let shell = cluster.shell(cluster.leader(GroupId::FIRST_SHARD));
+    let response = cluster.join(&cluster.spawn(async move { shell.answer(request).await }));
+    assert!(
+        matches!(&response, ShardResponse::Answer(answer) if answer.result == Err(OpError::WrongShard)),
         "{response:?}"
     );
 }
