@@ -21,9 +21,7 @@ pub enum StoreError {
         source: io::Error,
     },
     /// sled returned an error.
-    #[error(
-        "the store at {path} cannot {action}: {source}; if it stays so, stop the node, move that directory away and start again"
-    )]
+    #[error("the store at {path} cannot {action}: {source}")]
     Engine {
         /// What was being done.
         action: &'static str,
@@ -33,7 +31,7 @@ pub enum StoreError {
         source: sled::Error,
     },
     /// Stored bytes are not those that were written.
-    #[error("{path} is damaged: {what}; restart the process, it will rebuild the state from a snapshot and the log")]
+    #[error("{path} is damaged: {what}")]
     Damaged {
         /// The file or directory.
         path: PathBuf,
@@ -41,9 +39,7 @@ pub enum StoreError {
         what: String,
     },
     /// sled panicked. Its state is unknown afterwards, so every later call fails too.
-    #[error(
-        "the store at {path} panicked while it tried to {action}: {message}; restart the process, it will rebuild from the log"
-    )]
+    #[error("the store at {path} panicked while it tried to {action}: {message}")]
     Panicked {
         /// What was being done.
         action: &'static str,
@@ -70,7 +66,7 @@ pub enum StoreError {
         found: String,
     },
     /// Stored rows contradict each other.
-    #[error("group {group}: {what}; the state must be rebuilt from a snapshot and the log")]
+    #[error("group {group}: {what}")]
     Corrupt {
         /// The group.
         group: GroupId,

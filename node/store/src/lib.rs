@@ -13,7 +13,7 @@
 //! What it is not: it knows neither leaders nor clients nor pending requests, it does not check quotas (that happens
 //! before a command enters the log, since members differ in free space), and it does not decide when a lease expires.
 //!
-//! sled 0.34.7 is used under eleven rules that its real behaviour demands; the module of [`SledStore`] lists them with
+//! sled 0.34.7 is used under twelve rules that its real behaviour demands; the module of [`SledStore`] lists them with
 //! their reasons.
 //!
 
@@ -34,10 +34,11 @@ pub use error::StoreError;
 pub use mem::MemStore;
 pub use mvcc::{
     ApplyItem, CHILD_BIRTH, ChangeQuery, Changes, ChangesEnd, Claim, CommandResult, HistoryHold, IndexSaving,
-    LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StoreSize, Sweep, Weighed, Weighing, compare_holds,
-    finish_range, groups, tidy,
+    LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StateDigest, StoreSize, Sweep, Weighed, Weighing,
+    compare_holds, finish_range, groups, tidy,
 };
 pub use sled_store::{
-    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, STORE_FORMAT, SledOptions, SledStore, Work,
+    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, STORE_FORMAT, ScrubCursor, SledOptions,
+    SledStore, Work, has_spinning_thread,
 };
 pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};

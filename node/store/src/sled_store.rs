@@ -6,7 +6,7 @@
 //! can make `open` panic. Therefore:
 //!
 //! 1. Creation ends with an fsync of every file and directory, and only then the `FORMAT` marker is written. A
-//!    directory without the marker was never finished: it is deleted and created anew.
+//!    directory without the marker is created anew. If it has data, it moves into quarantine first.
 //! 2. What sled takes for durable is durable: `althing_fsync` replaces `sync_file_range` by fdatasync. sled's order of
 //!    writes relies on that, and so does the moment at which it reuses a segment of its file; without it, a power cut
 //!    between two of our syncs left databases that opened as empty ones. What an earlier process wrote is synced before
@@ -27,21 +27,26 @@
 //!    the host sees both.
 //! 10. On a full disk ([`StoreError::is_no_space`]) the host stops writing to sled.
 //! 11. Only a few batches are queued for the disk, because sled can deadlock otherwise; `backlog.rs` says how.
+//! 12. sled's recovery can lose rows in silence, so `open` compares all rows with their count and hash (`ledger.rs`).
 
 mod backlog;
 mod broken;
 mod cache;
 mod database;
 mod defrag;
+mod ledger;
 mod pages;
 mod read;
 mod removal;
 mod rows;
 mod value_log;
 mod verify;
+mod watchdog;
 mod write;
 
 pub use defrag::Defragmented;
+pub use verify::ScrubCursor;
+pub use watchdog::has_spinning_thread;
 
 use crate::error::StoreError;
 use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};
@@ -84,15 +89,23 @@ fn removal_bytes(length: StepLength) -> usize {
 const MARKER: &str = "FORMAT";
 /// Content of the marker for a store in [`SLED_DIR`]; the name of a directory that a defragmentation created follows
 /// it. Version 2: rows may be packed. Version 3: there is a value log. Version 4: a build that deletes rows must keep
-/// the saved index right.
-const MARKER_TEXT: &str = "althing-store 4";
+/// the saved index right. Version 5: there is a ledger of all rows.
+const MARKER_TEXT: &str = "althing-store 5";
 /// This build reads the earlier versions too, and replaces their marker before it writes.
-const MARKER_TEXTS: [&str; 4] = [MARKER_TEXT, "althing-store 3", "althing-store 2", "althing-store 1"];
+const MARKER_TEXTS: [&str; 5] = [
+    MARKER_TEXT,
+    "althing-store 4",
+    "althing-store 3",
+    "althing-store 2",
+    "althing-store 1",
+];
 /// The store format that this build writes: the number in its marker.
 pub const STORE_FORMAT: u32 = match u32::from_str_radix(MARKER_TEXT.split_at("althing-store ".len()).1, 10) {
     Ok(format) => format,
     Err(_) => panic!("the marker ends with a number"),
 };
+/// A database whose creation was interrupted has no larger file.
+const EMPTY_FILE_BYTES_MAX: u64 = 512 << 10;
 const SLED_DIR: &str = "sled";
 const QUARANTINE: &str = "quarantine-";
 
@@ -128,6 +141,8 @@ struct Inner {
     /// The database in use. A call takes it once and keeps it to its end, so that it never sees half of two databases.
     current: RwLock<Arc<Database>>,
     broken: OnceLock<Broken>,
+    /// See [`SledStore::damage`].
+    damage: OnceLock<String>,
     /// Held by the writing thread. While a defragmentation copies, batches are applied to its copy too.
     writer: Mutex<Writing>,
     /// Held by the running defragmentation.
@@ -236,37 +251,19 @@ impl SledStore {
             fs::TryLockError::Error(source) => io_error("lock", &lock_path)(source),
         })?;
 
-        let (database, opened) = if let Some(path) = Self::current_dir(dir)? {
-            // Deletes what a defragmentation left that was given up, or whose end was interrupted.
-            defrag::remove_others(dir, Some(&path))?;
-            // What a killed process wrote may still be only in the page cache, and sled takes what it reads for
-            // durable.
-            if path.is_dir() {
-                sync_tree(&path)?;
+        let (database, opened) = match Self::open_marked(dir, options) {
+            Ok(Some(database)) => (database, Opened::Existing),
+            Ok(None) => (Self::create(dir, options)?, Opened::Created),
+            Err(error) if error.is_damage() => {
+                let (path, reason) = (Self::quarantine(dir)?, error.to_string());
+                (Self::create(dir, options)?, Opened::Quarantined { path, reason })
             }
-            match Database::open(&path, options).and_then(Database::verified_if_suspect) {
-                Ok(database) => {
-                    Self::mark_version(dir, &path)?;
-                    (database, Opened::Existing)
-                }
-                Err(error) if error.is_damage() => {
-                    let moved = Self::quarantine(dir)?;
-                    (
-                        Self::create(dir, options)?,
-                        Opened::Quarantined {
-                            path: moved,
-                            reason: error.to_string(),
-                        },
-                    )
-                }
-                Err(error) => return Err(error),
-            }
-        } else {
-            (Self::create(dir, options)?, Opened::Created)
+            Err(error) => return Err(error),
         };
         let inner = Inner {
             dir: dir.to_owned(),
-            current: RwLock::new(Arc::new(database)),
+            current: RwLock::new(database),
+            damage: OnceLock::new(),
             broken: OnceLock::new(),
             writer: Mutex::default(),
             defragmenting: Mutex::new(()),
@@ -275,14 +272,67 @@ impl SledStore {
         Ok((Self(Arc::new(inner), Wait::Yes), opened))
     }
 
+    /// Opens and checks the database that the marker names; `None` if there is none.
+    fn open_marked(dir: &Path, options: SledOptions) -> Result<Option<Arc<Database>>, StoreError> {
+        let marker = dir.join(MARKER);
+        let damaged = |what: &str| StoreError::Damaged {
+            path: marker.clone(),
+            what: what.to_owned(),
+        };
+        let Some(path) = Self::current_dir(dir)? else {
+            let files = fs::read_dir(defrag::oldest(dir)?).into_iter().flatten().flatten();
+            let mut sizes = files.filter_map(|file| file.metadata().ok());
+            if sizes.any(|file| file.len() > EMPTY_FILE_BYTES_MAX) {
+                return Err(damaged("it is missing"));
+            }
+            return Ok(None);
+        };
+        if !path.is_dir() {
+            return Err(damaged("it names a directory that is missing"));
+        }
+        // Deletes what a defragmentation left that was given up, or whose end was interrupted.
+        defrag::remove_others(dir, Some(&path))?;
+        // What a killed process wrote may still be only in the page cache, and sled takes what it reads for durable.
+        sync_tree(&path)?;
+        let text = fs::read_to_string(&marker).map_err(io_error("read", &marker))?;
+        let is_current = text.starts_with(MARKER_TEXT);
+        let database = Arc::new(Database::open(&path, options)?);
+        database.balance(is_current)?;
+        database.verify_if_suspect()?;
+        // Before anything is written that an earlier version could not read.
+        if !is_current && let Some(name) = path.file_name() {
+            Self::mark(dir, &name.to_string_lossy())?;
+        }
+        Ok(Some(database))
+    }
+
+    /// Deletes the stores in quarantine.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn remove_quarantined(dir: &Path) -> Result<(), StoreError> {
+        for item in fs::read_dir(dir).map_err(io_error("list", dir))? {
+            let item = item.map_err(io_error("list", dir))?;
+            if item.file_name().to_string_lossy().starts_with(QUARANTINE) {
+                remove_dir(&item.path())?;
+            }
+        }
+        Ok(())
+    }
+
     /// Moves away a store that turned out to be unusable after it was opened (in `Mvcc::open`, or by the check of rule
     /// 9), so that the next `open` creates an empty one. Every handle must have been dropped before.
     ///
     /// # Errors
     /// If the disk fails.
     pub fn quarantine(dir: &Path) -> Result<PathBuf, StoreError> {
-        let path = Self::current_dir(dir)?.unwrap_or_else(|| dir.join(SLED_DIR));
-        // The marker goes first: a crash in between leaves a store that `open` deletes, never one that it trusts.
+        let path = match Self::current_dir(dir) {
+            Ok(Some(path)) if path.is_dir() => path,
+            Err(error) if !error.is_damage() => return Err(error),
+            Ok(_) | Err(_) => defrag::oldest(dir)?,
+        };
+        fs::create_dir_all(&path).map_err(io_error("create", &path))?;
+        // The marker goes first: a crash in between never leaves a store that `open` trusts.
         let marker = dir.join(MARKER);
         match fs::remove_file(&marker) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -319,8 +369,8 @@ impl SledStore {
     /// If another version wrote the marker, or it cannot be read.
     pub fn current_dir(dir: &Path) -> Result<Option<PathBuf>, StoreError> {
         let marker = dir.join(MARKER);
-        let text = match fs::read_to_string(&marker) {
-            Ok(text) => text,
+        let text = match fs::read(&marker) {
+            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(io_error("read", &marker)(error)),
         };
@@ -331,8 +381,16 @@ impl SledStore {
                 rest => rest.strip_prefix(' ').filter(|name| defrag::number(name).is_some()),
             }
         };
+        let format = text
+            .strip_prefix("althing-store ")
+            .and_then(|rest| rest.split_whitespace().next());
+        let is_later = format.and_then(|format| format.parse().ok()) > Some(STORE_FORMAT);
         match MARKER_TEXTS.into_iter().find_map(named) {
             Some(name) => Ok(Some(dir.join(name))),
+            None if !is_later => Err(StoreError::Damaged {
+                path: marker,
+                what: "it names no format and database".to_owned(),
+            }),
             None => Err(StoreError::Version {
                 file: marker,
                 found: text.trim().chars().take(80).collect(),
@@ -340,11 +398,11 @@ impl SledStore {
         }
     }
 
-    fn create(dir: &Path, options: SledOptions) -> Result<Database, StoreError> {
+    fn create(dir: &Path, options: SledOptions) -> Result<Arc<Database>, StoreError> {
         defrag::remove_others(dir, None)?;
         let path = dir.join(SLED_DIR);
-        let database = Database::open(&path, options)?;
-        database.flush()?;
+        let database = Arc::new(Database::open(&path, options)?);
+        database.balance(false)?;
         sync_tree(&path)?;
         Self::mark(dir, SLED_DIR)?;
         Ok(database)
@@ -367,16 +425,6 @@ impl SledStore {
         sync_dir(dir)
     }
 
-    /// Replaces an older marker before anything is written that an earlier version could not read.
-    fn mark_version(dir: &Path, path: &Path) -> Result<(), StoreError> {
-        let marker = dir.join(MARKER);
-        let text = fs::read_to_string(&marker).map_err(io_error("read", &marker))?;
-        match path.file_name().and_then(|name| name.to_str()) {
-            Some(name) if !text.starts_with(MARKER_TEXT) => Self::mark(dir, name),
-            Some(_) | None => Ok(()),
-        }
-    }
-
     fn current(&self) -> Arc<Database> {
         Arc::clone(&self.0.current.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -392,8 +440,11 @@ impl SledStore {
             return Err(broken.error(action, &database.path));
         }
         let result = call(database);
-        if result.as_ref().is_err_and(StoreError::is_damage) {
+        if let Err(error) = &result
+            && error.is_damage()
+        {
             database.suspect();
+            self.0.damage.get_or_init(|| error.to_string());
         }
         if let Err(StoreError::Panicked { .. }) = &result {
             // The first reason stays.

@@ -71,6 +71,18 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// The inner one is the client's, or `WrongShard` if keys have moved meanwhile. The outer one is the engine's.
     pub fn hash(&self, query: HashQuery) -> Result<Result<HistoryHash, OpError>, StoreError> {
+        self.hash_paced(query, || true)
+    }
+
+    /// As [`Self::hash`], and calls `go_on` after each row. It may sleep. If it says no, the client's error is `Stale`.
+    ///
+    /// # Errors
+    /// As [`Self::hash`].
+    pub fn hash_paced(
+        &self,
+        query: HashQuery,
+        mut go_on: impl FnMut() -> bool,
+    ) -> Result<Result<HistoryHash, OpError>, StoreError> {
         let (place, from, upto, hold) = {
             let state = self.read();
             let (from, upto) = match state.hashed(query) {
@@ -103,6 +115,9 @@ impl<S: StateStore> Mvcc<S> {
                 }
                 let row = decode_row(self.group, location, row)?;
                 sum = sum.wrapping_add(number_of(location.id.main, &row));
+                if !go_on() {
+                    return Ok(Err(OpError::Stale));
+                }
             }
         }
         drop(hold);

@@ -8,6 +8,7 @@
 mod apply;
 mod changes;
 mod claim;
+mod digest;
 mod exec;
 mod gc;
 mod hash;
@@ -49,6 +50,7 @@ use apply::MemberChanges;
 use bytes::Bytes;
 pub use changes::{ChangeQuery, Changes, ChangesEnd};
 pub use claim::{Claim, Need};
+pub use digest::StateDigest;
 use gc::{Leftover, Search};
 pub use holds::HistoryHold;
 use holds::Holds;

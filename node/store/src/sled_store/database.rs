@@ -6,7 +6,7 @@ use super::pages::Pages;
 use super::rows::{REGION, parse_region_key};
 use super::value_log::ValueLog;
 use super::write::Writer;
-use super::{SledOptions, guard, io_error, sync_dir};
+use super::{SledOptions, guard, io_error, sync_dir, watchdog};
 use crate::error::StoreError;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -102,7 +102,10 @@ impl Database {
         let values = ValueLog::open(path)?;
         // sled has renamed its snapshot, and does not sync the directory. The value log may be new.
         sync_dir(path)?;
-        let rows: Vec<_> = guard("scan", path, || db.scan_prefix([REGION]).collect())?;
+        let (tree, dir) = (db.clone(), path.to_owned());
+        let rows: Vec<_> = watchdog::run(path, move |_| {
+            guard("scan", &dir, || tree.scan_prefix([REGION]).collect())
+        })?;
         let regions = rows
             .iter()
             .map(|(key, counts)| Some((parse_region_key(key)?, &counts[..])));

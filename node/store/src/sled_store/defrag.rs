@@ -70,6 +70,13 @@ pub(super) fn number(name: &str) -> Option<u64> {
     rest.strip_prefix('-')?.parse().ok()
 }
 
+/// The directory that is most likely the one in use, if the marker does not say it: a newer one may be half a copy.
+pub(super) fn oldest(dir: &Path) -> Result<PathBuf, StoreError> {
+    let items = fs::read_dir(dir).map_err(io_error("list", dir))?.flatten();
+    let databases = items.filter_map(|item| Some((number(item.file_name().to_str()?)?, item.path())));
+    Ok(databases.min().map_or_else(|| dir.join(SLED_DIR), |(_, path)| path))
+}
+
 /// Deletes database directories beside the one in use.
 pub(super) fn remove_others(dir: &Path, keep: Option<&Path>) -> Result<(), StoreError> {
     for item in fs::read_dir(dir).map_err(io_error("list", dir))? {
@@ -144,6 +151,7 @@ impl SledStore {
             what,
         };
         let new = Arc::new(Database::open(path, options)?);
+        new.balance(false)?;
         inner.writer.lock().unwrap_or_else(PoisonError::into_inner).copy = Some(Arc::clone(&new));
         let sync = || new.flush().and_then(|()| sync_tree(path));
         let (mut rows, mut unsynced) = (0, 0);

@@ -6,6 +6,7 @@
 //!                       tag 3 | offset u64 | length u32 | CRC u32    a value in the value log
 //!                       tag 4 | the same                             a pack in the value log
 //! 'p' region u64        the counts of a region's pages, see `pages.rs`
+//! 'l'                   the count and the hash of all other rows, see `ledger.rs`
 //! ```
 //!
 //! Versions 1 and 2 divided a large value into chunks. These rows are still read and removed:

@@ -7,6 +7,7 @@
 use super::FLUSH_BYTES;
 use super::backlog::{self, Backlog};
 use super::database::Database;
+use super::ledger::{LEDGER_KEY, RowLedger};
 use super::pages::{Extent, Pages};
 use super::removal::SLED_PARTS;
 use super::rows::{Changes, Content, Stored, chunk_key, region_key};
@@ -38,6 +39,7 @@ struct Retired {
 
 /// State of the writing side.
 pub(super) struct Writer {
+    pub(super) ledger: RowLedger,
     pages: Pages,
     /// Oldest first. Short, because sled has few batches queued (rule 11), and a read ends after one page of rows.
     retired: VecDeque<Retired>,
@@ -51,6 +53,7 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(pages: Pages) -> Self {
         Self {
+            ledger: RowLedger::default(),
             pages,
             retired: VecDeque::new(),
             backlog: Backlog::default(),
@@ -76,13 +79,19 @@ impl Writer {
 struct Rows {
     batch: sled::Batch,
     weight: usize,
+    /// As it is after the batch.
+    ledger: RowLedger,
 }
 
 impl Rows {
+    /// [`Database::uncount`] comes first.
     fn set(&mut self, at: &[u8], row: Option<Vec<u8>>) {
         self.weight += CHANGE_WEIGHT + row.as_ref().map_or(0, Vec::len);
         match row {
-            Some(row) => self.batch.insert(at, row),
+            Some(row) => {
+                self.ledger.add(at, &row);
+                self.batch.insert(at, row);
+            }
             None => self.batch.remove(at),
         }
     }
@@ -102,6 +111,7 @@ impl Database {
         writer.free_retired(backlog::durable(&self.db));
 
         let (mut rows, mut logged, mut removed) = (Rows::default(), Vec::new(), Vec::new());
+        rows.ledger = writer.ledger;
         let inline_bytes_max = changes.inline_bytes_max();
         for (at, content) in &changes.0 {
             removed.extend(self.replace(at, &mut rows)?);
@@ -122,8 +132,12 @@ impl Database {
         let counted = writer.pages.count(&added, &removed);
         let counted = counted.ok_or_else(|| self.values.damaged("a row points to free pages".to_owned()))?;
         for (region, counts) in counted.regions {
-            rows.set(&region_key(region), counts);
+            let at = region_key(region);
+            self.uncount(&at, &mut rows)?;
+            rows.set(&at, counts);
         }
+        rows.batch.insert(LEDGER_KEY, rows.ledger.encode());
+        writer.ledger = rows.ledger;
         writer.unflushed += rows.weight;
         let end = self.call("apply a batch", |db| writer.backlog.apply(db, rows.batch, rows.weight))?;
         writer.in_doubt = false;
@@ -149,14 +163,24 @@ impl Database {
         Ok(true)
     }
 
+    /// Takes the row that is at a key now out of the ledger, and returns it.
+    fn uncount(&self, at: &[u8], rows: &mut Rows) -> Result<Option<sled::IVec>, StoreError> {
+        Ok(self.row(at)?.inspect(|row| rows.ledger.subtract(at, row)))
+    }
+
     /// Prepares the end of the row that is at a key now. Returns its place in the value log, if it has one.
     fn replace(&self, at: &[u8], rows: &mut Rows) -> Result<Option<Extent>, StoreError> {
-        let Some(row) = self.row(at)? else { return Ok(None) };
+        let Some(row) = self.uncount(at, rows)? else {
+            return Ok(None);
+        };
         match self.decode(at, &row)?.1 {
             Stored::Logged(pointer) => return Ok(Some(pointer.extent)),
             Stored::Inline(bytes) => rows.weight += bytes.len() / SLED_PARTS,
             Stored::Chunked(chunks, len) => {
-                (0..chunks).for_each(|number| rows.set(&chunk_key(at, number), None));
+                for chunk in (0..chunks).map(|number| chunk_key(at, number)) {
+                    self.uncount(&chunk, rows)?;
+                    rows.set(&chunk, None);
+                }
                 rows.weight += len / SLED_PARTS;
             }
         }
@@ -256,6 +280,7 @@ mod tests {
         let mut changes = Changes::default();
         changes.remove(at);
         database.write(&changes, Role::InUse).unwrap();
-        assert!(database.db.is_empty());
+        let keys: Vec<_> = database.db.iter().keys().map(Result::unwrap).collect();
+        assert_eq!(keys, [LEDGER_KEY]);
     }
 }

@@ -1,0 +1,152 @@
+//! Rule 12: proves that sled has all rows that it was given.
+//!
+//! After a wrong checksum, sled's recovery skips the rest of a segment and goes on with the next one. Rows are then
+//! missing or old, and deleted ones are back. So each batch also writes the number of all rows and the sum of their hashes:
+//!
+//! ```text
+//! 'l'    rows u64 | sum u64
+//! ```
+//!
+//! A row that points into the value log contains the checksum of its value, so the sum covers the values too.
+
+use super::cache::SCANNED;
+use super::database::Database;
+use super::watchdog;
+use crate::error::StoreError;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError};
+
+pub(super) const LEDGER_KEY: &[u8] = b"l";
+
+/// A scan follows the leaves, and a read descends from the root. Reading one of so many rows visits the inner nodes too.
+const ROWS_PER_LOOKUP: u64 = 8;
+
+/// The count and the hash of all other rows of a database.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct RowLedger {
+    rows: u64,
+    sum: u64,
+}
+
+/// Checksums are linear, so errors could cancel out in their sum. SplitMix64's finalizer is not.
+fn hash(key: &[u8], row: &[u8]) -> u64 {
+    let mut bits = u64::from(crc32c::crc32c(key)) << 32 | u64::from(crc32c::crc32c(row));
+    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    bits ^ (bits >> 31)
+}
+
+impl RowLedger {
+    pub(super) fn add(&mut self, key: &[u8], row: &[u8]) {
+        self.rows = self.rows.wrapping_add(1);
+        self.sum = self.sum.wrapping_add(hash(key, row));
+    }
+
+    pub(super) fn subtract(&mut self, key: &[u8], row: &[u8]) {
+        self.rows = self.rows.wrapping_sub(1);
+        self.sum = self.sum.wrapping_sub(hash(key, row));
+    }
+
+    pub(super) fn encode(self) -> Vec<u8> {
+        [self.rows, self.sum].map(u64::to_le_bytes).concat()
+    }
+
+    fn decode(row: &[u8]) -> Option<Self> {
+        let (rows, sum) = row.split_first_chunk()?;
+        Some(Self {
+            rows: u64::from_le_bytes(*rows),
+            sum: u64::from_le_bytes(sum.try_into().ok()?),
+        })
+    }
+}
+
+impl Database {
+    /// Counts all rows. Returns their ledger, and the stored one.
+    fn count_rows(&self, progress: &AtomicU64) -> Result<(RowLedger, Option<RowLedger>), StoreError> {
+        let (mut counted, mut stored) = (RowLedger::default(), None);
+        let mut rows = self.call("scan", |db| Ok(db.iter()))?;
+        while let Some((at, row)) = self.call("scan", |_| rows.next().transpose())? {
+            progress.fetch_add(1, Ordering::Relaxed);
+            self.access_again(&at, SCANNED)?;
+            if counted.rows.is_multiple_of(ROWS_PER_LOOKUP) && self.row(&at)?.as_ref() != Some(&row) {
+                return Err(self.damaged("a row that only a scan finds", &at));
+            }
+            if at == LEDGER_KEY {
+                stored = RowLedger::decode(&row);
+            } else {
+                counted.add(&at, &row);
+            }
+        }
+        Ok((counted, stored))
+    }
+
+    /// Compares all rows with the ledger. A database that is new or of an earlier format gets its first one, durably.
+    pub(super) fn balance(self: &Arc<Self>, has_ledger: bool) -> Result<(), StoreError> {
+        let database = Arc::clone(self);
+        let (counted, stored) = watchdog::run(&self.path, move |progress| database.count_rows(progress))?;
+        if !has_ledger {
+            self.call("write", |db| db.insert(LEDGER_KEY, counted.encode()))?;
+            self.flush()?;
+        } else if stored != Some(counted) {
+            let what = match stored {
+                None => "the count of its rows is missing".to_owned(),
+                Some(stored) if stored.rows == counted.rows => "its rows are not those that were written".to_owned(),
+                Some(stored) => format!("it has {} rows, and {} were written", counted.rows, stored.rows),
+            };
+            let path = self.path.clone();
+            return Err(StoreError::Damaged { path, what });
+        }
+        self.writer.lock().unwrap_or_else(PoisonError::into_inner).ledger = counted;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Batch, Opened, SledOptions, SledStore, StateStore};
+
+    const OPTIONS: SledOptions = SledOptions { cache_bytes: 8 << 20 };
+
+    /// Changes sled's rows without the ledger, as its recovery does, and opens the store again.
+    fn opened_after(damage: impl FnOnce(&sled::Db)) -> Opened {
+        let dir = tempfile::tempdir().unwrap();
+        let store = SledStore::open(dir.path(), OPTIONS).unwrap().0;
+        for bytes in [20_000, 10, 30_000] {
+            let mut batch = Batch::default();
+            batch.put("large", vec![7; bytes]);
+            batch.put("a", "1");
+            batch.put("b", "2");
+            batch.put("gone", "3");
+            store.apply(batch).unwrap();
+        }
+        store.remove_some(&["gone".into()]).unwrap();
+        damage(&store.current().db);
+        store.checkpoint().unwrap();
+        drop(store);
+        SledStore::open(dir.path(), OPTIONS).unwrap().1
+    }
+
+    #[test]
+    fn rows_that_are_missing_old_or_back_are_found_at_the_next_start() {
+        assert_eq!(opened_after(|_| ()), Opened::Existing);
+        let cases: [&[(&str, Option<&str>)]; 6] = [
+            &[("da", None)],
+            &[("da", Some("\x000"))],
+            &[("dgone", Some("\x003"))],
+            &[("da", Some("\x002")), ("db", Some("\x001"))],
+            &[("p\0\0\0\0\0\0\0\0", None)],
+            &[("l", None)],
+        ];
+        for changes in cases {
+            let opened = opened_after(|db| {
+                for (key, row) in changes {
+                    row.map_or_else(|| db.remove(key), |row| db.insert(key, row)).unwrap();
+                }
+            });
+            assert!(matches!(opened, Opened::Quarantined { .. }), "{changes:?}");
+        }
+        let emptied = opened_after(|db| db.clear().unwrap());
+        assert!(matches!(emptied, Opened::Quarantined { .. }));
+    }
+}
