@@ -3,6 +3,7 @@
 use crate::entry::Payload;
 use crate::ids::{Index, LogPosition, MemberId, Term};
 use crate::io::{DropReason, RequestId, Role};
+use crate::lost_state::FOLLOWER_SNAPSHOT_TERM;
 use crate::mark::Mark;
 use crate::message::{Body, Message};
 use crate::mutant::Mutant;
@@ -270,6 +271,10 @@ impl Raft {
         }
         if let Body::Committed { position } = message.body {
             self.on_committed(position);
+            return;
+        }
+        if let (Body::Snapshot { meta }, FOLLOWER_SNAPSHOT_TERM) = (&message.body, message.term) {
+            self.restore_state(meta);
             return;
         }
         if message.term > self.term && !self.accept_higher_term(&message) {

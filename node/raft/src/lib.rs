@@ -42,6 +42,7 @@ pub mod io;
 mod leader_roster;
 mod log;
 mod lost_entries;
+mod lost_state;
 pub mod mark;
 mod membership;
 pub mod message;
@@ -59,5 +60,6 @@ pub mod sole_survivor;
 pub mod spec_codec;
 mod stall;
 
+pub use lost_state::FOLLOWER_SNAPSHOT_TERM;
 pub use membership::PROMOTE_LAG_MAX;
 pub use raft::Raft;

@@ -128,8 +128,10 @@ impl Raft {
     /// Starts a group from its WAL and its state machine. Handle the output like any other: it may have entries to
     /// apply, which are committed but not known to be applied.
     ///
+    /// If nothing is applied and the log begins later, the member [lacks its state](Self::lacks_state).
+    ///
     /// # Panics
-    /// If the parts contradict each other: the log has a hole, or the applied index lies outside of it. If the drift
+    /// If the parts contradict each other: the log has a hole, or another applied index lies before it. If the drift
     /// bound is out of range.
     pub fn new(config: Config, start: Start, now: Now) -> (Self, Output) {
         assert!(
@@ -140,14 +142,15 @@ impl Raft {
         let mut log = Log::recovered(start.log_start, start.entries);
         let at = start.applied.position;
         let applied = at.index;
+        let lacks_state = applied < log.start().index;
         assert!(
-            applied >= log.start().index,
+            !lacks_state || start.applied == SnapshotMeta::default(),
             "applied index {applied} lies before the log, which begins at {}: the state machine must be rebuilt first",
             log.first_index(),
         );
         // A crash between installing a snapshot and resetting the log leaves a log that ends before the snapshot or
         // contradicts it. What is applied is committed, so the log is reset (pitfall P15).
-        let behind_snapshot = !log.contains(at);
+        let behind_snapshot = !lacks_state && !log.contains(at);
         if behind_snapshot {
             Mark::BootBehindSnapshot.hit();
             log.reset(at);
@@ -159,11 +162,13 @@ impl Raft {
         } else {
             known.max(applied)
         };
-        let commit = commit.min(log.last_index());
+        let floor = if lacks_state { log.start().index } else { Index::ZERO };
+        let commit = commit.clamp(floor, log.last_index());
         if known < applied {
             Mark::BootCommitRaised.hit();
         }
-        let lease = ReadLease::booted(start.hard_state.lease, &start.applied.config, config.id, now);
+        let members = (!lacks_state).then_some(&start.applied.config);
+        let lease = ReadLease::booted(start.hard_state.lease, members, config.id, now);
         let mut raft = Self {
             rng: Rng::new(config.seed),
             now,
@@ -508,7 +513,7 @@ impl Raft {
             }
             // While a snapshot is being installed, nothing is handed out: the snapshot contains these entries, and they
             // would reach the state machine after it.
-            if to <= self.emitted || self.installing.is_some() {
+            if to <= self.emitted || self.installing.is_some() || self.lacks_state() {
                 return;
             }
             let entries: Vec<Entry> = self.log.range(self.emitted.next(), to).cloned().collect();
@@ -642,6 +647,10 @@ impl Raft {
             expected.position == meta.position,
             "another snapshot was installed than was offered"
         );
+        if self.lacks_state() && self.log.contains(meta.position) {
+            self.commit_durable = self.commit_durable.max(meta.position.index);
+            return self.on_state_restored(meta);
+        }
         assert!(
             meta.position.index > self.commit,
             "appends are refused while a snapshot is installed"

@@ -78,12 +78,12 @@ pub(crate) struct ReadLease {
 }
 
 impl ReadLease {
-    /// The state after a restart.
-    pub(crate) fn booted(stored: ReadLeaseState, members: &ConfigState, me: MemberId, now: Now) -> Self {
+    /// The state after a restart. `members` is `None` if the configuration is lost.
+    pub(crate) fn booted(stored: ReadLeaseState, members: Option<&ConfigState>, me: MemberId, now: Now) -> Self {
         let mut state = stored;
         let quarantine = (!stored.promise_max.is_zero() && !Mutant::SkipQuarantine.active()).then(|| Quarantine {
             until: now.after(stored.promise_max),
-            holders: (stored.config == members.index).then(|| {
+            holders: members.filter(|members| stored.config == members.index).map(|members| {
                 let mut holders = members.members();
                 holders.remove(&me);
                 holders

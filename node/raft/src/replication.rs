@@ -380,7 +380,7 @@ impl Raft {
 
     pub(crate) fn on_snapshot(&mut self, from: MemberId, meta: SnapshotMeta) {
         self.heard_leader(from);
-        if self.installing.is_some() {
+        if self.installing.is_some() || self.restore_state(&meta) {
             return;
         }
         if self.log.contains(meta.position) && !Mutant::SnapshotOverLongerLog.active() {

@@ -97,7 +97,7 @@ impl Raft {
     /// vote: that leader must resign, and takes no commands until another member leads.
     pub(crate) fn gives_back(&self, leader: MemberId) -> bool {
         let change = self.log.first_config(self.emitted.next(), self.log.last_index());
-        self.store_stands && change.is_none() && self.members.is_voter(leader)
+        self.lacks_state() || self.store_stands && change.is_none() && self.members.is_voter(leader)
     }
 
     /// The successor gave leadership back.

@@ -5,6 +5,7 @@ mod hibernation;
 mod leases;
 mod lost_entries;
 mod lost_quorum;
+mod lost_state;
 mod pitfalls;
 mod schedules;
 mod stalls;

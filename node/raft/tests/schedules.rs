@@ -2,6 +2,7 @@
 //! transfers, configuration changes. The test support checks safety all the time; progress is checked after the network
 //! heals.
 
+use crate::lost_state::{lose_state, send_state};
 use crate::support::{Disk, ELECTION, Net, Rng, command, id};
 use althing_raft::entry::{ConfigStep, JointTarget};
 use althing_raft::ids::{MemberId, Term};
@@ -31,6 +32,37 @@ fn exchange(net: &Net, member: MemberId, rng: &mut Rng, requests: &mut Vec<Sent>
 /// Runs one schedule, which follows from the seed. With leases, members read in all modes all the time, and the test
 /// support checks every answer.
 fn run(seed: u64, leases: bool) {
+    run_with(seed, leases, false);
+}
+
+/// Loses the state of a member, if another one has applied as much. Returns whether it needs a snapshot then.
+fn damage(net: &mut Net, member: MemberId) -> bool {
+    let reached = net.nodes[&member].reached;
+    if net
+        .nodes
+        .iter()
+        .any(|(other, node)| *other != member && node.disk.snapshot.position.index >= reached)
+    {
+        compact(net, member, reached);
+        lose_state(net, member);
+    }
+    net.raft(member.0).lacks_state()
+}
+
+fn send_states(net: &mut Net, from: MemberId) {
+    let stateless = net
+        .nodes
+        .keys()
+        .copied()
+        .filter(|member| net.raft(member.0).lacks_state());
+    for to in stateless.collect::<Vec<_>>() {
+        send_state(net, from, to);
+    }
+}
+
+/// Returns whether a member was without its state.
+fn run_with(seed: u64, leases: bool, loses_states: bool) -> bool {
+    let mut was_stateless = false;
     let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let mut net = Net::new(0);
     // Half of the groups hibernate as soon as they can. The reports about silent nodes may be wrong, which must do no
@@ -50,6 +82,15 @@ fn run(seed: u64, leases: bool) {
     for _ in 0..600 {
         let members: Vec<MemberId> = net.nodes.keys().copied().collect();
         let pick = members[usize::try_from(rng.below(members.len() as u64)).unwrap()];
+        if loses_states {
+            let reached = net.nodes[&pick].reached;
+            match stores.below(50) {
+                0 => was_stateless |= damage(&mut net, pick),
+                1 | 2 => send_states(&mut net, pick),
+                3 | 4 => compact(&mut net, pick, reached),
+                _ => {}
+            }
+        }
         if stores.below(40) == 0 {
             net.step(pick, Input::StoreStands(stores.below(2) == 0));
         }
@@ -176,6 +217,10 @@ fn run(seed: u64, leases: bool) {
             net.step(member, Input::Returned(of));
         }
     }
+    for _ in 0..if loses_states { 6 } else { 0 } {
+        members.iter().for_each(|from| send_states(&mut net, *from));
+        net.run(ELECTION * 3);
+    }
     net.run(ELECTION * 12);
     let leader = net
         .leader()
@@ -208,9 +253,10 @@ fn run(seed: u64, leases: bool) {
             "seed {seed}: member {voter} lacks commands"
         );
     }
+    was_stateless
 }
 
-fn compact(net: &mut Net, member: MemberId, index: althing_raft::ids::Index) {
+pub(crate) fn compact(net: &mut Net, member: MemberId, index: althing_raft::ids::Index) {
     let node = net.nodes.get_mut(&member).unwrap();
     // Only durable entries may be forgotten: the snapshot on disk comes first.
     let Some(entry) = node.applied.get(&index) else {
@@ -253,4 +299,10 @@ fn no_schedule_with_leases_lets_a_read_miss_what_was_committed_before_it() {
             std::panic::resume_unwind(panic);
         }
     }
+}
+
+#[test]
+fn no_schedule_with_lost_states_breaks_safety_and_all_members_are_rebuilt() {
+    let reached = (0..1_500).filter(|seed| run_with(*seed, seed % 3 == 0, true)).count();
+    assert!(reached > 750, "{reached}");
 }

@@ -49,6 +49,7 @@ pub mod message;
 mod newest_revision;
 pub mod platform;
 mod queue;
+pub mod rebuild;
 pub mod recover;
 pub mod replica_command;
 pub mod replica_service;

@@ -80,15 +80,16 @@ impl<P: Platform> LocalReplicas<P> {
     /// Whether a group has a replica here.
     #[must_use]
     pub fn has(&self, group: GroupId) -> bool {
-        self.platform.store(group).is_some()
+        self.store(group).is_ok()
     }
 
     /// The state of a group.
     ///
     /// # Errors
-    /// If it has no replica here.
+    /// If it has no replica here, or one whose state is lost.
     pub fn store(&self, group: GroupId) -> Result<Arc<Store<P>>, KeyspaceError> {
-        self.platform.store(group).ok_or(KeyspaceError::Stopped)
+        let store = self.platform.store(group).filter(|_| !self.platform.lacks_state(group));
+        store.ok_or(KeyspaceError::Stopped)
     }
 
     /// The term in which this member leads a group, as the event loop last reported it.

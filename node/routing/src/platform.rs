@@ -211,6 +211,11 @@ pub trait Replicas: Sized {
     /// The state machine of a group; `None` if it has no replica here.
     fn store(&self, group: GroupId) -> Option<Arc<Store<Self>>>;
 
+    /// Whether that state machine must answer nothing: it is damaged, or waits for a snapshot ([`crate::rebuild`]).
+    fn lacks_state(&self, _group: GroupId) -> bool {
+        false
+    }
+
     /// The requests that wait for locks. The implementation calls [`LockQueues::changed`] after each command that may
     /// have changed locks.
     fn locks(&self) -> &LockQueues;

@@ -9,6 +9,7 @@
 use super::MultiRaft;
 use super::group::Group;
 use crate::envelope::Envelope;
+use althing_raft::FOLLOWER_SNAPSHOT_TERM;
 use althing_raft::entry::{ConfigState, ConfigStep, Entry, Payload, SnapshotMeta};
 use althing_raft::ids::{Epoch, Index, LogPosition, Term};
 use althing_raft::io::Role;
@@ -122,7 +123,7 @@ fn snapshot(term: Term, meta: &SnapshotMeta) -> Result<(), InvalidMessage> {
     position(meta.position)?;
     spec(&meta.reads.spec)?;
     let at = meta.position;
-    let fits = at.term <= term
+    let fits = (at.term <= term || term == FOLLOWER_SNAPSHOT_TERM)
         && meta.config.index <= at.index
         && meta.reads.index <= at.index
         && !meta.config.voters.is_empty()
@@ -289,7 +290,7 @@ fn vet_changes(group: &Group, prev: LogPosition, entries: &[Entry]) -> Result<()
     let changes = |entry: &&Entry| matches!(entry.payload, Payload::Config(_));
     // The core refuses entries that do not follow this member's log, and reads nothing else of them.
     let fits = prev == group.raft.log_start() || group.raft.entry(prev.index).is_some_and(|at| at.position() == prev);
-    if !fits || !entries.iter().any(|entry| changes(&entry)) {
+    if !fits || group.raft.lacks_state() || !entries.iter().any(|entry| changes(&entry)) {
         return Ok(());
     }
     let handed = group.handed_out();

@@ -1,0 +1,72 @@
+//! Finds the groups of a volume whose state only a peer can bring back.
+
+use crate::recover::FoundGroup;
+use althing_raft::entry::{Entry, Payload};
+use althing_raft::ids::{GroupId, Index};
+use althing_raft::io::Start;
+use althing_shard::envelope::Envelope;
+use althing_store::codec::ends_batch;
+use althing_store::{Mvcc, StateStore, StoreError};
+use althing_wal::RecoveredGroup;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+fn splits_or_merges(entry: &Entry) -> bool {
+    let Payload::Command(envelope) = &entry.payload else {
+        return false;
+    };
+    Envelope::decode(envelope.clone()).is_ok_and(|envelope| ends_batch(&envelope.command))
+}
+
+/// Whether the log cannot rebuild a state that is `applied` so far. After a loss of states, a split or a merge cannot be
+/// applied again: the other group has gone on since.
+#[must_use]
+pub fn needs_snapshot(log: &RecoveredGroup, applied: Index, after_loss: bool) -> bool {
+    applied < log.log_start.index || after_loss && applied == Index::ZERO && log.entries.iter().any(splits_or_merges)
+}
+
+/// Takes the groups that need a snapshot out of `states` and `logs`; [`crate::recover::judge_all`] judges the others.
+/// They start with their logs and votes, and [without a state](althing_raft::Raft::lacks_state). `after_loss` says that
+/// a state was discarded.
+///
+/// # Errors
+/// If the engine fails.
+pub fn take_stateless<S: StateStore>(
+    engine: &S,
+    states: &mut BTreeMap<GroupId, Mvcc<S>>,
+    logs: &mut BTreeMap<GroupId, RecoveredGroup>,
+    after_loss: bool,
+) -> Result<BTreeMap<GroupId, FoundGroup<S>>, StoreError> {
+    let applied = |group: &GroupId| {
+        states
+            .get(group)
+            .map_or(Index::ZERO, |state| state.applied().position.index)
+    };
+    let after_loss = after_loss
+        || logs
+            .iter()
+            .any(|(group, log)| needs_snapshot(log, applied(group), false));
+    let stateless: Vec<_> = logs
+        .extract_if(.., |group, log| needs_snapshot(log, applied(group), after_loss))
+        .collect();
+    let mut found = BTreeMap::new();
+    for (group, mut log) in stateless {
+        if log.log_start.index == Index::ZERO {
+            // The core would apply a whole log. Its first entry is committed from the group's birth on.
+            log.log_start = log.entries.remove(0).position();
+        }
+        let store = match states.remove(&group) {
+            Some(store) => store,
+            None => Mvcc::open(engine.clone(), group)?,
+        };
+        let start = Start {
+            hard_state: log.hard_state,
+            log_start: log.log_start,
+            entries: log.entries,
+            ..Start::default()
+        };
+        let store = Arc::new(store);
+        found.insert(group, FoundGroup { store, start });
+    }
+    Ok(found)
+}
