@@ -1,9 +1,11 @@
-//! What replicas compare at one log index.
+//! What replicas compare at one log index, and what one replica can check alone.
 
 use crate::codec::put_bytes;
 use crate::codec::shard::encode_txn_id;
-use crate::mvcc::Mvcc;
+use crate::error::StoreError;
+use crate::mvcc::index::{IndexCursor, LOOKS_MAX};
 use crate::mvcc::layout::AppliedRecord;
+use crate::mvcc::{Mvcc, decode_row};
 use crate::ops::Revision;
 use crate::state::StateStore;
 use althing_kv::HashQuery;
@@ -22,9 +24,33 @@ pub struct StateDigest {
 }
 
 impl<S: StateStore> Mvcc<S> {
+    /// Reads every row that the index names and a client may ask for. For a state that no thread writes to.
+    ///
+    /// # Errors
+    /// If a row is missing or damaged, or the engine fails.
+    pub fn verify_index(&self) -> Result<(), StoreError> {
+        let state = self.read();
+        let (from, upto) = (state.record.kept_from(), state.record.current);
+        let mut next = Some(IndexCursor::default());
+        while let Some(cursor) = next {
+            let mut places = Vec::new();
+            next = state.index.walk(cursor, LOOKS_MAX, |_, history| {
+                let before = places.len();
+                places.extend(super::hash::counted(history, from, upto.max(from)).map(|change| change.place()));
+                places.len() - before
+            });
+            for place in places {
+                decode_row(self.group, place, state.find(place).fetch(&self.store)?)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Summarises the state without reading the disk. `None` for a sealed shard: another group's log empties it.
     #[must_use]
     pub fn digest(&self) -> Option<StateDigest> {
+        // In the middle of a large deletion, the index is ahead of the applied record.
+        let _writer = self.writer();
         let state = self.read();
         if state.record.shard.sealed.is_some() {
             return None;

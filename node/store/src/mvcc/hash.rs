@@ -37,7 +37,7 @@ fn number_of(revision: i64, row: &Row) -> u64 {
 }
 
 /// The changes of a key that count.
-fn counted(history: &History, from: i64, upto: i64) -> impl Iterator<Item = Change> {
+pub(super) fn counted(history: &History, from: i64, upto: i64) -> impl Iterator<Item = Change> {
     let at_first = history.at(from).filter(|change| !change.removal());
     at_first.into_iter().chain(history.between(from, upto).iter().copied())
 }
