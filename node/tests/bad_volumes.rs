@@ -189,11 +189,47 @@ async fn a_volume_without_its_newest_log_file_is_refused() {
     let inspected = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(inspected.contains("verdict   Refuse"), "{inspected}");
     for said in [std::fs::read_to_string(node.log_path()).unwrap(), inspected] {
-        assert!(said.contains("the log does not have it"), "{said}");
+        assert!(said.contains("the segment is missing"), "{said}");
     }
 }
 
-fn copy_all(from: &Path, to: &Path) {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_member_refuses_a_log_that_is_zeroed_at_its_end_or_truncated_or_gone() {
+    let mut node = Node::start("orders-0");
+    node.bootstrap().await;
+    for number in 0..60 {
+        node.put(&format!("k{number}"), &"v".repeat(100)).await.unwrap();
+    }
+    node.kill();
+    let wal = node.data_dir().join("wal");
+    let segment = althing_wal::inspect::inspect(&wal).unwrap().segments.pop().unwrap();
+    let file = std::fs::File::options()
+        .write(true)
+        .open(wal.join(&segment.name))
+        .unwrap();
+    file.set_len(segment.used - 3_000).unwrap();
+    assert_refused(&mut node, "the file is truncated").await;
+    file.set_len(segment.bytes).unwrap();
+    assert_refused(&mut node, "the log was synced up to record").await;
+    std::fs::remove_dir_all(wal).unwrap();
+    assert_refused(&mut node, "all segments are missing").await;
+}
+
+async fn assert_refused(node: &mut Node, why: &str) {
+    let mut inspect = Command::new(env!("CARGO_BIN_EXE_althing-node"));
+    let output = inspect.args(["inspect", "--data-dir"]).arg(node.data_dir()).output();
+    let inspected = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(
+        inspected.contains("verdict   Refuse") && inspected.contains(why),
+        "{inspected}"
+    );
+    node.run();
+    assert_eq!(node.exit_code().await, Some(65));
+    let log = std::fs::read_to_string(node.log_path()).unwrap();
+    assert!(log.contains(why), "{log}");
+}
+
+pub(crate) fn copy_all(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();

@@ -146,3 +146,44 @@ fn whose_volume_it_is_is_never_guessed() {
         the identity cannot be restored: the volume names no member
     "#]].assert_eq(&told.concat());
 }
+
+#[test]
+fn no_flipped_bit_gives_a_volume_another_member_or_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("wal")).unwrap();
+    let [file, copy] = [IDENTITY_FILE, IDENTITY_COPY].map(|name| dir.path().join(name));
+    let each_flip = |path: &Path| {
+        let whole = fs::read(path).unwrap();
+        let flipped = (0..whole.len() * 8).map(|bit| {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            fs::remove_file(path).unwrap();
+            fs::write(path, bytes).unwrap();
+            Identity::peek(dir.path()).map(Option::unwrap)
+        });
+        let found: Vec<_> = flipped.collect();
+        fs::write(path, whole).unwrap();
+        found
+    };
+    let released = r#"{"formatVersion":1,"name":"a-0","memberId":"12","clusterId":"7"}"#;
+    fs::write(&file, released).unwrap();
+    fs::write(&copy, released).unwrap();
+    // A start refuses another name, and a log without a cluster.
+    for (_, member, cluster) in each_flip(&file).into_iter().flatten() {
+        assert!(member == MemberId(0x12) && cluster.is_none_or(|cluster| cluster == 7));
+    }
+
+    // This adds the checksums.
+    open(dir.path(), "a-0").unwrap();
+    let expected = ("a-0".to_owned(), MemberId(0x12), Some(7));
+    for found in each_flip(&copy) {
+        assert_eq!(found.unwrap(), expected);
+    }
+    fs::remove_file(copy).unwrap();
+    for found in each_flip(&file) {
+        match found {
+            Ok(found) => assert_eq!(found, expected),
+            Err(error) => assert!(matches!(error, IdentityError::Unreadable { .. }), "{error}"),
+        }
+    }
+}

@@ -174,7 +174,8 @@ async fn a_volume_without_its_identity_is_never_taken_for_new_and_gets_it_back()
     // This identity is older than the bootstrap. The node must not create a new cluster over the log.
     let early = String::from_utf8(identity)
         .unwrap()
-        .replace("\"00000000000000c1\"", "null");
+        .replace("\"00000000000000c1\"", "null")
+        .replace("checksum", "unknown");
     std::fs::write(dir.join("identity.json"), early).unwrap();
     assert_eq!(refused(&mut node), Some(65));
     std::fs::remove_file(dir.join("identity.json")).unwrap();
@@ -191,6 +192,8 @@ async fn a_volume_in_a_later_format_is_refused_and_stays_as_it_is() {
     let identity = std::fs::read_to_string(dir.join("identity.json")).unwrap();
     let later = identity.replace("\"formatVersion\": 1", "\"formatVersion\": 99");
     assert_ne!(identity, later);
+    // With the old checksum it would be damage.
+    let later = later.replace("checksum", "unknown");
     std::fs::write(dir.join("identity.json"), later).unwrap();
     let before = content(&dir);
     let said = inspect(&dir, &[]);

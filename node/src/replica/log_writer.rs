@@ -50,6 +50,13 @@ pub(crate) struct Writer {
 impl Writer {
     /// Runs until the mailbox is closed and empty.
     pub(crate) fn run(mut self) {
+        self.write_all();
+        if let Err(error) = self.wal.close() {
+            die("the log cannot be closed", &error);
+        }
+    }
+
+    fn write_all(&mut self) {
         let disk_space = self.disk_space.clone();
         self.wal.ask_for_room(move |bytes| disk_space.takes_segment(bytes));
         let mut look_at = self.clock.instant();

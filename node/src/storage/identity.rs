@@ -3,6 +3,7 @@
 //! A member id is drawn at a volume's first boot and never changes (pitfall P30): a wiped volume comes back as another member.
 //! The cluster's id is added once, at bootstrap or when a leader first calls.
 
+use crate::storage::checked_json;
 use althing_admin::volume::{IDENTITY_COPY, IDENTITY_FILE, LOCK_FILE, VolumeIdentity};
 use althing_raft::ids::MemberId;
 use std::fs::{self, File};
@@ -145,6 +146,7 @@ impl Claim {
         if is_new {
             identity.write()?;
         } else {
+            identity.add_checksum();
             identity.keep_copy();
         }
         Ok(identity)
@@ -169,7 +171,15 @@ impl Identity {
     pub fn peek(dir: &Path) -> Result<Option<(String, MemberId, Option<u64>)>, IdentityError> {
         let path = dir.join(IDENTITY_FILE);
         match fs::read(&path) {
-            Ok(bytes) => parse(&path, &bytes).map(Some),
+            Ok(bytes) => {
+                let (name, member, cluster) = parse(&path, &bytes)?;
+                if copy_contradicts(dir, member, cluster, has_checksum(&bytes)) {
+                    let source =
+                        serde::de::Error::custom(format!("its copy {IDENTITY_COPY} names another member or cluster"));
+                    return Err(IdentityError::Unreadable { path, source });
+                }
+                Ok(Some((name, member, cluster)))
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(failed("read", &path)(error)),
         }
@@ -240,6 +250,16 @@ impl Identity {
         Ok(())
     }
 
+    /// For the file of an earlier release. A start does without it: the volume may be full.
+    fn add_checksum(&self) {
+        let path = self.dir.join(IDENTITY_FILE);
+        if fs::read(&path).is_ok_and(|bytes| !has_checksum(&bytes))
+            && let Err(error) = store(&path, &self.stored())
+        {
+            tracing::warn!(%error, "the identity stays without a checksum");
+        }
+    }
+
     /// Keeps the copy that lies with the log as it should be. A start does without it.
     fn keep_copy(&self) {
         let (path, stored) = (self.dir.join(IDENTITY_COPY), self.stored());
@@ -250,6 +270,28 @@ impl Identity {
             tracing::warn!(%error, "no copy of the identity lies with the log");
         }
     }
+}
+
+fn has_checksum(bytes: &[u8]) -> bool {
+    checked_json::verify(bytes).unwrap_or(false)
+}
+
+/// The file with the decision that ends a cluster after a lost quorum.
+pub(super) fn decision_file(dir: &Path, cluster: u64) -> PathBuf {
+    dir.join(format!("recovery-{cluster:016x}.json"))
+}
+
+/// Finds an identity that is stale, or damaged and without a checksum. The copy is written second, so it may lag: it then names no
+/// cluster, or one that has ended.
+fn copy_contradicts(dir: &Path, member: MemberId, cluster: Option<u64>, is_checked: bool) -> bool {
+    let path = dir.join(IDENTITY_COPY);
+    let bytes = fs::read(&path).unwrap_or_default();
+    let Ok((_, copied_member, Some(copied_cluster))) = parse(&path, &bytes) else {
+        return false;
+    };
+    let other_cluster =
+        cluster.is_some_and(|cluster| cluster != copied_cluster) && !decision_file(dir, copied_cluster).exists();
+    (has_checksum(&bytes) || !is_checked) && (copied_member != member || other_cluster)
 }
 
 /// Locks a volume, which is made if it is missing.
@@ -270,7 +312,7 @@ fn lock(dir: &Path) -> Result<File, IdentityError> {
 }
 
 fn text(stored: &VolumeIdentity) -> Vec<u8> {
-    serde_json::to_vec_pretty(stored).expect("invariant: strings and numbers always serialise")
+    checked_json::encode(stored)
 }
 
 /// Writes an identity so that a crash leaves the old file or the new one.
@@ -298,6 +340,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(String, MemberId, Option<u64>), I
         path: path.to_owned(),
         source,
     };
+    checked_json::verify(bytes).map_err(unreadable)?;
     // The number first, because a later format may have other fields.
     let Numbered { format_version: found } = serde_json::from_slice(bytes).map_err(unreadable)?;
     if found != FORMAT_VERSION {

@@ -1,11 +1,13 @@
 //! The volume: the log and the state machines that a start finds on it, the member that owns it, and its free space.
 
+mod checked_json;
 pub(crate) mod disk_space;
 pub mod error;
 pub mod formats;
 pub(crate) mod groups;
 pub mod identity;
 pub mod inspect;
+mod log;
 pub(crate) mod lost_entries;
 mod meta_migration;
 mod open;

@@ -5,7 +5,8 @@
 //! survivors to go on. The next start carries it out, before anything is served: logs first, then the new cluster's id. A crash between them
 //! has the start after it do the same again, which changes nothing that is done.
 
-use crate::storage::identity::{Identity, IdentityError};
+use crate::storage::checked_json;
+use crate::storage::identity::{Identity, IdentityError, decision_file};
 use crate::storage::volume::Volume;
 use althing_admin::recovery::{RecoveryRequest, next_cluster_id};
 use althing_raft::ids::{GroupId, MemberId};
@@ -146,13 +147,9 @@ impl Decision {
     }
 }
 
-fn file(dir: &Path, cluster: u64) -> PathBuf {
-    dir.join(format!("recovery-{cluster:016x}.json"))
-}
-
 /// What was decided about a cluster; `None` if nothing was.
 fn read(dir: &Path, cluster: u64) -> Result<Option<Decision>, RecoveryError> {
-    let path = file(dir, cluster);
+    let path = decision_file(dir, cluster);
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -164,7 +161,9 @@ fn read(dir: &Path, cluster: u64) -> Result<Option<Decision>, RecoveryError> {
             });
         }
     };
-    let request = serde_json::from_slice::<RecoveryRequest>(&bytes).map_err(|error| error.to_string());
+    let request = checked_json::verify(&bytes)
+        .and_then(|_| serde_json::from_slice::<RecoveryRequest>(&bytes))
+        .map_err(|error| error.to_string());
     match request.and_then(|request| Decision::parse(&request)) {
         Ok(decision) if decision.cluster == cluster => Ok(Some(decision)),
         Ok(other) => Err(RecoveryError::Unreadable {
@@ -185,9 +184,9 @@ pub(crate) fn decide(dir: &Path, decision: &Decision) -> Result<(), RecoveryErro
         Some(Decision { survivor, next, .. }) => return Err(RecoveryError::Decided { survivor, next }),
         None => {}
     }
-    let path = file(dir, decision.cluster);
+    let path = decision_file(dir, decision.cluster);
     let aside = path.with_extension("json.new");
-    let text = serde_json::to_vec_pretty(&decision.request()).expect("invariant: strings always serialise");
+    let text = checked_json::encode(&decision.request());
     let write = || {
         let mut file = File::create(&aside)?;
         file.write_all(&text)?;
@@ -229,7 +228,7 @@ pub(crate) fn carry_out(identity: &mut Identity, volume: &mut Volume) -> Result<
             Survival::Begins { reset_to, entries } => (reset_to, entries, true),
             Survival::Alone => (None, Vec::new(), false),
             Survival::NoMember if *group == GroupId::META => {
-                let path = file(identity.dir(), cluster);
+                let path = decision_file(identity.dir(), cluster);
                 return Err(RecoveryError::NoMember { path });
             }
             Survival::NoMember => {
@@ -305,7 +304,7 @@ mod tests {
     #[test]
     fn a_damaged_decision_is_not_taken_for_none() {
         let dir = tempfile::tempdir().unwrap();
-        fs::write(file(dir.path(), 0xc1), "{").unwrap();
+        fs::write(decision_file(dir.path(), 0xc1), "{").unwrap();
         assert!(matches!(read(dir.path(), 0xc1), Err(RecoveryError::Unreadable { .. })));
         assert!(decide(dir.path(), &decision(1)).is_err());
     }

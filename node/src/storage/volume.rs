@@ -10,10 +10,9 @@ use althing_raft::io::Start;
 use althing_routing::member_info::MemberInfo;
 use althing_routing::recover;
 use althing_store::{Mvcc, Opened, SledOptions, SledStore, StoreError};
-use althing_wal::{StdDisk, Wal};
+use althing_wal::Wal;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a volume without room is looked at again.
@@ -90,16 +89,7 @@ impl Volume {
     }
 
     fn open(config: &Config) -> Result<Self, VolumeError> {
-        let options = althing_wal::Options {
-            segment_bytes: config.wal_segment_bytes,
-        };
-        let (mut wal, recovered) = Wal::open(Arc::new(StdDisk), &config.data_dir.join("wal"), options)?;
-        if let Some(tail) = &recovered.truncated_tail {
-            tracing::warn!(
-                ?tail,
-                "cut off what a crash left half written; nothing of it was acknowledged"
-            );
-        }
+        let (mut wal, recovered) = super::log::open(config)?;
         let needs_migration = meta_migration::is_needed(&recovered.groups)?;
         let (engine, mut states) = open_states(config)?;
         if needs_migration {

@@ -158,6 +158,13 @@ impl Node {
             .is_none_or(|process| process.ended().unwrap().is_some())
     }
 
+    /// Waits until the process ends by itself.
+    pub(crate) async fn exit_code(&mut self) -> Option<i32> {
+        let process = self.process.as_mut().unwrap();
+        let ended = || std::future::ready(process.ended().unwrap().ok_or("it goes on".to_owned()));
+        eventually("the process ends", ended).await.code()
+    }
+
     /// Adds flags for the next run.
     pub(crate) fn require(&mut self, extra: &[&str]) {
         self.extra.extend(extra.iter().map(|arg| (*arg).to_owned()));

@@ -4,6 +4,7 @@ use crate::error::WalError;
 use crate::record::{Record, SEGMENT_HEADER_BYTES, read_record};
 use crate::recover::{Recovered, Replay, Segment};
 use crate::segment::{check_len, io_error, parse_segment_name, segment_name};
+use crate::watermark::{WATERMARK_BYTES, WATERMARK_FILE, Watermark};
 use althing_raft::ids::{GroupId, Index};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -63,6 +64,10 @@ pub struct EntryRange {
 pub fn inspect(dir: &Path) -> io::Result<Inspection> {
     let mut found = Inspection::default();
     let mut numbers = Vec::new();
+    // Before the segments, which may grow meanwhile.
+    let watermark = read(&dir.join(WATERMARK_FILE), WATERMARK_BYTES as u64);
+    let watermark = watermark.ok().and_then(|bytes| Watermark::decode(&bytes));
+    let (mut next_seq, mut end) = (1, 0);
     let listing = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
         listing => listing?,
@@ -115,6 +120,7 @@ pub fn inspect(dir: &Path) -> io::Result<Inspection> {
             Ok(sealed_at) => going.segment(&segment, sealed_at).map(|tail| {
                 if next.is_none() {
                     found.recovered.truncated_tail = tail.torn;
+                    (next_seq, end) = (going.next_seq, tail.offset);
                 }
                 going
             }),
@@ -128,6 +134,13 @@ pub fn inspect(dir: &Path) -> io::Result<Inspection> {
                 Err(error) => found.problem = Some(error.to_string()),
             },
             Ok(going) => replay = Some(going),
+        }
+    }
+    if let Some(watermark) = watermark.filter(|_| found.problem.is_none()) {
+        let segments: Vec<_> = found.segments.iter().map(|facts| (facts.number, facts.bytes)).collect();
+        if let Err(error) = watermark.check(dir, &segments, next_seq, end) {
+            found.problem = Some(error.to_string());
+            found.recovered.truncated_tail = None;
         }
     }
     Ok(found)

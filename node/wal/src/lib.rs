@@ -3,7 +3,8 @@
 //! Contract: after [`Wal::sync`] returns `Ok`, everything appended before it survives any crash, and [`Wal::open`]
 //! returns it. Of what was appended but not synced, some prefix survives. Nothing else ever comes back: no record after
 //! a lost one, and no old record of a recycled file. If durable bytes have changed, `open` fails instead of returning a
-//! shorter log, because a member that forgets what it acknowledged breaks its cluster (pitfall P18).
+//! shorter log, because a member that forgets what it acknowledged breaks its cluster (pitfall P18). At the log's ends,
+//! that takes [`Wal::keep_watermark`].
 //!
 //! What it is not: it has no thread and no queue. The node's writer thread takes all waiting writes, appends them,
 //! syncs once and then answers all of them. It does not know what an entry means. It reads entries back only for
@@ -25,11 +26,13 @@ mod record;
 mod recover;
 mod segment;
 mod wal;
+mod watermark;
 
 pub mod codec;
 pub mod inspect;
 pub mod sim_disk;
 
+pub use crc32c::crc32c;
 pub use disk::{Disk, File, StdDisk};
 pub use error::WalError;
 pub use record::FORMAT_VERSION;

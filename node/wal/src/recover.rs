@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 pub struct Recovered {
     /// All groups that have ever written.
     pub groups: BTreeMap<GroupId, RecoveredGroup>,
-    /// The unsynced tail that a crash left incomplete, if there was one. Nothing in it was ever acknowledged.
+    /// An incomplete tail, if there was one. Neither a later batch nor the watermark says that it was synced.
     pub truncated_tail: Option<TruncatedTail>,
 }
 

@@ -5,6 +5,7 @@ mod groups;
 mod kept;
 mod laggards;
 mod space;
+mod watermark;
 
 use bounds::Bounds;
 pub use kept::{KEPT_BYTES_MAX, KEPT_SEGMENTS_MAX, Stored};
@@ -18,6 +19,7 @@ use crate::segment::{
     Filling, create_segment, io_error, padded_end, parse_segment_name, read_header, read_segment, segment_name,
     settle_tail,
 };
+use crate::watermark::{Watermark, WatermarkFile};
 use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, Index, LogPosition};
 use althing_raft::mark::Mark;
@@ -122,6 +124,7 @@ pub struct Wal {
     failed: Option<String>,
     /// Encoded records of the batch that is being built.
     batch: Vec<u8>,
+    watermark: Option<WatermarkFile>,
     _lock: Box<dyn Send>,
 }
 
@@ -209,6 +212,11 @@ impl Wal {
         }
 
         let next_seq = replay.next_seq.max(1);
+        let watermark = Watermark::read(&*disk, dir)?;
+        if let Some(watermark) = watermark {
+            let end = last.as_ref().map_or(0, |(_, _, tail, _)| tail.offset);
+            watermark.check(dir, segments.make_contiguous(), next_seq, end)?;
+        }
         let mut recovered = Recovered::default();
         let mut groups = BTreeMap::new();
         let found = match &last {
@@ -253,7 +261,7 @@ impl Wal {
                 )
             }
         };
-        let wal = Self {
+        let mut wal = Self {
             disk,
             dir: dir.to_owned(),
             options,
@@ -272,9 +280,13 @@ impl Wal {
             let_go: 0,
             failed: None,
             batch: Vec::new(),
+            watermark: None,
             _lock: lock,
         };
         wal.check_groups(wal.groups.len())?;
+        if watermark.is_some() {
+            wal.keep_watermark()?;
+        }
         Ok((wal, recovered))
     }
 
@@ -558,7 +570,7 @@ impl Wal {
             self.active.sync_data().map_err(io_error("sync", &path))?;
         }
         self.durable_seq = self.next_seq - 1;
-        Ok(())
+        self.write_watermark(self.oldest_segment())
     }
 
     /// Seals the active segment and starts the next one.
@@ -581,7 +593,7 @@ impl Wal {
         self.segments.push_back((header.number, bytes));
         self.offset = SEGMENT_HEADER_BYTES as u64;
         self.garbage = true;
-        Ok(())
+        self.sync_watermark(self.oldest_segment())
     }
 }
 

@@ -5,3 +5,4 @@ mod crashes;
 mod kept;
 mod log;
 mod pitfalls;
+mod watermark;

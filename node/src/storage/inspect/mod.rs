@@ -80,7 +80,7 @@ pub struct WalReport {
     pub segments: Vec<SegmentReport>,
     /// Files kept for reuse.
     pub spares: usize,
-    /// A torn end that a start would cut off: file, byte. Nothing in it was acknowledged.
+    /// A torn end that a start would cut off: file, byte. Nothing records that it was synced.
     pub torn_tail: Option<(PathBuf, u64)>,
     /// Why a start would refuse it.
     pub problem: Option<String>,
@@ -247,7 +247,7 @@ pub fn inspect(data_dir: &Path, scratch: &Path) -> io::Result<Report> {
         }),
         Err(error) => Found::Problem(error.to_string()),
     };
-    let (wal, log) = match althing_wal::inspect::inspect(&data_dir.join("wal")) {
+    let (wal, log) = match super::log::inspect(data_dir) {
         Ok(found) if found.segments.is_empty() && found.spares.is_empty() => (Found::Missing, found),
         Ok(found) => (Found::Read(wal_report(&found)), found),
         Err(error) => (Found::Problem(error.to_string()), Inspection::default()),
@@ -502,7 +502,7 @@ const REPLACE: &str = "if other members have the data, remove this member from i
 const RESTORE: &str = "put identity.json back from where the volume came from, or write it anew with `althing-node restore-identity --data-dir DIR`; \
                        if other members have the data, this one can also be replaced";
 
-const OTHER_RELEASE: &str = "start the release that wrote the volume; the volume is sound, so do not replace it";
+const OTHER_RELEASE: &str = "start the release that wrote the volume; this one cannot check it, so do not replace it";
 
 impl Facts<'_> {
     fn verdict(&self) -> Verdict {
@@ -607,7 +607,7 @@ impl Facts<'_> {
             );
         }
         let torn = if self.log.recovered.truncated_tail.is_some() {
-            ", after removing a torn end, of which nothing was acknowledged"
+            ", after removing a torn end, which is not recorded as synced"
         } else {
             ""
         };

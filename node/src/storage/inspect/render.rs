@@ -66,7 +66,7 @@ fn write(report: &Report, out: &mut String) -> std::fmt::Result {
             if let Some((file, offset)) = &wal.torn_tail {
                 writeln!(
                     out,
-                    "          torn end: {}, byte {offset}; nothing of it was acknowledged",
+                    "          torn end: {}, byte {offset}; it is not recorded as synced",
                     file.display()
                 )?;
             }

@@ -52,6 +52,9 @@ impl Wal {
             .map_or_else(|| self.active_segment(), |(segment, _)| segment);
         let keep_from = self.keep_from(live_from);
         let keep_from = keep_from + u64::from(Mutant::FreeLiveSegment.active() && keep_from < self.active_segment());
+        if self.oldest_segment() < keep_from {
+            self.sync_watermark(keep_from)?;
+        }
         while let Some((number, bytes)) = self.segments.front().copied().filter(|(number, _)| *number < keep_from) {
             let path = self.dir.join(segment_name(number));
             if self.spares.len() < super::SPARES_MAX && bytes == self.options.segment_bytes {
