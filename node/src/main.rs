@@ -240,6 +240,7 @@ fn run_until_stopped(config: Config, etcd: Option<&Launch>) -> ExitCode {
                 return ExitCode::FAILURE;
             }
         };
+        let data_dir = config.data_dir.clone();
         let node = match Node::start(config, telemetry.tracer()).await {
             Ok(node) => node,
             Err(error) => {
@@ -254,16 +255,20 @@ fn run_until_stopped(config: Config, etcd: Option<&Launch>) -> ExitCode {
                 None => std::future::pending().await,
             }
         };
-        let refused = tokio::select! {
+        let code = tokio::select! {
             signalled = stop_signal() => {
                 if let Err(error) = signalled {
                     tracing::error!(%error, "cannot listen for signals");
                 }
-                false
+                ExitCode::SUCCESS
             }
             error = attended => {
                 tracing::error!(%error, "the member does not go on");
-                true
+                ExitCode::FAILURE
+            }
+            error = node.dismissed(&data_dir) => {
+                tracing::error!(%error, "the member does not go on");
+                ExitCode::from(error.exit_code())
             }
         };
         let ended = tokio::time::timeout(SHUTDOWN_TIMEOUT, node.shutdown()).await;
@@ -274,7 +279,7 @@ fn run_until_stopped(config: Config, etcd: Option<&Launch>) -> ExitCode {
             );
             return ExitCode::FAILURE;
         }
-        if refused { ExitCode::FAILURE } else { ExitCode::SUCCESS }
+        code
     })
 }
 

@@ -2,6 +2,10 @@
 //!
 //! Each folder creates and starts its own parts. This file has the order, and connects what the folders must not know of each other.
 
+mod dismissal;
+
+pub use dismissal::MemberDismissal;
+
 use crate::admin;
 use crate::client::endpoints::Endpoints;
 use crate::client::port::ClientPort;

@@ -467,3 +467,49 @@ fn the_version_is_told_in_etcds_words() {
     let text = String::from_utf8(told.stdout).unwrap();
     assert!(text.starts_with("etcd Version: 3."), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_member_exits_at_every_start_until_its_data_is_deleted() {
+    let ([first, _second, mut removed], list) = three().await;
+    let id = removed.members().await.header.unwrap().member_id;
+    let cluster = ClusterClient::new(first.channel());
+    eventually("the member is removed", || async {
+        match cluster.clone().member_remove(MemberRemoveRequest { id }).await {
+            Err(status) if status.code() != Code::NotFound => Err(status.to_string()),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    })
+    .await;
+    assert_eq!(removed.ended().await.code(), Some(67));
+    removed
+        .says(&format!("delete everything in {}", removed.data_dir().display()))
+        .await;
+
+    let invitation = MemberAddRequest {
+        peer_ur_ls: vec![removed.peer_url()],
+        is_learner: false,
+    };
+    cluster.clone().member_add(invitation).await.unwrap();
+    removed.run(&list, "existing");
+    let mut kv = KvClient::new(removed.channel());
+    let writes = async {
+        let request = PutRequest {
+            key: "k".into(),
+            ..PutRequest::default()
+        };
+        while kv.put(request.clone()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::select! {
+        status = removed.ended() => assert_eq!(status.code(), Some(67)),
+        () = writes => panic!("a removed member takes a put"),
+    }
+    assert!(removed.supervisor.recv(&mut [0; 64]).is_err(), "it was never ready");
+
+    std::fs::remove_dir_all(removed.data_dir()).unwrap();
+    std::fs::create_dir_all(removed.data_dir().join("member/snap")).unwrap();
+    removed.run(&list, "existing");
+    removed.serves().await;
+    assert_ne!(removed.members().await.header.unwrap().member_id, id);
+}

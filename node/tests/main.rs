@@ -11,6 +11,7 @@ mod backups;
 mod bad_input;
 mod bad_volumes;
 mod connections;
+mod copied_volumes;
 mod disk_full;
 mod etcd;
 mod identity;

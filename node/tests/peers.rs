@@ -210,6 +210,8 @@ async fn one_frame_of_nonsense_ends_its_connection_and_no_member() {
     let all: Vec<_> = nodes.iter().collect();
     let leads = leader(&all).await;
     let from: MemberId = leads.status().await.member_id.parse().unwrap();
+    // Members refuse a second stream in the name of one that speaks.
+    leads.signal(Signal::STOP);
     for victim in others(&nodes, &leads.name) {
         let status = victim.status().await;
         let to: MemberId = status.member_id.parse().unwrap();
@@ -244,6 +246,7 @@ async fn one_frame_of_nonsense_ends_its_connection_and_no_member() {
         };
         say(victim, &hello, &message).await;
     }
+    leads.signal(Signal::CONT);
     // The leader's connections to them have ended too, so another one may be elected meanwhile.
     eventually("a put is taken", || async {
         let put = leads.put("k", "v").await;

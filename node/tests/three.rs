@@ -71,7 +71,7 @@ async fn a_terminated_leader_hands_over_first_and_the_cluster_goes_on_at_once() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_go_to_the_leader_with_the_right_guard_and_a_removed_member_says_so() {
-    let nodes = three().await;
+    let mut nodes = three().await;
     let all: Vec<_> = nodes.iter().collect();
     let first = leader_of(&all, 0).await;
     let follower = *all.iter().find(|node| node.name != first.name).unwrap();
@@ -130,6 +130,13 @@ async fn changes_go_to_the_leader_with_the_right_guard_and_a_removed_member_says
     })
     .await;
     first.put("k", "v").await.unwrap();
+    eventually("the removed member refuses clients", || async {
+        follower.put("k", "w").await.err().ok_or("it takes a put".to_owned())
+    })
+    .await;
+    let name = follower.name.clone();
+    let removed = nodes.iter_mut().find(|node| node.name == name).unwrap();
+    assert_eq!(removed.exit_code().await, Some(67));
 }
 
 #[tokio::test(flavor = "multi_thread")]

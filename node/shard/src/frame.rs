@@ -80,8 +80,8 @@ pub enum HelloReply {
     },
     /// The receiver leads, as a majority has just confirmed, and the sender is no longer a member.
     Removed {
-        /// Index of the configuration that lacks the sender. 0 from versions that do not confirm their leadership
-        /// first.
+        /// Index of the configuration that lacks the sender. 0 from a follower, and from versions that do not confirm
+        /// their leadership first.
         config: Index,
     },
     /// The receiver is in no cluster, and waits until it is invited to one. Like `Founds`, only for a sender that names no
@@ -91,6 +91,11 @@ pub enum HelloReply {
     Founds {
         /// The cluster whose first log it holds; 0 if it holds none.
         cluster: u64,
+    },
+    /// Another process with the sender's id is connected, and alive. Earlier releases cannot decode this, and try again.
+    Duplicate {
+        /// The address that the other process advertises.
+        address: String,
     },
 }
 
@@ -328,9 +333,13 @@ impl Frame {
                     HelloReply::Removed { config } => (4, config.0),
                     HelloReply::Waits => (5, 0),
                     HelloReply::Founds { cluster } => (6, *cluster),
+                    HelloReply::Duplicate { .. } => (7, 0),
                 };
                 out.put_u8(tag);
                 out.put_u64_le(value);
+                if let HelloReply::Duplicate { address } = reply {
+                    put_text(address, out);
+                }
             }),
             Self::Messages(messages) => seal(MESSAGES, &|out| {
                 let mut rest = &messages[..];
@@ -453,6 +462,9 @@ fn decode_reply(buf: &mut Bytes) -> Result<HelloReply, FrameError> {
         4 => HelloReply::Removed { config: Index(value) },
         5 => HelloReply::Waits,
         6 => HelloReply::Founds { cluster: value },
+        7 => HelloReply::Duplicate {
+            address: get_text(buf, "address")?,
+        },
         tag => {
             return Err(CodecError::Tag {
                 what: "hello reply",

@@ -216,6 +216,7 @@ fn frame() -> impl Strategy<Value = Frame> {
         any::<u16>().prop_map(|newest| HelloReply::Version { newest }),
         any::<u64>().prop_map(|config| HelloReply::Removed { config: Index(config) }),
         Just(HelloReply::Waits),
+        "[a-z:0-9]{0,20}".prop_map(|address| HelloReply::Duplicate { address }),
         any::<u64>().prop_map(|cluster| HelloReply::Founds { cluster }),
     ];
     let piece =

@@ -20,7 +20,7 @@ use flags::{FLAGS, Fate};
 use given::{Command, Values};
 use settings::{LogOutput, Machine, Settings};
 use std::ffi::OsStr;
-use std::fs::{DirBuilder, File};
+use std::fs::{DirBuilder, DirEntry, File};
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::DirBuilderExt;
@@ -68,7 +68,7 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     };
     let (values, mut notes) = gather(by_flags)?;
     let dir = settings::data_dir(&values);
-    if dir.join("member").is_dir() {
+    if holds_files(&dir.join("member")) {
         return Err(one(format!(
             "{} holds the data of etcd, which this program does not read, and leaves as it is. Give it another --data-dir, and copy the keys \
              while etcd still runs: docs/migrate/etcd.md",
@@ -102,6 +102,15 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     made.map_err(|error| one(format!("cannot create --data-dir {}: {error}", dir.display())))?;
     send_log(&log_output).map_err(|error| one(format!("cannot log to {log_output:?}: {error}")))?;
     Ok(Start::Run(Box::new(Launch { config, notes })))
+}
+
+/// Whether there is more than empty directories, which installers make. A directory that cannot be listed may hold anything.
+fn holds_files(dir: &Path) -> bool {
+    let Ok(mut entries) = std::fs::read_dir(dir) else {
+        return dir.is_dir();
+    };
+    let is_empty = |entry: DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir()) && !holds_files(&entry.path());
+    !entries.all(|entry| entry.is_ok_and(is_empty))
 }
 
 /// Joins flags and environment, or takes the configuration file alone, as etcd does.

@@ -21,7 +21,7 @@ pub(crate) fn report(shared: &Shared, group: GroupId, lost: LostEntries) {
     if member != shared.me {
         tracing::error!(
             %group, %member, %acknowledged, %last,
-            "a member has lost entries that it had acknowledged, and counts for nothing until it is replaced"
+            "a member has lost entries that it had acknowledged, and counts for nothing until it is replaced or returns with them"
         );
         return;
     }

@@ -66,14 +66,26 @@ impl Membership {
         is_removed(self.me, &own, told)
     }
 
-    /// The present configuration, if this member leads and a peer is not in it.
-    fn lacks(&self, peer: MemberId) -> Option<Index> {
-        let soft = self.status.soft(GroupId::META)?;
-        let lacks = soft.role == Role::Leader && soft.config.index > Index::ZERO && !soft.config.contains(peer);
-        lacks.then_some(soft.config.index)
+    /// Whether a leader has said so. A new member's own configuration lacks it too, while it replays the log.
+    #[must_use]
+    pub(crate) fn is_removal_confirmed(&self) -> bool {
+        self.removed_by.load(Ordering::Acquire) > 0 && self.is_removed()
     }
 
-    /// The configuration that a peer is not in any more, if this member leads and a majority confirms it.
+    /// The present configuration, if a peer is not in it. A follower names none: it refuses the peer, and leaves the verdict to the leader.
+    fn lacks(&self, peer: MemberId) -> Option<Index> {
+        let soft = self.status.soft(GroupId::META)?;
+        if soft.config.index == Index::ZERO || soft.config.contains(peer) {
+            return None;
+        }
+        if soft.role == Role::Leader {
+            return Some(soft.config.index);
+        }
+        let follows = soft.config.contains(self.me) && soft.leader.is_some_and(|leader| leader != peer);
+        follows.then_some(Index::ZERO)
+    }
+
+    /// As `lacks`, after a linearizable read.
     async fn look(&self, peer: MemberId) -> Option<Index> {
         self.lacks(peer)?;
         self.replicas.catch_up(GroupId::META, Footprint::All).await.ok()?;

@@ -71,6 +71,14 @@ impl RoutedKeyspace {
         self.id == KeyspaceId::DEFAULT && self.member.awaits_root.load(Ordering::Acquire)
     }
 
+    /// A removed member serves nothing while its process lasts.
+    fn check_member(&self) -> Result<(), KeyspaceError> {
+        if self.member.membership.is_removal_confirmed() {
+            return Err(KeyspaceError::Stopped);
+        }
+        Ok(())
+    }
+
     /// The group that stands for the keyspace where etcd has only one.
     fn first(&self) -> GroupId {
         self.first_in(&self.layer.shard_maps.current())
@@ -121,6 +129,8 @@ fn read_consistency(consistency: Consistency) -> ReadConsistency {
 #[async_trait]
 impl Kv for RoutedKeyspace {
     async fn range(&self, range: Range, consistency: Consistency) -> Result<(Header, RangeResult), KeyspaceError> {
+        // Probes read without asking for users.
+        self.check_member()?;
         let mut asked = self.member.activity.range(self.id, &range.keys);
         let work = pin!(self.router.range(range, read_consistency(consistency)));
         let found = asked.follow(work).await;
@@ -231,6 +241,7 @@ impl Maintenance for RoutedKeyspace {
 #[async_trait]
 impl Auth for RoutedKeyspace {
     fn guard(&self) -> Result<Option<Arc<AuthState>>, KeyspaceError> {
+        self.check_member()?;
         let users = self.router.guard()?;
         if users.is_none() && self.awaits_root() {
             // Clients take it for an election, and try again.

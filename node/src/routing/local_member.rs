@@ -7,6 +7,7 @@ use crate::node_info::NodeInfo;
 use crate::replica::Replicas;
 use crate::replica::defrag::Defragmenter;
 use crate::replica::handle::ReplicaHandle;
+use crate::replica::membership::Membership;
 use crate::routing::activity::Activity;
 use crate::routing::memory::MemoryParts;
 use crate::routing::recorder::Recorder;
@@ -26,6 +27,7 @@ pub(crate) struct LocalMember {
     pub(crate) node: Arc<NodeInfo>,
     pub(crate) replicas: Arc<ReplicaHandle>,
     pub(crate) status: Arc<GroupStatus>,
+    pub(crate) membership: Arc<Membership>,
     pub(crate) stores: Arc<Groups>,
     pub(crate) volume: Arc<VolumeStatus>,
     pub(crate) memory_limit: Arc<MemoryLimit>,
@@ -84,6 +86,7 @@ impl LocalMember {
             node: Arc::clone(&setup.node),
             replicas: Arc::clone(&replicas.handle),
             status: Arc::clone(&replicas.status),
+            membership: Arc::clone(&replicas.membership),
             stores: Arc::clone(&replicas.stores),
             volume,
             memory_limit: Arc::clone(&setup.memory_limit),

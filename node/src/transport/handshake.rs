@@ -6,17 +6,20 @@
 //! With TLS, both have shown a certificate of the cluster's authority before. That says that they are members of this cluster or of another
 //! one with the same authority; which member it is, and of which cluster, is what they say here.
 
+use crate::clock::Clock;
 use crate::net::connect::Connector;
 use crate::net::connection::Connection;
 use crate::net::socket_options::tune;
 use crate::node_info::NodeInfo;
 use crate::replica::membership::Membership;
 use crate::transport::frame_io::{WireError, read_frame, read_hello, write_frame};
+use crate::transport::incumbents::IncumbentStreams;
 use althing_raft::ids::MemberId;
 use althing_shard::frame::{Frame, Hello, HelloReply, PROTOCOL_VERSION, Purpose};
 use async_trait::async_trait;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// Time for the handshake.
@@ -66,6 +69,11 @@ pub(crate) struct Handshake {
     pub(super) membership: Arc<Membership>,
     connector: Connector,
     pub(super) election_timeout: Duration,
+    pub(super) incumbents: IncumbentStreams,
+    /// The address of the process because of which a peer refused this one.
+    pub(super) original: OnceLock<String>,
+    /// Peers that have accepted a stream of this process. The rival that they name may be the rest of that stream.
+    accepted_by: Mutex<BTreeSet<MemberId>>,
 }
 
 impl Handshake {
@@ -75,12 +83,16 @@ impl Handshake {
         membership: Arc<Membership>,
         connector: Connector,
         election_timeout: Duration,
+        clock: Clock,
     ) -> Self {
         Self {
             node,
             membership,
             connector,
             election_timeout,
+            incumbents: IncumbentStreams::new(clock, election_timeout),
+            original: OnceLock::new(),
+            accepted_by: Mutex::default(),
         }
     }
 
@@ -123,6 +135,7 @@ impl Handshake {
             reply @ (HelloReply::OtherCluster { .. }
             | HelloReply::Version { .. }
             | HelloReply::Removed { .. }
+            | HelloReply::Duplicate { .. }
             | HelloReply::Waits
             | HelloReply::Founds { .. }) => Err(WireError::Refused(refusal(&reply).unwrap_or_default())),
         }
@@ -146,7 +159,10 @@ impl Handshake {
                 HelloReply::Waits => Place::Waits,
                 HelloReply::Founds { cluster } => Place::Founds(Some(cluster).filter(|cluster| *cluster != 0)),
                 HelloReply::OtherCluster { cluster } if cluster != 0 => Place::Cluster(cluster),
-                reply @ (HelloReply::OtherCluster { .. } | HelloReply::Version { .. } | HelloReply::Removed { .. }) => {
+                reply @ (HelloReply::OtherCluster { .. }
+                | HelloReply::Version { .. }
+                | HelloReply::Removed { .. }
+                | HelloReply::Duplicate { .. }) => {
                     return Err(WireError::Refused(refusal(&reply).unwrap_or_default()));
                 }
             };
@@ -181,6 +197,9 @@ impl Handshake {
     /// Says hello to what answers at an address of the peer.
     async fn greet(&self, peer: MemberId, mut socket: Connection, purpose: Purpose) -> Result<Connection, WireError> {
         let reply = self.hello(self.cluster(), peer, &mut socket, purpose).await?;
+        if purpose == Purpose::Messages {
+            self.note_duplicate(peer, &reply);
+        }
         match refusal(&reply) {
             None => Ok(socket),
             Some(reason) => {
@@ -231,6 +250,17 @@ impl Handshake {
     pub(super) fn parted(&self, reply: &HelloReply) -> WireError {
         self.note_removed(reply);
         WireError::Refused(refusal(reply).unwrap_or_default())
+    }
+
+    fn note_duplicate(&self, peer: MemberId, reply: &HelloReply) {
+        let mut accepted_by = self.accepted_by.lock().unwrap_or_else(PoisonError::into_inner);
+        if *reply == HelloReply::Accepted {
+            accepted_by.insert(peer);
+        } else if let HelloReply::Duplicate { address } = reply
+            && !accepted_by.contains(&peer)
+        {
+            self.original.get_or_init(|| address.clone());
+        }
     }
 
     fn note_removed(&self, reply: &HelloReply) {
@@ -290,6 +320,12 @@ impl Handshake {
             HelloReply::OtherCluster { cluster }
         } else if let Some(config) = self.membership.look_soon(hello.from).await {
             HelloReply::Removed { config }
+        } else if let Some(address) = self.incumbents.rival_of(hello).await {
+            tracing::warn!(
+                member = %hello.from, connected = address, refused = hello.address,
+                "refused a second process with a member's id; was its volume copied?"
+            );
+            HelloReply::Duplicate { address }
         } else {
             HelloReply::Accepted
         }
@@ -321,6 +357,10 @@ fn refusal(reply: &HelloReply) -> Option<String> {
         HelloReply::Version { newest } => Some(format!(
             "the peer speaks protocol version {newest} and this build {PROTOCOL_VERSION}"
         )),
+        HelloReply::Duplicate { address } => Some(format!(
+            "another process with this member's id is connected, at {address}"
+        )),
+        HelloReply::Removed { config } if config.0 == 0 => Some("the peer's list of members lacks this one".to_owned()),
         HelloReply::Removed { .. } => Some("the leader says that this member was removed from the cluster".to_owned()),
     }
 }

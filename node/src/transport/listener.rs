@@ -10,6 +10,7 @@ use crate::telemetry::metrics::Peer;
 use crate::transport::Transport;
 use crate::transport::frame_io::{READ_BUFFER_BYTES, WireError, read_frame};
 use crate::transport::handshake::{Adopt, hear};
+use crate::transport::incumbents::IncumbentStream;
 use crate::transport::rpc;
 use althing_raft::ids::MemberId;
 use althing_shard::Event;
@@ -89,7 +90,8 @@ impl Transport {
             match hello.purpose {
                 Purpose::Messages => {
                     let (socket, this) = (socket.detach()?, Arc::clone(&self));
-                    self.on_net(async move { this.messages(socket.attach()?, from).await })
+                    let stream = self.handshake.incumbents.register(&hello);
+                    self.on_net(async move { this.messages(socket.attach()?, from, &stream).await })
                         .await
                 }
                 Purpose::Calls => {
@@ -123,7 +125,7 @@ impl Transport {
         }
     }
 
-    async fn messages(&self, socket: Connection, from: MemberId) -> Result<(), WireError> {
+    async fn messages(&self, socket: Connection, from: MemberId, stream: &IncumbentStream) -> Result<(), WireError> {
         let received = self
             .metrics
             .peer_received
@@ -147,6 +149,7 @@ impl Transport {
             if messages.iter().any(|message| message.from != from) {
                 return Err(WireError::Unexpected("a message of another member"));
             }
+            stream.spoke();
             self.peers.spoke(from);
             // Full: drop it, as a network would.
             let _ = self.replicas.try_tell(Event::Messages(messages), FRAMES_MAX);

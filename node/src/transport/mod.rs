@@ -3,6 +3,7 @@
 pub mod frame_io;
 pub(crate) mod handshake;
 mod incoming;
+mod incumbents;
 pub(crate) mod listener;
 mod liveness;
 pub(crate) mod peer_search;
@@ -60,6 +61,7 @@ impl Transport {
             Arc::clone(&replicas.membership),
             connector,
             setup.config.election_timeout,
+            clock,
         ));
         let peers = Arc::new(Peers::new(
             Arc::clone(&handshake),
@@ -108,6 +110,11 @@ impl Transport {
     /// If none answers, or one of another version.
     pub(crate) async fn standing_at(&self, address: &str) -> Result<Standing, WireError> {
         self.handshake.standing_at(address).await
+    }
+
+    /// The address of another process with this member's id, if a peer had that one first.
+    pub(crate) fn original(&self) -> Option<&String> {
+        self.handshake.original.get()
     }
 
     /// Ends all connections. Calls under way fail, and so does every later one.

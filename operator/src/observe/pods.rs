@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use althing_admin::volume::{EXIT_OTHER_RELEASE, EXIT_VOLUME_UNUSABLE};
+use althing_admin::volume::{EXIT_OTHER_RELEASE, EXIT_REMOVED, EXIT_VOLUME_UNUSABLE};
 use althing_crds::names;
 use althing_plan::model::Workload;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
@@ -146,6 +146,12 @@ fn last_words(container: &ContainerStatus) -> Option<String> {
         return Some(
             "another release wrote its volume, in a format that this one does not read: declare that release again. If only \
              this member ran it and the others have the data, its volume claim can also be deleted"
+                .to_owned(),
+        );
+    }
+    if ended.exit_code == i32::from(EXIT_REMOVED) {
+        return Some(
+            "its volume belongs to a member that was removed from the cluster; it joins again with an empty one"
                 .to_owned(),
         );
     }
