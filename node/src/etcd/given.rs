@@ -1,5 +1,6 @@
 //! Reads settings in etcd's own syntax: flags, `ETCD_*` variables or a configuration file. Pure.
 
+use super::file_schema;
 use super::flags::{BECAME_GATES, FLAGS, Flag, find};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -16,19 +17,6 @@ pub(super) enum Command {
     /// To print the flags.
     Help,
 }
-
-/// Where the file has the flags of TLS, with what comes before their names there.
-const SECTIONS: [(&str, &str); 3] = [
-    ("client-transport-security", ""),
-    ("peer-transport-security", "peer-"),
-    ("socket-options", "socket-"),
-];
-/// Their names that differ from those of the flags. The `allowed-cn` of clients has no flag, and is refused.
-const IN_SECTIONS: [(&str, &str); 3] = [
-    ("peer-allowed-cn", "peer-cert-allowed-cn"),
-    ("allowed-hostname", "client-cert-allowed-hostname"),
-    ("peer-allowed-hostname", "peer-cert-allowed-hostname"),
-];
 
 impl Values {
     /// The value that was given; `None` also if it is empty, which means the default.
@@ -179,47 +167,11 @@ pub(super) fn from_file(text: &str) -> Result<Values, Vec<String>> {
         }
     };
     let (mut values, mut problems) = (Values::default(), Vec::new());
-    for (name, value) in settings {
-        let section = SECTIONS.iter().find(|(section, _)| *section == name);
-        let parts: Vec<(String, Value)> = match (section, value) {
-            (Some((_, prefix)), Value::Object(parts)) => {
-                let named = parts
-                    .into_iter()
-                    .map(|(part, value)| (format!("{prefix}{part}"), value));
-                named.collect()
-            }
-            (Some(_), Value::Null) => Vec::new(),
-            (_, value) => vec![(name, value)],
-        };
-        for (name, value) in parts {
-            let known = IN_SECTIONS.iter().find(|(in_file, _)| *in_file == name);
-            let name = known.map_or(name.as_str(), |(_, flag)| *flag);
-            let put = match as_text(name, value) {
-                Some(text) => values.put(name, &text),
-                None => Err(format!("{name} must be a word, a number or a list of words")),
-            };
-            problems.extend(put.err().map(|problem| format!("configuration file: {problem}")));
-        }
+    for setting in file_schema::flags(settings) {
+        let put = setting.and_then(|(name, text)| values.put(&name, &text));
+        problems.extend(put.err().map(|problem| format!("configuration file: {problem}")));
     }
     if problems.is_empty() { Ok(values) } else { Err(problems) }
-}
-
-/// A value of the file as a flag would have it.
-fn as_text(name: &str, value: Value) -> Option<String> {
-    match value {
-        // Without a value the default holds.
-        Value::Null => Some(String::new()),
-        Value::Bool(on) => Some(on.to_string()),
-        // In the file, times are numbers of nanoseconds.
-        Value::Number(number) if find(name).is_some_and(Flag::is_time) => Some(format!("{number}ns")),
-        Value::Number(number) => Some(number.to_string()),
-        Value::String(text) => Some(text),
-        Value::Array(items) => {
-            let words: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
-            Some(words?.join(","))
-        }
-        Value::Object(_) => None,
-    }
 }
 
 /// The names of the flags and variables that a configuration file makes void.

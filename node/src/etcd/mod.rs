@@ -6,6 +6,7 @@
 //!
 //! What it is not: another node. From its settings on it is the same program as `althing-node`.
 
+mod file_schema;
 mod flags;
 mod given;
 mod settings;
