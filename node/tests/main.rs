@@ -12,6 +12,7 @@ mod bad_input;
 mod bad_volumes;
 mod connections;
 mod copied_volumes;
+mod damage;
 mod disk_full;
 mod etcd;
 mod identity;

@@ -58,6 +58,8 @@ pub(crate) async fn eventually<T, F: Future<Output = Result<T, String>>>(what: &
 pub(crate) struct Node {
     pub(crate) name: String,
     host: String,
+    /// The binary of the next runs.
+    pub(crate) program: PathBuf,
     dir: tempfile::TempDir,
     extra: Vec<String>,
     env: Vec<(String, PathBuf)>,
@@ -90,6 +92,7 @@ impl Node {
         Self {
             name: name.to_owned(),
             host: loopback(),
+            program: env!("CARGO_BIN_EXE_althing-node").into(),
             dir,
             extra: extra.iter().map(|arg| (*arg).to_owned()).collect(),
             env: Vec::new(),
@@ -175,7 +178,7 @@ impl Node {
     }
 
     pub(crate) fn command(&self) -> Command {
-        let program = env!("CARGO_BIN_EXE_althing-node");
+        let program = &self.program;
         let mut command = match self.ulimit {
             None => Command::new(program),
             Some(arguments) => {
