@@ -33,6 +33,8 @@
 pub mod catalog;
 mod error;
 pub mod format;
+#[doc(hidden)]
+pub mod fuzz;
 pub mod manifest;
 pub mod source;
 pub mod storage;

@@ -10,6 +10,8 @@
 //! What it is not: it changes no file, and it does not know what etcd writes into its buckets.
 
 pub mod database;
+#[doc(hidden)]
+pub mod fuzz;
 mod pages;
 #[cfg(any(test, feature = "reader"))]
 pub mod reader;

@@ -266,7 +266,7 @@ impl Header {
     }
 }
 
-fn checksum(kind: u8, body: &[u8]) -> u32 {
+pub(crate) fn checksum(kind: u8, body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&[kind]), body)
 }
 

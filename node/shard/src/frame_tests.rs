@@ -460,3 +460,12 @@ fn counts_of_four_billion_are_refused_without_reserving_anything() {
         );
     }
 }
+
+#[test]
+fn a_frame_that_fuzzing_mutated_is_refused_or_survives_encoding() {
+    use crate::fuzz;
+    use proptest::strategy::ValueTree;
+    let (frames, mut runner) = (frame(), proptest::test_runner::TestRunner::deterministic());
+    let seed = |_| fuzz::input_of(&frames.new_tree(&mut runner).unwrap().current());
+    fuzz::seeded::run("peer_frames", &(0..200).map(seed).collect::<Vec<_>>(), fuzz::frame);
+}

@@ -16,6 +16,8 @@ pub mod effect;
 pub mod envelope;
 mod fields;
 pub mod frame;
+#[doc(hidden)]
+pub mod fuzz;
 mod heartbeat_frame;
 pub mod lessor;
 pub mod log_truncation;

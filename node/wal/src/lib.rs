@@ -29,6 +29,8 @@ mod wal;
 mod watermark;
 
 pub mod codec;
+#[doc(hidden)]
+pub mod fuzz;
 pub mod inspect;
 pub mod sim_disk;
 

@@ -153,7 +153,7 @@ pub(crate) fn encode_record(segment: u64, seq: u64, group: GroupId, record: &Rec
 }
 
 /// CRC of a record without padding: over the length, then over everything after the CRC field.
-fn checksum(segment: u64, record: &[u8]) -> u32 {
+pub(crate) fn checksum(segment: u64, record: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(salt(segment), &record[..4]), &record[8..])
 }
 

@@ -248,7 +248,7 @@ fn path(folder: &str, name: &str) -> String {
     format!("{folder}/{name}")
 }
 
-fn sha256(bytes: &[u8]) -> String {
+pub(crate) fn sha256(bytes: &[u8]) -> String {
     hex(digest(&SHA256, bytes).as_ref())
 }
 
