@@ -9,6 +9,9 @@
 //! Entries may have been committed because of the lost copies, and votes and promises may be lost with them. So the
 //! member retires: it neither votes nor acknowledges, and reports its loss to every leader. It must be replaced, as
 //! after the loss of its volume.
+//!
+//! The verdict is about a volume, which may have been a copy. If the member returns with a log that is long enough, the leader
+//! counts on it again.
 
 use crate::ids::{Index, MemberId};
 use crate::io::{LostEntries, Role};
@@ -48,6 +51,22 @@ impl Raft {
                 last: self.log.last_index(),
             });
             self.retire_for_loss(acknowledged);
+        } else if self.leader == Some(from) && self.installing.is_none() && !self.loss_reported {
+            // No append after index 0 is ever rejected, so this cannot be mistaken for a late response. Leaders of earlier
+            // releases ignore it.
+            let (rejected, hint) = (Index::ZERO, self.log.last());
+            self.send(from, Body::AppendRejected { rejected, hint });
+        }
+    }
+
+    /// A follower that was told of a loss responds that its log ends at `last`, and may agree with this one up to `agree`.
+    pub(crate) fn on_loss_denied(&mut self, from: MemberId, last: Index, agree: Index) {
+        if let Some(progress) = self.progress.get_mut(&from)
+            && progress.lost.take_if(|acknowledged| *acknowledged <= last).is_some()
+        {
+            progress.lost(agree);
+            self.review_due = true;
+            self.replicate_to(from, true);
         }
     }
 

@@ -335,6 +335,10 @@ impl Raft {
         }
         // The last index where both logs may agree.
         let agree = self.log.may_agree(hint);
+        if rejected == Index::ZERO {
+            self.on_loss_denied(from, hint.index, agree);
+            return;
+        }
         let voter = self.members.is_voter(from);
         let Some(progress) = self.progress.get_mut(&from).filter(|progress| progress.lost.is_none()) else {
             return;
