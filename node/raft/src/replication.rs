@@ -90,7 +90,7 @@ impl Raft {
     }
 
     /// With `probe`, an append is sent even if it has no entries.
-    fn replicate_to(&mut self, peer: MemberId, probe: bool) {
+    pub(crate) fn replicate_to(&mut self, peer: MemberId, probe: bool) {
         let mut probe = probe;
         let commit = self.commit_to_tell();
         loop {
