@@ -27,6 +27,8 @@ mod state;
 pub mod answer;
 pub mod codec;
 pub mod footprint;
+#[doc(hidden)]
+pub mod fuzz;
 pub mod snapshot;
 
 pub use althing_kv::{AccessError, HashQuery, HistoryHash, KeyspaceError, load, ops, partition, watch};
@@ -39,6 +41,6 @@ pub use mvcc::{
 };
 pub use sled_store::{
     BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, STORE_FORMAT, ScrubCursor, SledOptions,
-    SledStore, Work, has_spinning_thread,
+    SledStore, ValueFile, Work, has_spinning_thread,
 };
 pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};

@@ -18,7 +18,7 @@
 //!    `open` reads all rows (`verify.rs`). Half a snapshot of sled is no damage, although sled takes it for that: it names
 //!    the file `.generating`, and skips only `.in___motion`. `open` removes such a file of an interrupted start.
 //! 5. No value ever becomes a blob file: one above [`INLINE_BYTES_MAX`] lies in a file of our own, see `value_log.rs`.
-//! 6. One thread writes at a time; others only read. No sled transactions, merge operators or subscriptions.
+//! 6. One thread writes at a time; others only read. No sled transactions or merge operators.
 //! 7. The cache is sized by the caller. sled exceeds that size by far if pages are read only once or twice; `cache.rs`
 //!    prevents it.
 //! 8. Deleting does not shrink the file; [`SledStore::defragment`] copies the live rows into a fresh store and replaces
@@ -28,23 +28,29 @@
 //! 10. On a full disk ([`StoreError::is_no_space`]) the host stops writing to sled.
 //! 11. Only a few batches are queued for the disk, because sled can deadlock otherwise; `backlog.rs` says how.
 //! 12. sled's recovery can lose rows in silence, so `open` compares all rows with their count and hash (`ledger.rs`).
+//! 13. A failed write does not always wake the threads that wait for it; `failed_writes.rs` does.
 
 mod backlog;
 mod broken;
 mod cache;
 mod database;
 mod defrag;
+mod failed_writes;
+pub(crate) mod fuzz;
 mod ledger;
+mod pacer;
 mod pages;
 mod read;
 mod removal;
 mod rows;
+mod value_file;
 mod value_log;
 mod verify;
 mod watchdog;
 mod write;
 
 pub use defrag::Defragmented;
+pub use value_file::ValueFile;
 pub use verify::ScrubCursor;
 pub use watchdog::has_spinning_thread;
 
@@ -150,6 +156,8 @@ struct Inner {
     _lock: File,
 }
 
+type OpenDatabase<'a> = &'a dyn Fn(&Path) -> Result<Database, StoreError>;
+
 /// State of the writing side.
 #[derive(Default)]
 struct Writing {
@@ -236,6 +244,19 @@ impl SledStore {
     /// # Errors
     /// If another process has it open, another version wrote it, or the disk fails.
     pub fn open(dir: &Path, options: SledOptions) -> Result<(Self, Opened), StoreError> {
+        Self::open_with_values(dir, options, None)
+    }
+
+    /// As `open`, with the value log in this file, such as one on a simulated disk, until the next defragmentation.
+    ///
+    /// # Errors
+    /// As for `open`.
+    pub fn open_with_values(
+        dir: &Path,
+        options: SledOptions,
+        values: Option<&Arc<dyn ValueFile>>,
+    ) -> Result<(Self, Opened), StoreError> {
+        let open = &|path: &Path| Database::open_with_values(path, options, values.cloned());
         assert!(
             althing_fsync::in_force(),
             "this program was linked without althing-fsync's sync_file_range, and a power cut could empty its state"
@@ -251,12 +272,12 @@ impl SledStore {
             fs::TryLockError::Error(source) => io_error("lock", &lock_path)(source),
         })?;
 
-        let (database, opened) = match Self::open_marked(dir, options) {
+        let (database, opened) = match Self::open_marked(dir, open) {
             Ok(Some(database)) => (database, Opened::Existing),
-            Ok(None) => (Self::create(dir, options)?, Opened::Created),
+            Ok(None) => (Self::create(dir, open)?, Opened::Created),
             Err(error) if error.is_damage() => {
                 let (path, reason) = (Self::quarantine(dir)?, error.to_string());
-                (Self::create(dir, options)?, Opened::Quarantined { path, reason })
+                (Self::create(dir, open)?, Opened::Quarantined { path, reason })
             }
             Err(error) => return Err(error),
         };
@@ -273,7 +294,7 @@ impl SledStore {
     }
 
     /// Opens and checks the database that the marker names; `None` if there is none.
-    fn open_marked(dir: &Path, options: SledOptions) -> Result<Option<Arc<Database>>, StoreError> {
+    fn open_marked(dir: &Path, open: OpenDatabase<'_>) -> Result<Option<Arc<Database>>, StoreError> {
         let marker = dir.join(MARKER);
         let damaged = |what: &str| StoreError::Damaged {
             path: marker.clone(),
@@ -296,7 +317,7 @@ impl SledStore {
         sync_tree(&path)?;
         let text = fs::read_to_string(&marker).map_err(io_error("read", &marker))?;
         let is_current = text.starts_with(MARKER_TEXT);
-        let database = Arc::new(Database::open(&path, options)?);
+        let database = Arc::new(open(&path)?);
         database.balance(is_current)?;
         database.verify_if_suspect()?;
         // Before anything is written that an earlier version could not read.
@@ -398,10 +419,10 @@ impl SledStore {
         }
     }
 
-    fn create(dir: &Path, options: SledOptions) -> Result<Arc<Database>, StoreError> {
+    fn create(dir: &Path, open: OpenDatabase<'_>) -> Result<Arc<Database>, StoreError> {
         defrag::remove_others(dir, None)?;
         let path = dir.join(SLED_DIR);
-        let database = Arc::new(Database::open(&path, options)?);
+        let database = Arc::new(open(&path)?);
         database.balance(false)?;
         sync_tree(&path)?;
         Self::mark(dir, SLED_DIR)?;

@@ -9,8 +9,10 @@
 //! The layout of the files depends on timing, so a seed does not repeat a case exactly. The first failing volume is kept instead.
 
 mod acknowledged;
+mod failing_disk;
 mod faults;
 mod image;
+mod simulated_disk;
 mod workload;
 
 use crate::support::Node;

@@ -230,6 +230,9 @@ impl State {
             return Ok(None);
         };
         let header = Header::decode(header).map_err(unreadable)?;
+        if !(0..i64::MAX).contains(&header.revision) {
+            return Err(unreadable(CodecError::Impossible { what: "a revision" }));
+        }
         // Visits the rows of one kind, and returns their number. None may be missing.
         let read = |kind, visit: &mut dyn FnMut(&[u8]) -> Result<(), CodecError>| {
             let mut count = 0;

@@ -7,15 +7,18 @@
 //! So a batch waits until earlier batches are on disk. `flush` would also wait for the latest one, and sled has no other
 //! documented call for this. These calls are public, hidden from its documentation, and safe under the pinned version.
 //!
-//! The bound is an estimate. A batch for which sled writes several MiB queues seven writes by itself.
+//! The bound is an estimate. A batch that could queue seven writes by itself is paced, see `pacer.rs`.
 
 use super::BATCH_BYTES;
+use super::pacer::BatchPacer;
 use std::collections::VecDeque;
 
 /// Most writes that may be queued, by the estimate of [`writes`]. It leaves room for segments that small batches fill.
 const WRITES_MAX: usize = 6;
 /// Weight that fills a segment of 512 KiB, about.
 const SEGMENT_WEIGHT: usize = 2 * BATCH_BYTES;
+/// A batch of ordinary writes stays far below this.
+const PACED_WEIGHT: usize = 2 * SEGMENT_WEIGHT;
 
 /// Writes that a batch queues: its manifest, its last rows, and each segment that it fills.
 fn writes(weight: usize) -> usize {
@@ -27,9 +30,18 @@ pub(super) fn durable(db: &sled::Db) -> sled::Lsn {
     db.context.pagecache.log.stable_offset()
 }
 
+/// Only a reservation tells where the log ends. sled cancels some itself, and skips them when it reads the log.
+/// It must be cancelled: completed, it would free page 0.
+pub(super) fn log_end(log: &sled::Log) -> sled::Result<(sled::Lsn, sled::DiskPtr)> {
+    log.reserve(sled::LogKind::Free, 0, &(), &sled::pin())?.abort()
+}
+
 /// The batches of one database that may not be on its disk yet, oldest first.
 #[derive(Default)]
-pub(super) struct Backlog(VecDeque<Queued>);
+pub(super) struct Backlog {
+    queued: VecDeque<Queued>,
+    pacer: BatchPacer,
+}
 
 struct Queued {
     /// A position in sled's log behind the batch. One inside it would not do: a batch becomes stable as a whole.
@@ -45,19 +57,17 @@ impl Backlog {
         if let Some(end) = self.make_room(writes) {
             log.make_stable(end)?;
         }
-        db.apply_batch(batch)?;
-        // Only a reservation tells where the log ends. sled cancels some itself, and skips them when it reads the log.
-        // It must be cancelled: completed, it would free page 0.
-        let (end, _) = log.reserve(sled::LogKind::Free, 0, &(), &sled::pin())?.abort()?;
-        self.0.push_back(Queued { end, writes });
+        self.pacer.apply(db, batch, weight >= PACED_WEIGHT)?;
+        let (end, _) = log_end(log)?;
+        self.queued.push_back(Queued { end, writes });
         Ok(end)
     }
 
     /// Forgets the oldest batches until so many more writes fit. Returns up to where the log must be stable first.
     fn make_room(&mut self, writes: usize) -> Option<sled::Lsn> {
         let mut end = None;
-        while self.0.iter().map(|queued| queued.writes).sum::<usize>() + writes > WRITES_MAX {
-            let Some(oldest) = self.0.pop_front() else { break };
+        while self.queued.iter().map(|queued| queued.writes).sum::<usize>() + writes > WRITES_MAX {
+            let Some(oldest) = self.queued.pop_front() else { break };
             end = Some(oldest.end);
         }
         end
@@ -74,7 +84,7 @@ mod tests {
         let apply = |(end, &weight)| {
             let writes = writes(weight);
             let wait = backlog.make_room(writes);
-            backlog.0.push_back(Queued { end, writes });
+            backlog.queued.push_back(Queued { end, writes });
             wait
         };
         (0..).zip(weights).map(apply).collect()

@@ -2,11 +2,12 @@
 
 use super::cache::Cache;
 use super::defrag::Leftover;
+use super::failed_writes::FailedWriteWaker;
 use super::pages::Pages;
 use super::rows::{REGION, parse_region_key};
 use super::value_log::ValueLog;
 use super::write::Writer;
-use super::{SledOptions, guard, io_error, sync_dir, watchdog};
+use super::{SledOptions, ValueFile, guard, io_error, sync_dir, watchdog};
 use crate::error::StoreError;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -26,6 +27,7 @@ const UNFINISHED: &str = "generating";
 
 pub(super) struct Database {
     pub(super) db: sled::Db,
+    _waker: FailedWriteWaker,
     pub(super) values: ValueLog,
     pub(super) path: PathBuf,
     pub(super) cache: Cache,
@@ -98,8 +100,17 @@ fn try_open_sled(path: &Path, options: SledOptions) -> Result<sled::Db, StoreErr
 impl Database {
     /// Opens or creates it.
     pub(super) fn open(path: &Path, options: SledOptions) -> Result<Self, StoreError> {
+        Self::open_with_values(path, options, None)
+    }
+
+    pub(super) fn open_with_values(
+        path: &Path,
+        options: SledOptions,
+        values: Option<Arc<dyn ValueFile>>,
+    ) -> Result<Self, StoreError> {
         let db = open_sled(path, options)?;
-        let values = ValueLog::open(path)?;
+        let waker = FailedWriteWaker::start(&db).map_err(io_error("start a thread for", path))?;
+        let values = ValueLog::open(path, values)?;
         // sled has renamed its snapshot, and does not sync the directory. The value log may be new.
         sync_dir(path)?;
         let (tree, dir) = (db.clone(), path.to_owned());
@@ -116,6 +127,7 @@ impl Database {
         let pages = pages.ok_or_else(|| values.damaged(format!("it ends at byte {bytes}, before values in use")))?;
         let database = Self {
             db,
+            _waker: waker,
             values,
             path: path.to_owned(),
             cache: Cache::new(options.cache_bytes),

@@ -94,6 +94,8 @@ pub(super) fn decode(row: &[u8]) -> Option<(Kind, Stored<'_>)> {
         (pack::PACKED, _) => (Kind::Pack, Stored::Inline(row)),
         (LOGGED_VALUE | LOGGED_PACK, 16) => {
             let (offset, len, checksum) = (rest.get_u64_le(), rest.get_u32_le(), rest.get_u32_le());
+            // No file is longer.
+            i64::try_from(offset).ok()?.checked_add(len.into())?;
             let (extent, kind) = (
                 Extent { offset, len },
                 if tag == LOGGED_PACK { Kind::Pack } else { Kind::Value },

@@ -7,14 +7,13 @@
 
 use super::io_error;
 use super::pages::{Extent, PAGE_BYTES};
+use super::value_file::{self, ValueFile};
 use crate::error::StoreError;
 use bytes::Bytes;
-use std::fs::File;
 use std::io;
 use std::ops::Range;
-#[cfg(unix)]
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Its name in the directory of a database.
 const FILE: &str = "values";
@@ -40,73 +39,45 @@ pub(super) enum Wait {
     No,
 }
 
-/// Fills the buffer from the kernel's cache. `Some(false)` if that lacks a part, and `None` if the file system cannot tell.
-#[cfg(target_os = "linux")]
-fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> Option<bool> {
-    use rustix::io::{Errno, ReadWriteFlags, preadv2};
-    let wanted = buffer.len();
-    match preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
-        Ok(read) => Some(read == wanted),
-        Err(Errno::AGAIN) => Some(false),
-        Err(_) => None,
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn read_cached(_: &File, _: &mut [u8], _: u64) -> Option<bool> {
-    None
-}
-
-#[cfg(target_os = "linux")]
-fn punch_hole(file: &File, bytes: &Range<u64>) -> io::Result<()> {
-    use rustix::fs::{FallocateFlags, fallocate};
-    let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-    Ok(fallocate(file, hole, bytes.start, bytes.end - bytes.start)?)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn punch_hole(_: &File, _: &Range<u64>) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
+/// A longer value's place is compared with the file before memory is taken for it. Others save that system call.
+const TRUSTED_BYTES_MAX: u32 = 1 << 20;
 
 pub(super) struct ValueLog {
-    file: File,
+    file: Arc<dyn ValueFile>,
     path: PathBuf,
 }
 
 impl ValueLog {
-    /// Opens or creates it. The caller syncs the directory.
-    pub(super) fn open(dir: &Path) -> Result<Self, StoreError> {
+    /// Opens or creates it, unless it is `given`. The caller syncs the directory.
+    pub(super) fn open(dir: &Path, given: Option<Arc<dyn ValueFile>>) -> Result<Self, StoreError> {
         let path = dir.join(FILE);
-        let mut options = File::options();
-        let file = options.read(true).write(true).create(true).truncate(false).open(&path);
-        let file = file.map_err(io_error("open", &path))?;
+        let file = given
+            .map_or_else(|| value_file::open(&path), Ok)
+            .map_err(io_error("open", &path))?;
         Ok(Self { file, path })
     }
 
     pub(super) fn len(&self) -> Result<u64, StoreError> {
-        Ok(self.file.metadata().map_err(io_error("measure", &self.path))?.len())
+        self.file.size().map_err(io_error("measure", &self.path))
     }
 
-    /// Bytes that it takes on the volume: without holes.
     pub(super) fn size_on_disk(&self) -> Result<u64, StoreError> {
-        let metadata = self.file.metadata().map_err(io_error("measure", &self.path))?;
-        #[cfg(unix)]
-        return Ok(metadata
-            .len()
-            .min(std::os::unix::fs::MetadataExt::blocks(&metadata) * 512));
-        #[cfg(not(unix))]
-        Ok(metadata.len())
+        self.file.size_on_disk().map_err(io_error("measure", &self.path))
     }
 
     /// Gives the space of free pages back to the file system. The file keeps its length.
     pub(super) fn punch_hole(&self, bytes: &Range<u64>) -> Result<(), StoreError> {
-        punch_hole(&self.file, bytes).map_err(io_error("free a part of", &self.path))
+        self.file
+            .punch_hole(bytes)
+            .map_err(io_error("free a part of", &self.path))
     }
 
     pub(super) fn read(&self, Pointer { extent, checksum }: Pointer, wait: Wait) -> Result<Bytes, StoreError> {
+        if extent.len > TRUSTED_BYTES_MAX && extent.end() > self.len()? {
+            return Err(self.damaged(format!("the value at byte {} is cut off", extent.offset)));
+        }
         let mut value = vec![0; extent.len as usize];
-        let read = match (read_cached(&self.file, &mut value, extent.offset), wait) {
+        let read = match (self.file.read_cached(&mut value, extent.offset), wait) {
             (Some(true), _) => Ok(()),
             (Some(false), Wait::No) => return Err(StoreError::WouldWait),
             (Some(false), Wait::Yes) | (None, _) => self.file.read_exact_at(&mut value, extent.offset),
@@ -145,18 +116,3 @@ impl ValueLog {
         StoreError::Damaged { path, what }
     }
 }
-
-/// The playground builds this crate for a system without files, and keeps its state in memory.
-#[cfg(not(unix))]
-trait FileExt {
-    fn read_exact_at(&self, _: &mut [u8], _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn write_all_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-}
-
-#[cfg(not(unix))]
-impl FileExt for File {}
