@@ -32,6 +32,7 @@ sections:
       NoSpareVoter: One more failure would cost the quorum.
       QuorumLost: A majority of a group's voters is unreachable.
       DataLost: The cluster existed, and no volume has its data.
+      DataCorrupt: A member has found damage and rebuilds itself, or replicas differ. The message says if a backup is needed.
       LastVoter: The only voter has lost its volume. Bring it back, or restore a backup.
       NoMemberReady: There is a leader, but no member serves yet.
       FirstMember: Bootstrap waits for the first member to run.

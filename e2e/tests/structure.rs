@@ -406,7 +406,7 @@ fn only_the_workspace_of_sql_has_its_libraries() {
 
 /// The top-level modules of `node/src`, lowest first, each with the modules that it may use. All of them must stand above it in this table,
 /// so the modules cannot import each other in a circle.
-const NODE_MODULES: [(&str, &[&str]); 22] = [
+const NODE_MODULES: [(&str, &[&str]); 23] = [
     ("clock", &[]),
     ("config", &[]),
     ("health", &[]),
@@ -476,7 +476,8 @@ const NODE_MODULES: [(&str, &[&str]); 22] = [
             "storage",
         ],
     ),
-    ("peer_service", &["routing", "transport"]),
+    ("integrity", &["config", "routing", "storage", "transport"]),
+    ("peer_service", &["integrity", "routing", "transport"]),
     ("join", &["node_info", "replica", "routing", "storage", "transport"]),
     ("formation", &["config", "join", "node_info", "transport"]),
     (
@@ -501,7 +502,9 @@ const NODE_MODULES: [(&str, &[&str]); 22] = [
             "config",
             "formation",
             "health",
+            "integrity",
             "join",
+            "log_output",
             "net",
             "node_info",
             "peer_service",

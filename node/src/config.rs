@@ -1,5 +1,6 @@
 //! What a node is told: flags over environment over file over defaults, checked all at once.
 
+pub mod corrupt_checks;
 pub mod listen_address;
 pub mod logins;
 pub(crate) mod memory;
@@ -109,6 +110,9 @@ pub struct RunArgs {
     /// Interval between progress notifications, for idle watches that request them [default: 10m]
     #[arg(long, env = "ALTHING_WATCH_PROGRESS_NOTIFY_INTERVAL", value_name = "TIME")]
     pub watch_progress_notify_interval: Option<String>,
+    /// Interval between scrubs of the state store, and between comparisons of replicas; 0s for none [default: 1h]
+    #[arg(long, env = "ALTHING_CORRUPT_CHECK_INTERVAL", value_name = "TIME")]
+    pub corrupt_check_interval: Option<String>,
     /// What --auto-compaction-retention counts [default: periodic]
     #[arg(long, env = "ALTHING_AUTO_COMPACTION_MODE", value_name = "periodic|revision")]
     pub auto_compaction_mode: Option<String>,
@@ -212,6 +216,8 @@ pub struct Config {
     pub quota_bytes: Option<u64>,
     /// How often idle watches hear how far they are.
     pub watch_progress_notify_interval: Duration,
+    /// When it looks for damage.
+    pub corrupt_checks: corrupt_checks::CorruptChecks,
     /// History that keyspaces keep, if they are compacted automatically.
     pub auto_compaction: Option<Retention>,
     /// Bytes of memory that the member may take; `None`: what its control group or the machine has.
@@ -285,6 +291,7 @@ impl RunArgs {
             ("max_concurrent_streams", &self.max_concurrent_streams),
             ("cors", &self.cors),
             ("watch_progress_notify_interval", &self.watch_progress_notify_interval),
+            ("corrupt_check_interval", &self.corrupt_check_interval),
             ("auto_compaction_mode", &self.auto_compaction_mode),
             ("auto_compaction_retention", &self.auto_compaction_retention),
             ("memory_limit_bytes", &self.memory_limit_bytes),
@@ -504,6 +511,7 @@ impl Reader<'_> {
         self.check(fits, || {
             format!("watch_progress_notify_interval must be at least {PROGRESS_INTERVAL_MIN:?}")
         });
+        let corrupt_check_interval = self.time("corrupt_check_interval", "1h");
         let auto_compaction = self.auto_compaction();
         let memory_limit_bytes = self.bytes_if_given("memory_limit_bytes", LIMIT_MIN);
         let store_cache_bytes = self.bytes_if_given("store_cache_bytes", STORE_CACHE_MIN);
@@ -559,6 +567,7 @@ impl Reader<'_> {
             cors: cors.ok()?,
             quota_bytes: None,
             watch_progress_notify_interval: watch_progress_notify_interval?,
+            corrupt_checks: corrupt_checks::CorruptChecks::every(corrupt_check_interval?),
             auto_compaction: auto_compaction?,
             memory_limit_bytes: memory_limit_bytes?,
             store_cache_bytes: store_cache_bytes?,

@@ -15,6 +15,7 @@ pub mod config;
 pub mod etcd;
 pub mod formation;
 mod health;
+mod integrity;
 mod join;
 mod log_output;
 mod mailbox;

@@ -262,6 +262,10 @@ fn run_until_stopped(config: Config, etcd: Option<&Launch>) -> ExitCode {
                 }
                 ExitCode::SUCCESS
             }
+            error = node.restart_on_damage() => {
+                tracing::error!(%error, "the member does not go on");
+                ExitCode::from(error.exit_code())
+            }
             error = attended => {
                 tracing::error!(%error, "the member does not go on");
                 ExitCode::FAILURE

@@ -3,8 +3,10 @@
 //! Each folder creates and starts its own parts. This file has the order, and connects what the folders must not know of each other.
 
 mod dismissal;
+mod repair;
 
 pub use dismissal::MemberDismissal;
+pub use repair::RepairError;
 
 use crate::admin;
 use crate::client::endpoints::Endpoints;
@@ -16,6 +18,7 @@ use crate::config::listen_address::ListenAddress;
 use crate::config::tls::scheme;
 use crate::formation::{Formation, FormationError};
 use crate::health::Health;
+use crate::integrity::{self, IntegrityService};
 use crate::join::{Joiner, Way};
 use crate::net::accept::Acceptor;
 use crate::net::connect::Connector;
@@ -221,6 +224,7 @@ pub struct Node {
     transport: Arc<Transport>,
     /// Kept for as long as calls are answered.
     _peer_service: Arc<PeerService>,
+    integrity: Arc<IntegrityService>,
     replicas: ReplicaThreads,
     clients: ClientPort,
     tasks: Tasks,
@@ -260,7 +264,8 @@ impl Node {
         // Handles before threads, because they go round in a circle: replicas send through the transport and ask the request layer for
         // revisions, and both of these use the replicas. What comes in before the event loop runs waits in its mailbox.
         let replicas = Replicas::new(&setup, net.handles().count());
-        let steps = replicas.steps(volume.engine, volume.retired);
+        integrity::begin(&setup.config, volume.damage.as_ref(), &replicas.stores);
+        let steps = replicas.steps(volume.engine.clone(), volume.retired);
         let connector = Connector::new(tls.calls());
         let transport = Transport::new(
             &setup,
@@ -349,10 +354,22 @@ impl Node {
         };
         // For the admin pages of other members.
         peer_service.describe_by(Arc::new(admin.clone()));
+        let integrity = Arc::new(IntegrityService {
+            config: Arc::clone(&setup.config),
+            member: Arc::clone(&member),
+            platform: platform.clone(),
+            transport: Arc::clone(&transport),
+            imports: Arc::clone(&replicas.imports),
+            engine: volume.engine,
+            damage: volume.damage,
+            work: Default::default(),
+        });
+        peer_service.check_by(Arc::clone(&integrity));
 
         // Everything that goes on by itself. The order does not matter here: none of these waits for another.
         let mut tasks = Tasks::default();
         tasks.spawn(tls.follow());
+        tasks.spawn(Arc::clone(&integrity).run());
         let initial_peers = setup.config.initial_peers.clone();
         tasks.spawn(listener::run(
             ports.peers,
@@ -413,6 +430,7 @@ impl Node {
             member,
             transport,
             _peer_service: peer_service,
+            integrity,
             replicas: threads,
             clients,
             tasks,

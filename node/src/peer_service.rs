@@ -1,5 +1,6 @@
 //! Answers the requests of other members, and of this one.
 
+use crate::integrity::{IntegrityRequest, IntegrityService};
 use crate::routing::descriptions::{Describer, Question};
 use crate::routing::member::{LocalService, Member};
 use crate::routing::{RequestLayer, member_call};
@@ -20,6 +21,7 @@ pub(crate) struct PeerService {
     replicas: Arc<ReplicaService<Member>>,
     /// Answers what people want to know.
     describer: OnceLock<Arc<dyn Describer>>,
+    integrity: OnceLock<Arc<IntegrityService>>,
     /// Where things are done that may wait for the disk or read much. Requests come in on a thread that serves sockets.
     runtime: Handle,
 }
@@ -49,6 +51,12 @@ impl LocalService for PeerService {
                 let describe = async move { ShardResponse::Control(describer.describe(question).await) };
                 return self.while_awaited(describe).await;
             }
+            if let Ok(request) = serde_json::from_slice::<IntegrityRequest>(&json)
+                && let Some(service) = self.integrity.get().cloned()
+            {
+                let answer = self.runtime.spawn_blocking(move || service.answer(request)).await;
+                return answer.map_or(ShardResponse::Failure(KeyspaceError::Stopped), ShardResponse::Control);
+            }
             let replicas = Arc::clone(&self.replicas);
             let said = self.runtime.spawn(async move { replicas.answer(&json).await });
             return said
@@ -72,6 +80,7 @@ impl PeerService {
             replicas: Arc::new(ReplicaService::new(Arc::clone(layer))),
             layer: Arc::clone(layer),
             describer: OnceLock::new(),
+            integrity: OnceLock::new(),
             runtime: Handle::current(),
         });
         rpc.answer_by(&service);
@@ -87,6 +96,11 @@ impl PeerService {
             Some(Ok(reply)) => reply,
             Some(Err(_)) | None => ShardResponse::Failure(KeyspaceError::Stopped),
         }
+    }
+
+    /// Has requests for digests and states answered, from now on.
+    pub(crate) fn check_by(&self, service: Arc<IntegrityService>) {
+        self.integrity.get_or_init(|| service);
     }
 
     /// Has questions for people answered, from now on. The first describer stays.

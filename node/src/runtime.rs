@@ -142,10 +142,21 @@ impl Tasks {
     }
 }
 
+/// Hears of a fatal error. Returns whether another task will replace the process.
+type FatalErrorHandler = Box<dyn Fn(&(dyn std::error::Error + 'static)) -> bool + Send + Sync>;
+
+/// Called by [`die`].
+pub(crate) static FATAL_ERROR_HANDLER: std::sync::OnceLock<FatalErrorHandler> = std::sync::OnceLock::new();
+/// How long a thread that has failed waits for that.
+const REPLACEMENT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
+
 /// Ends the process. What is durable after a failed write is unknown (pitfall P19), and state that cannot be applied
 /// must not be skipped: the only safe way on is a restart from what the disk holds.
-pub(crate) fn die(what: &str, error: &dyn std::error::Error) -> ! {
-    tracing::error!(%error, "{what}; the process ends, its durable state is intact");
+pub(crate) fn die(what: &str, error: &(dyn std::error::Error + 'static)) -> ! {
+    tracing::error!(%error, "{what}; the process ends");
+    if FATAL_ERROR_HANDLER.get().is_some_and(|handler| handler(error)) {
+        std::thread::sleep(REPLACEMENT_TIMEOUT);
+    }
     log_output::flush();
     // Not a panic: nothing may catch it.
     std::process::abort();

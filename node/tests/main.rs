@@ -15,6 +15,7 @@ mod copied_volumes;
 mod damage;
 mod disk_full;
 mod etcd;
+mod healing;
 mod identity;
 mod inspect;
 mod keyspaces;

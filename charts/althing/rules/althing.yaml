@@ -135,6 +135,26 @@ groups:
           dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
   - name: althing-storage
     rules:
+      - alert: AlthingDataCorrupt
+        expr: |
+          max by (namespace, althing_cluster, pod) (althing_store_corrupt) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} has the alarm CORRUPT"
+          description: "Its state is damaged and not rebuilt yet, or replicas differ and no majority agrees."
+          runbook_url: RUNBOOKS/AlthingDataCorrupt.md
+          dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
+      - alert: AlthingDamageFound
+        expr: |
+          time() - max by (namespace, althing_cluster, pod) (althing_store_damage_timestamp_seconds > 0) < 3600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} has found damage within the last hour"
+          description: "The member rebuilds its state from its peers. Its disk or memory may be failing."
+          runbook_url: RUNBOOKS/AlthingDamageFound.md
+          dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
       - alert: AlthingVolumeAlmostFull
         expr: |
           min by (namespace, althing_cluster, pod) (althing_volume_free_bytes / althing_volume_size_bytes) < 0.15

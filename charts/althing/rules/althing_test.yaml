@@ -339,6 +339,38 @@ tests:
     alert_rule_test:
       - {eval_time: 30m, alertname: AlthingMembersMissing, exp_alerts: []}
       - {eval_time: 30m, alertname: AlthingMemberDown, exp_alerts: []}
+  - name: the alarm CORRUPT is reported if it lasts
+    interval: 1m
+    input_series:
+      - {series: 'althing_store_corrupt{namespace="n",althing_cluster="c",pod="c-0"}', values: '0x2 1 0x4 1x80'}
+      - {series: 'althing_store_corrupt{namespace="n",althing_cluster="c",pod="c-1"}', values: '0x90'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: AlthingDataCorrupt, exp_alerts: []}
+      - eval_time: 12m
+        alertname: AlthingDataCorrupt
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, althing_cluster: c, pod: c-0}
+            exp_annotations:
+              summary: "n/c-0 has the alarm CORRUPT"
+              description: "Its state is damaged and not rebuilt yet, or replicas differ and no majority agrees."
+              runbook_url: RUNBOOKS/AlthingDataCorrupt.md
+              dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
+  - name: damage is reported for an hour
+    interval: 1m
+    input_series:
+      - {series: 'althing_store_damage_timestamp_seconds{namespace="n",althing_cluster="c",pod="c-0"}', values: '0x5 300x80'}
+      - {series: 'althing_store_damage_timestamp_seconds{namespace="n",althing_cluster="c",pod="c-1"}', values: '0x90'}
+    alert_rule_test:
+      - {eval_time: 70m, alertname: AlthingDamageFound, exp_alerts: []}
+      - eval_time: 8m
+        alertname: AlthingDamageFound
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, althing_cluster: c, pod: c-0}
+            exp_annotations:
+              summary: "n/c-0 has found damage within the last hour"
+              description: "The member rebuilds its state from its peers. Its disk or memory may be failing."
+              runbook_url: RUNBOOKS/AlthingDamageFound.md
+              dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
   - name: a keyspace that refuses puts at any member is reported after a minute
     interval: 15s
     input_series:
@@ -509,6 +541,8 @@ tests:
       - {eval_time: 25m, alertname: AlthingKeyspaceLimited, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingSlowFsync, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingApplyLag, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingDataCorrupt, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingDamageFound, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingVolumeAlmostFull, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingFullSoon, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingWritesRefused, exp_alerts: []}
@@ -529,6 +563,8 @@ tests:
       - {eval_time: 60m, alertname: AlthingKeyspaceLimited, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingSlowFsync, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingApplyLag, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingDataCorrupt, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingDamageFound, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingVolumeAlmostFull, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingFullSoon, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingWritesRefused, exp_alerts: []}

@@ -92,6 +92,23 @@ impl Cluster {
         self.members.insert(member, (addresses, process));
     }
 
+    /// The exit code of a build that must refuse a stopped member's volume.
+    pub(crate) fn refusal(&self, member: usize, build: &Build) -> Option<i32> {
+        let (name, addresses) = (&name(member), self.members[member].0);
+        let data_dir = &self.directory().join(name);
+        let mut command = MemberSpec {
+            name,
+            data_dir,
+            addresses,
+        }
+        .command(&build.binary(NODE));
+        let mut process = Process::start(command.args(SMALL_VOLUME), &data_dir.with_extension("log")).unwrap();
+        let ended = wait_until("it exits", TIMEOUT, || {
+            process.ended().unwrap().ok_or("it runs".to_owned())
+        });
+        ended.unwrap().code()
+    }
+
     pub(crate) fn wait_until_ready(&mut self, member: usize) {
         let (addresses, process) = &mut self.members[member];
         process.wait_until_ready(addresses.admin, TIMEOUT).unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use althing_admin::volume::EXIT_OTHER_RELEASE;
 use althing_admin::{Formats, NodeStatus};
 use althing_harness::workload::{Attach, Plan, Workload};
 use serde_json::json;
@@ -18,6 +19,8 @@ const SHARDS: u32 = 4;
 const WRITES_PER_STEP: usize = 200;
 /// A keyspace with authentication, beside the one under load.
 const TENANT: &str = "tenant";
+/// That of `LATEST_RELEASE`, which does not report it.
+const RELEASED_STORE_FORMAT: u32 = 4;
 const RELEASE_WITHOUT_SHARD_MAP: &str = "90c2a615";
 
 /// Every member has clients of its own, at a rate that unoptimised members keep up with.
@@ -78,13 +81,18 @@ async fn long_a_released_cluster_is_upgraded_member_by_member_under_load() {
     for member in 0..MEMBERS {
         replace(&mut cluster, member, &Build::Current);
     }
-    // The operator allows a rollback on this claim alone.
     let current = formats(&cluster, 0);
-    if current.oldest_reader == released.oldest_reader {
+    if current.parts["store"] == RELEASED_STORE_FORMAT {
         println!("rolling one member back");
         replace(&mut cluster, 0, &release);
         assert_eq!(formats(&cluster, 0), released);
         replace(&mut cluster, 0, &Build::Current);
+    } else {
+        cluster.stop(0);
+        assert_eq!(cluster.refusal(0, &release), Some(EXIT_OTHER_RELEASE.into()));
+        cluster.start(0, &Build::Current);
+        cluster.wait_until_ready(0);
+        load();
     }
     assert_sound(workload);
 

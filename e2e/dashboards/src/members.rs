@@ -102,6 +102,17 @@ fn disk() -> Row {
             .runbook("AlthingVolumeAlmostFull")
             .runbook("AlthingWritesRefused"),
             graph(
+                "Corrupt members",
+                Unit::Count,
+                "Members with the alarm CORRUPT, and those that have found damage within the last hour.",
+                &[
+                    ("sum(althing_store_corrupt{MEMBERS})", "corrupt now"),
+                    ("sum(time() - althing_store_damage_timestamp_seconds{MEMBERS} < bool 3600)", "found damage"),
+                ],
+            )
+            .runbook("AlthingDataCorrupt")
+            .runbook("AlthingDamageFound"),
+            graph(
                 "Bytes on disk",
                 Unit::Bytes,
                 "Size of the log, size of the state store, and the part of the store that is in use, each at the chosen member where it is largest. New rows reuse the rest.",

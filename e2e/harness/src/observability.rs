@@ -28,7 +28,7 @@ pub enum Kind {
 pub type Metric = (&'static str, Kind);
 
 /// The metrics that a member exports.
-pub const MEMBER_METRICS: [Metric; 73] = [
+pub const MEMBER_METRICS: [Metric; 77] = [
     ("althing_member_info", Kind::Gauge),
     ("althing_raft_leader", Kind::Gauge),
     ("althing_raft_has_leader", Kind::Gauge),
@@ -58,6 +58,10 @@ pub const MEMBER_METRICS: [Metric; 73] = [
     ("althing_wal_bytes", Kind::Gauge),
     ("althing_wal_wait_seconds", Kind::Gauge),
     ("althing_store_bytes", Kind::Gauge),
+    ("althing_store_corrupt", Kind::Gauge),
+    ("althing_store_damage_timestamp_seconds", Kind::Gauge),
+    ("althing_store_scrubs", Kind::Counter),
+    ("althing_replica_comparisons", Kind::Counter),
     ("althing_store_bytes_in_use", Kind::Gauge),
     ("althing_volume_free_bytes", Kind::Gauge),
     ("althing_volume_size_bytes", Kind::Gauge),

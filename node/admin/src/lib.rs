@@ -131,6 +131,9 @@ pub struct NodeStatus {
     pub shards: Vec<ShardStatus>,
 }
 
+/// How [`NodeStatus::not_ready_reason`] begins while the member has the alarm CORRUPT.
+pub const CORRUPT_PREFIX: &str = "CORRUPT: ";
+
 /// What a node's program reads and writes: this decides which other release can take its place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]

@@ -124,11 +124,38 @@ impl Gate {
         }
     }
 
+    /// As [`Gate::admit`], for the list of alarms. A damaged member may have lost its users, and `/health` shows its alarms
+    /// to every client anyway.
+    ///
+    /// # Errors
+    /// As [`Gate::admit`].
+    pub(crate) fn admit_to_alarms<M>(&self, request: Request<M>) -> Result<(Arc<dyn Keyspace>, M), tonic::Status> {
+        if self.keyspace.withholds_data() {
+            return Ok((Arc::clone(&self.keyspace), request.into_inner()));
+        }
+        self.admit(request)
+    }
+
+    /// `Unavailable` makes etcd's clients try another member.
+    fn check_data(&self) -> Result<(), tonic::Status> {
+        if !self.keyspace.withholds_data() {
+            return Ok(());
+        }
+        Err(tonic::Status::unavailable(
+            if self.keyspace.alarms().contains(&Alarm::Corrupt) {
+                "etcdserver: this member's data is corrupt; use another member"
+            } else {
+                "etcdserver: this member is checking its data; use another member"
+            },
+        ))
+    }
+
     /// Takes the message out of a request, and gives the keyspace as the client may use it.
     ///
     /// # Errors
     /// If the client requires a leader and none is known, or if it must log in first.
     pub(crate) fn admit<M>(&self, request: Request<M>) -> Result<(Arc<dyn Keyspace>, M), tonic::Status> {
+        self.check_data()?;
         self.check_leader(&request)?;
         let knows_users = self.keyspace.knows_users();
         let guard = self.keyspace.guard().map_err(|error| status_of(&error))?;
@@ -148,6 +175,7 @@ impl Gate {
     /// # Errors
     /// If the client requires a leader and none is known.
     pub(crate) fn admit_stream<M>(&self, request: Request<M>) -> Result<(Arc<dyn Keyspace>, M), tonic::Status> {
+        self.check_data()?;
         self.check_leader(&request)?;
         let client = self.client(request.metadata().as_ref(), request.extensions());
         Ok((client.into_keyspace(), request.into_inner()))
@@ -159,6 +187,7 @@ impl Gate {
     /// # Errors
     /// If the client requires a leader and none is known.
     pub(crate) fn admit_stranger<M>(&self, request: Request<M>) -> Result<(Arc<dyn Keyspace>, M), tonic::Status> {
+        self.check_data()?;
         self.check_leader(&request)?;
         Ok((Arc::clone(&self.keyspace), request.into_inner()))
     }

@@ -76,6 +76,13 @@ struct Probes {
 impl Probes {
     /// Reads a key that clients do not use.
     async fn read(&self, consistency: Consistency) -> Result<(), KeyspaceError> {
+        if self.keyspace.withholds_data() {
+            // It is alive: a restart would only make it begin again.
+            return match consistency {
+                Consistency::Linearizable => Err(KeyspaceError::Op(OpError::Loading)),
+                Consistency::Serializable => Ok(()),
+            };
+        }
         let reads = match consistency {
             Consistency::Linearizable => &self.linearizable,
             Consistency::Serializable => &self.serializable,

@@ -398,6 +398,11 @@ pub trait Keyspace: Kv + Watch + Lease + Cluster + Maintenance + Auth + Admissio
         self.serving()
     }
 
+    /// Whether this member serves no client, because its data is damaged or not checked yet.
+    fn withholds_data(&self) -> bool {
+        false
+    }
+
     /// Whether this member is a learner.
     fn is_learner(&self) -> bool {
         false

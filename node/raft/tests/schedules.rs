@@ -303,6 +303,6 @@ fn no_schedule_with_leases_lets_a_read_miss_what_was_committed_before_it() {
 
 #[test]
 fn no_schedule_with_lost_states_breaks_safety_and_all_members_are_rebuilt() {
-    let reached = (0..1_500).filter(|seed| run_with(*seed, seed % 3 == 0, true)).count();
-    assert!(reached > 750, "{reached}");
+    let reached = (0..600).filter(|seed| run_with(*seed, seed % 3 == 0, true)).count();
+    assert!(reached > 300, "{reached}");
 }

@@ -50,12 +50,16 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
         client_urls: node.advertised.client_urls.clone(),
         admin_url: node.admin_url.clone(),
         ready: readiness.ready,
-        not_ready_reason: match (&no_space, &no_memory) {
-            (Some(why), _) => format!("the volume is almost full: writes are refused: {why}"),
-            (None, _) if !readiness.reason.is_empty() => readiness.reason,
-            (None, Some(why)) => format!("writes are refused: {why}"),
-            (None, None) => slots.problem().unwrap_or_default(),
-        },
+        not_ready_reason: member
+            .stores
+            .damage
+            .alarm()
+            .unwrap_or_else(|| match (&no_space, &no_memory) {
+                (Some(why), _) => format!("the volume is almost full: writes are refused: {why}"),
+                (None, _) if !readiness.reason.is_empty() => readiness.reason,
+                (None, Some(why)) => format!("writes are refused: {why}"),
+                (None, None) => slots.problem().unwrap_or_default(),
+            }),
         uptime_seconds: context.clock.uptime().as_secs(),
         process_id: Some(std::process::id()),
         writes_refused: no_space.or(no_memory),

@@ -9,6 +9,7 @@ use crate::replica::membership::Membership;
 use crate::routing::ShardMapCache;
 use crate::routing::keyspace::RoutedKeyspace;
 use crate::setup::Setup;
+use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;
 use althing_api::health::HealthSwitch;
 use althing_raft::ids::GroupId;
@@ -43,6 +44,7 @@ pub(crate) struct ReadinessProbe {
     node: Arc<NodeInfo>,
     replicas: Arc<ReplicaHandle>,
     status: Arc<GroupStatus>,
+    stores: Arc<Groups>,
     membership: Arc<Membership>,
     volume: Arc<VolumeStatus>,
     clock: Clock,
@@ -67,6 +69,7 @@ impl ReadinessProbe {
             node: Arc::clone(&setup.node),
             replicas: Arc::clone(&replicas.handle),
             status: Arc::clone(&replicas.status),
+            stores: Arc::clone(&replicas.stores),
             membership: Arc::clone(&replicas.membership),
             volume,
             clock: setup.clock,
@@ -84,6 +87,9 @@ impl ReadinessProbe {
     fn obstacle(&self) -> Option<String> {
         if self.health.is_draining() {
             return Some("the node is shutting down".to_owned());
+        }
+        if let Some(reason) = self.stores.damage.obstacle() {
+            return Some(reason);
         }
         // A volume without room is another matter: its member reads.
         if self.volume.log_unanswered() >= self.disk_patience {

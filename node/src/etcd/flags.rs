@@ -306,12 +306,12 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     does("distributed-tracing-sampling-rate", "0", ""),
     // Features.
-    no(
+    does(
         "corrupt-check-time",
         "0s",
-        "members do not compare their data by themselves; `etcdctl endpoint hashkv` does",
+        "0s means every hour; a member that differs rebuilds itself",
     ),
-    idle(
+    does(
         "compact-hash-check-time",
         "1m0s",
         "only with the gate `CompactHashCheck`",
@@ -365,19 +365,14 @@ pub(super) const FLAGS: &[Flag] = &[
 /// A feature gate of etcd 3.7, etcd's default, and why the other value is refused (`Err`) or makes no difference (`Ok`).
 pub(super) type Gate = (&'static str, bool, Result<&'static str, &'static str>);
 
+/// In place of a reason: both values do what they do in etcd.
+pub(super) const HONOURED: Result<&str, &str> = Ok("as in etcd");
+
 /// All of them.
 pub(super) const GATES: &[Gate] = &[
-    (
-        "CompactHashCheck",
-        false,
-        Err("members do not compare their data by themselves"),
-    ),
+    ("CompactHashCheck", false, HONOURED),
     ("FastLeaseKeepAlive", true, Ok("keep-alives never wait for writes")),
-    (
-        "InitialCorruptCheck",
-        false,
-        Ok("a start neither verifies old values nor compares members"),
-    ),
+    ("InitialCorruptCheck", false, HONOURED),
     (
         "LeaseCheckpoint",
         false,

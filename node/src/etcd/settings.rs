@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
                 continue;
             };
             match (on, why) {
-                ("true" | "false", _) if on == default.to_string() => {}
+                ("true" | "false", _) if on == default.to_string() || *why == super::flags::HONOURED => {}
                 ("true" | "false", Ok(why)) => idle.push(format!("--feature-gates={gate}: {why}")),
                 ("true" | "false", Err(why)) => self.problems.push(format!("--feature-gates={gate} is refused: {why}")),
                 (_, Ok(_) | Err(_)) => self
@@ -158,6 +158,8 @@ impl<'a> Reader<'a> {
         self.one("initial-advertise-peer-urls", own.len());
         let initial_cluster = self.initial_cluster(own.first());
         let quota_bytes = self.number("quota-backend-bytes");
+        let check_interval = self.time("corrupt-check-time").filter(|time| !time.is_zero());
+        let (at_start, after_compaction) = (self.has_gate("InitialCorruptCheck"), self.compact_hash_check());
         let progress_interval = self.time("watch-progress-notify-interval");
         // 0 is the default.
         let token_ttl = self.number("auth-token-ttl").filter(|seconds| *seconds > 0);
@@ -223,6 +225,11 @@ impl<'a> Reader<'a> {
         config.admin_addr = config.admin_addr.filter(|_| base.admin_addr.is_some());
         config.initial_cluster = initial_cluster;
         config.self_managed = true;
+        config.corrupt_checks = crate::config::corrupt_checks::CorruptChecks {
+            interval: check_interval.or(config.corrupt_checks.interval),
+            at_start,
+            after_compaction,
+        };
         config.quota_bytes = quota_bytes.filter(|bytes| *bytes > 0);
         config.log_format = log_format?;
         Some((config, log_output?))
@@ -378,6 +385,23 @@ impl<'a> Reader<'a> {
                 .push(format!("--{name} must be a time such as 5s or 1m30s, not {text:?}"));
         }
         time
+    }
+
+    /// Whether a gate that is off by default is on. Its last value counts.
+    fn has_gate(&mut self, name: &str) -> bool {
+        let mut gates = self.list("feature-gates").into_iter().rev();
+        gates.find_map(|gate| gate.strip_prefix(name)?.strip_prefix('=')) == Some("true")
+    }
+
+    fn compact_hash_check(&mut self) -> Option<Duration> {
+        let default = Duration::from_secs(60);
+        let interval = self.time("compact-hash-check-time").unwrap_or(default);
+        let is_on = self.has_gate("CompactHashCheck");
+        if !is_on && interval != default {
+            self.notes
+                .push("--compact-hash-check-time: only with the gate `CompactHashCheck`".to_owned());
+        }
+        is_on.then_some(interval)
     }
 
     fn log_output(&mut self) -> Option<LogOutput> {

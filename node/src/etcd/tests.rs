@@ -235,10 +235,7 @@ fn the_flags_of_kubeadm_start_a_member() {
     assert_eq!(config.metrics_addrs, [network("127.0.0.1:2381")]);
     assert_eq!(config.advertise_peer.as_deref(), Some("172.17.0.2:2380"));
     assert_eq!(config.watch_progress_notify_interval, Duration::from_secs(5));
-    assert_eq!(
-        idle,
-        ["--feature-gates=InitialCorruptCheck=true: a start neither verifies old values nor compares members"]
-    );
+    assert!(idle.is_empty() && config.corrupt_checks.at_start, "{idle:?}");
     assert_eq!(config.advertise_client, ["https://172.17.0.2:2379"]);
     assert_eq!(protected(&config), [true, true]);
     assert!(!config.tls.protects(&config.metrics_addrs[0]));
@@ -441,8 +438,8 @@ fn what_has_no_counterpart_is_refused_by_name_unless_it_is_the_default() {
             "--discovery-srv=example.com is refused: there is no discovery",
         ),
         (
-            "--feature-gates=CompactHashCheck=true",
-            "--feature-gates=CompactHashCheck=true is refused",
+            "--feature-gates=LeaseCheckpoint=true",
+            "--feature-gates=LeaseCheckpoint=true is refused",
         ),
         ("--feature-gates=Colour=true", "\"Colour\" is no gate of etcd 3.7"),
         (

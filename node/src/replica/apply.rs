@@ -155,7 +155,10 @@ impl Applier {
         };
         let next = items.first().map(|item| item.position.index);
         // A snapshot that is being installed lies between.
-        if next != Some(applied.position.index.next()) || has_full_batch {
+        if next != Some(applied.position.index.next())
+            || has_full_batch
+            || self.groups.digests.first_among(group, items).is_some()
+        {
             return false;
         }
         let batch = decode(applied, items.to_vec());
@@ -178,8 +181,14 @@ impl Applier {
 
     /// Applies on the thread.
     pub(super) fn apply(&self, group: GroupId, store: &Store, items: Vec<Item>, committed: Instant) {
-        for items in cut(items) {
-            self.apply_batch(group, store, items, committed);
+        for mut items in cut(items) {
+            while let Some(count) = self.groups.digests.first_among(group, &items) {
+                self.apply_batch(group, store, items.drain(..count).collect(), committed);
+                self.groups.digests.reached(store);
+            }
+            if !items.is_empty() {
+                self.apply_batch(group, store, items, committed);
+            }
         }
     }
 

@@ -230,11 +230,11 @@ impl Maintenance for RoutedKeyspace {
     }
 
     fn alarms(&self) -> Vec<Alarm> {
-        if self.short_of_space() {
-            vec![Alarm::NoSpace]
-        } else {
-            Vec::new()
-        }
+        let corrupt = self.member.stores.damage.alarm().map(|_| Alarm::Corrupt);
+        corrupt
+            .into_iter()
+            .chain(self.short_of_space().then_some(Alarm::NoSpace))
+            .collect()
     }
 }
 
@@ -312,6 +312,10 @@ impl Keyspace for RoutedKeyspace {
 
     fn serving(&self) -> bool {
         self.member.health.readiness().ready
+    }
+
+    fn withholds_data(&self) -> bool {
+        self.member.stores.damage.withholds()
     }
 
     fn has_leader(&self) -> bool {

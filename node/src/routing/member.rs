@@ -285,6 +285,10 @@ impl Replicas for Member {
         self.0.stores.get(group)
     }
 
+    fn lacks_state(&self, group: GroupId) -> bool {
+        self.0.stores.lacks_state(group)
+    }
+
     fn locks(&self) -> &LockQueues {
         &self.0.locks
     }
@@ -430,6 +434,9 @@ impl Platform for Member {
     }
 
     fn note(&self, happened: PlatformEvent<'_>) {
+        if let PlatformEvent::StoreFailed(error) = happened {
+            self.0.stores.damage.note(error);
+        }
         if matches!(happened, PlatformEvent::CrossShardWrite) {
             // A task of its own writes. The request only waits for the outcome.
             waits_on(WaitPlace::Shards);

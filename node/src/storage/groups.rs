@@ -1,6 +1,8 @@
 //! The state machines of this node's replicas.
 
-use althing_raft::ids::GroupId;
+use crate::storage::damage_status::DamageStatus;
+use crate::storage::digest_points::DigestPoints;
+use althing_raft::ids::{GroupId, Index};
 use althing_store::{Mvcc, SledStore};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -17,6 +19,10 @@ pub(crate) struct Groups {
     stores: RwLock<BTreeMap<GroupId, Arc<Store>>>,
     /// Each [`SweepHurry`] has a clone of it.
     hurries: Arc<()>,
+    /// Replicas that started without their state, each with the index that a snapshot must cover.
+    stateless: RwLock<BTreeMap<GroupId, Index>>,
+    pub(crate) damage: DamageStatus,
+    pub(crate) digests: DigestPoints,
 }
 
 /// While it exists, the member deletes compacted history without a rest.
@@ -54,7 +60,36 @@ impl Groups {
             .cloned()
     }
 
+    pub(crate) fn set_stateless(&self, group: GroupId, log_start: Index) {
+        self.stateless
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(group, log_start);
+    }
+
+    /// The index that a snapshot must cover, if the replica lacks its state.
+    #[must_use]
+    pub(crate) fn needs_snapshot(&self, group: GroupId) -> Option<Index> {
+        let log_start = *self
+            .stateless
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&group)?;
+        (self.get(group)?.applied().position.index < log_start).then_some(log_start)
+    }
+
+    /// Whether the state must answer nothing, also to peers.
+    #[must_use]
+    pub(crate) fn lacks_state(&self, group: GroupId) -> bool {
+        self.damage.withholds() && (self.needs_snapshot(group).is_some() || self.damage.record().is_some())
+    }
+
     pub(crate) fn remove(&self, group: GroupId) {
+        self.stateless
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&group);
+        self.damage.set_dispute(group, None);
         self.stores
             .write()
             .unwrap_or_else(PoisonError::into_inner)

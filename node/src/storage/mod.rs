@@ -1,6 +1,9 @@
 //! The volume: the log and the state machines that a start finds on it, the member that owns it, and its free space.
 
 mod checked_json;
+pub(crate) mod damage_record;
+pub(crate) mod damage_status;
+mod digest_points;
 pub(crate) mod disk_space;
 pub mod error;
 pub mod formats;
@@ -12,6 +15,7 @@ pub(crate) mod lost_entries;
 mod meta_migration;
 mod open;
 pub mod recovery;
+pub(crate) mod states;
 pub(crate) mod volume;
 pub(crate) mod volume_status;
 

@@ -224,7 +224,13 @@ pub(crate) fn carry_out(identity: &mut Identity, volume: &mut Volume) -> Result<
     });
     let mut writes = Vec::new();
     for (group, found) in &mut volume.groups {
-        let (reset_to, mut entries, mut is_changed) = match found.start.survive(survivor) {
+        let lacks_state = found.start.applied.position.index < found.start.log_start.index;
+        let survival = if lacks_state {
+            Survival::NoMember
+        } else {
+            found.start.survive(survivor)
+        };
+        let (reset_to, mut entries, mut is_changed) = match survival {
             Survival::Begins { reset_to, entries } => (reset_to, entries, true),
             Survival::Alone => (None, Vec::new(), false),
             Survival::NoMember if *group == GroupId::META => {

@@ -1,15 +1,17 @@
 //! What a volume holds: the log, and the state of every group that this node has a replica of.
 
 use crate::config::Config;
+use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::disk_space::ReserveFile;
 use crate::storage::error::VolumeError;
 use crate::storage::meta_migration;
+use crate::storage::states::{self, OpenStates};
 use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::Start;
 use althing_routing::member_info::MemberInfo;
-use althing_routing::recover;
-use althing_store::{Mvcc, Opened, SledOptions, SledStore, StoreError};
+use althing_routing::{rebuild, recover};
+use althing_store::SledStore;
 use althing_wal::Wal;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -30,6 +32,8 @@ pub(crate) struct Volume {
     pub(crate) groups: BTreeMap<GroupId, FoundGroup>,
     /// Terms and votes of groups that have no replica here any more, so that one which comes back never votes twice.
     pub(crate) retired: BTreeMap<GroupId, HardState>,
+    /// What this start or an earlier process has found.
+    pub(crate) damage: Option<DamageRecord>,
 }
 
 impl Volume {
@@ -91,12 +95,24 @@ impl Volume {
     fn open(config: &Config) -> Result<Self, VolumeError> {
         let (mut wal, recovered) = super::log::open(config)?;
         let needs_migration = meta_migration::is_needed(&recovered.groups)?;
-        let (engine, mut states) = open_states(config)?;
+        let OpenStates {
+            engine,
+            mut states,
+            mut damage,
+        } = states::open(config)?;
         if needs_migration {
             // An interrupted migration leaves this state without a log. The migration judges it.
             states.remove(&GroupId::META);
         }
-        let found = recover::judge_all::<_, VolumeError>(&engine, states, recovered.groups)?;
+        let mut logs = recovered.groups;
+        let after_loss = damage.as_ref().is_some_and(|record| record.next == RepairStep::Rebuild);
+        let stateless = rebuild::take_stateless(&engine, &mut states, &mut logs, after_loss)?;
+        let mut found = recover::judge_all::<_, VolumeError>(&engine, states, logs)?;
+        if let Some(group) = stateless.keys().next().filter(|_| !after_loss) {
+            let reason = format!("the state of shard {group} is missing, or older than its log");
+            damage = Some(states::record_loss(&config.data_dir, reason)?);
+        }
+        found.here.extend(stateless);
         if !found.repairs.is_empty() {
             wal.append(&found.repairs)?;
             wal.sync()?;
@@ -106,31 +122,7 @@ impl Volume {
             engine,
             groups: found.here,
             retired: found.retired,
+            damage,
         })
-    }
-}
-
-/// Opens the states, or an empty engine in place of a damaged one: the log rebuilds them.
-fn open_states(config: &Config) -> Result<(SledStore, BTreeMap<GroupId, Mvcc<SledStore>>), VolumeError> {
-    let dir = config.data_dir.join("state");
-    let options = SledOptions {
-        cache_bytes: config.budgets().store_cache,
-    };
-    let open = || {
-        let (engine, opened) = SledStore::open(&dir, options)?;
-        if let Opened::Quarantined { path, reason } = &opened {
-            tracing::error!(to = %path.display(), reason, "the state was damaged; it is rebuilt from the log");
-        }
-        let states = recover::open_states(&engine)?;
-        Ok((engine, states))
-    };
-    match open() {
-        Ok(opened) => Ok(opened),
-        Err(error) if StoreError::is_damage(&error) => {
-            let to = SledStore::quarantine(&dir)?;
-            tracing::error!(%error, to = %to.display(), "the state contradicts itself; it is rebuilt from the log");
-            Ok(open()?)
-        }
-        Err(error) => Err(error.into()),
     }
 }

@@ -309,6 +309,14 @@ metrics! { named;
     wal_wait: Gauge = Gauge::default(), "althing_wal_wait_seconds", "Seconds that the present write of the log has taken so far: more than one means that the volume does not answer";
     /// Bytes of the store.
     store_bytes: Gauge = Gauge::default(), "althing_store_bytes", "Bytes of the state store on disk";
+    /// The alarm CORRUPT.
+    store_corrupt: Gauge = Gauge::default(), "althing_store_corrupt", "1 while the alarm CORRUPT is raised: the state is damaged, or replicas differ without a majority";
+    /// When damage was found.
+    store_damage_time: Gauge = Gauge::default(), "althing_store_damage_timestamp_seconds", "When the damage was found that this process repairs or has repaired; 0 if none was";
+    /// Scrubs.
+    store_scrubs: Counter = Counter::default(), "althing_store_scrubs", "Scrubs that read the whole state store without an error";
+    /// Comparisons.
+    replica_comparisons: Counter = Counter::default(), "althing_replica_comparisons", "Comparisons by this member in which a majority of a shard's replicas responded, and all of them agreed";
     /// Bytes of it in use.
     store_bytes_in_use: Gauge = Gauge::default(), "althing_store_bytes_in_use", "Bytes of the state store that a fresh copy would take";
     /// Free bytes.

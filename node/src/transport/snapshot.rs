@@ -43,6 +43,8 @@ pub(crate) struct SnapshotSender {
     peers: Arc<Peers>,
     runtime: Handle,
     places: Arc<Semaphore>,
+    /// The last transfer of each group to each peer, until it has ended.
+    transfers: Mutex<BTreeMap<(GroupId, MemberId), tokio::task::JoinHandle<()>>>,
 }
 
 /// What the sending tasks share.
@@ -141,14 +143,21 @@ impl SnapshotSender {
             peers,
             runtime,
             places: Arc::new(Semaphore::new(SENDS_MAX)),
+            transfers: Mutex::default(),
         }
+    }
+
+    #[must_use]
+    pub(crate) fn is_sending(&self, group: GroupId, to: MemberId) -> bool {
+        let transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
+        transfers.get(&(group, to)).is_some_and(|task| !task.is_finished())
     }
 
     /// Streams the group's state to a peer and tells the event loop how it went. The core asks for one at a time per peer.
     pub(crate) fn send(&self, group: GroupId, to: MemberId, term: Term) {
         let (exports, places) = (Arc::clone(&self.exports), Arc::clone(&self.places));
         let address = self.peers.address(to);
-        self.runtime.spawn(async move {
+        let task = self.runtime.spawn(async move {
             let _place = places
                 .acquire()
                 .await
@@ -169,6 +178,9 @@ impl SnapshotSender {
             };
             exports.replicas.tell(Event::SnapshotSent { group, to, covered });
         });
+        let mut transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
+        transfers.retain(|_, task| !task.is_finished());
+        transfers.insert((group, to), task);
     }
 }
 

@@ -50,6 +50,7 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
         }
     }
     if !desired.deleting {
+        corrupt_members(&mut draft);
         refused_writes(&mut draft);
         tell_held(&mut draft);
     }
@@ -64,6 +65,17 @@ fn tell_held(draft: &mut Draft<'_>) {
             draft.wait(&desired.name, held.reason, held.message.clone());
         } else {
             draft.block(&desired.name, held.reason, held.message.clone());
+        }
+    }
+}
+
+/// Such a member rebuilds itself if a peer has the data, and its disk needs a person either way.
+fn corrupt_members(draft: &mut Draft<'_>) {
+    for (ordinal, slot) in &draft.observed.slots {
+        let reason = slot.report.as_ref().map(|report| &report.not_ready_reason);
+        if let Some(why) = reason.and_then(|reason| reason.strip_prefix(althing_admin::CORRUPT_PREFIX)) {
+            let name = draft.name(*ordinal);
+            draft.block(&name, "DataCorrupt", format!("{name} reports corrupt data: {why}"));
         }
     }
 }

@@ -559,6 +559,23 @@ fn a_volume_that_no_member_starts_from_is_replaced_as_long_as_others_have_the_da
 }
 
 #[test]
+fn a_member_that_rebuilds_its_state_degrades_the_cluster_and_is_left_alone() {
+    let mut world = World::settled(3);
+    let mut observed = world.observe();
+    let slot = observed.slots.get_mut(&Ordinal(2)).expect("a member");
+    let report = slot.report.as_mut().expect("it responds");
+    report.ready = false;
+    report.not_ready_reason = "CORRUPT: a row is missing".to_owned();
+    let planned = plan(&world.desired, &observed);
+    assert!(planned.steps.is_empty(), "{planned:?}");
+    let conditions = lines(&assess(&world.desired, &observed, &planned).conditions);
+    assert!(
+        conditions.contains("Degraded True DataCorrupt: x-2 reports corrupt data: a row is missing"),
+        "{conditions}"
+    );
+}
+
+#[test]
 fn a_cluster_that_refuses_writes_is_not_ready_and_says_why() {
     let mut world = World::settled(3);
     let judged = |world: &mut World| {

@@ -94,6 +94,12 @@ impl<'a> Harm<'a> {
                 cluster.put(100, 1 << 10)?;
                 cluster.schedule(json!({"everySeconds": DAY.as_secs()}))?;
             }
+            Fault::ValuesLost => {
+                cluster.declare(spec, &[("ALTHING_CORRUPT_CHECK_INTERVAL", "5s".to_owned())])?;
+                cluster.put(100, 8 << 10)?;
+                // After a split, the log cannot rebuild the state.
+                cluster.lay_out(json!({"shards": 2}))?;
+            }
             Fault::CertificateEnds => {
                 harm.authority = Some(Authority::create(&harm.folder, "althing alerts")?);
                 cluster.create_core("secrets", &harm.certificate(365 * DAY)?)?;
@@ -137,6 +143,10 @@ impl<'a> Harm<'a> {
             Fault::VolumeFills => {
                 cluster.with_volume(&format!("data-{NAME}-0"), |volumes, at| leave_a_tenth(&volumes.see(at)))?;
             }
+            Fault::ValuesLost => cluster.with_volume(&format!("data-{NAME}-0"), |volumes, at| {
+                let values = volumes.see(at).join("state/sled/values");
+                fs::write(&values, "").map_err(Error::io("empty", &values))
+            })?,
             Fault::BackupVolumeFull => {
                 cluster.with_volume(BACKUPS, |volumes, at| volumes.fill(at, Fill::Full))?;
                 cluster.put(100, 1 << 10)?;
@@ -185,6 +195,7 @@ impl<'a> Harm<'a> {
             | Fault::NoRoomToGrow
             | Fault::Crowd
             | Fault::StoreHangs
+            | Fault::ValuesLost
             | Fault::VolumeFills
             | Fault::BackupVolumeFull
             | Fault::BackupsDamaged

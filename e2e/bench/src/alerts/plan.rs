@@ -27,6 +27,7 @@ pub(super) enum Fault {
     TooManyRequests,
     SlowSyncs,
     StoreHangs,
+    ValuesLost,
     VolumeFills,
     SteadyGrowth,
     QuotaReached,
@@ -62,7 +63,7 @@ const fn run(alert: &'static str, members: u8, fault: Fault, what: &'static str)
 
 /// At least one run for each alert, in the order of the rules.
 #[rustfmt::skip]
-pub const RUNS: [Run; 21] = [
+pub const RUNS: [Run; 23] = [
     run("AlthingMemberDown", 5, Fault::MembersDown(1), "one of five members is killed"),
     run("AlthingNoLeader", 3, Fault::MembersDown(2), "two of three members are killed"),
     run("AlthingNoLeader", 3, Fault::PodsLost, "all pods are deleted, and new ones find no node"),
@@ -74,6 +75,8 @@ pub const RUNS: [Run; 21] = [
     run("AlthingKeyspaceLimited", 1, Fault::TooManyRequests, "clients exceed the limit of requests"),
     run("AlthingSlowFsync", 1, Fault::SlowSyncs, "each sync takes 200 ms"),
     run("AlthingApplyLag", 3, Fault::StoreHangs, "the files of a follower's state store hang"),
+    run("AlthingDataCorrupt", 1, Fault::ValuesLost, "the value log of the only member is emptied"),
+    run("AlthingDamageFound", 1, Fault::ValuesLost, "the value log of the only member is emptied"),
     run("AlthingVolumeAlmostFull", 1, Fault::VolumeFills, "a file leaves a tenth of the volume"),
     run("AlthingFullSoon", 1, Fault::SteadyGrowth, "keys fill the quota in 20 hours of a fast clock"),
     run("AlthingWritesRefused", 1, Fault::QuotaReached, "keys fill the quota"),

@@ -56,7 +56,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
     /// it again if the cause remains.
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         use pb::alarm_request::AlarmAction;
-        let (keyspace, request) = self.gate.admit(request)?;
+        let (keyspace, request) = self.gate.admit_to_alarms(request)?;
         let asked = if request.action == i32::from(AlarmAction::Get) {
             Asked::Enter
         } else {

@@ -67,7 +67,7 @@ impl RoutedKeyspace {
         let store = self.layer.local.store(group)?;
         let size = elsewhere(move || store.size()).await?.map_err(|error| broken(&error))?;
         let soft = &view.raft.soft;
-        let mut errors = Vec::new();
+        let mut errors = Vec::from_iter(member.stores.damage.alarm());
         if self.short_of_space() {
             errors.push("etcdserver: mvcc: database space exceeded".to_owned());
         }

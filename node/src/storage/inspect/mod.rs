@@ -547,6 +547,7 @@ impl Facts<'_> {
         }
         let mut replayed = 0;
         let mut fresh = true;
+        let mut stateless = None;
         for (id, group) in &self.log.recovered.groups {
             let state = self
                 .applications
@@ -555,6 +556,10 @@ impl Facts<'_> {
                 .unwrap_or_default();
             let at = state.applied.position.index.0;
             replayed += group.last().index.0.saturating_sub(at);
+            if althing_routing::rebuild::needs_snapshot(group, state.applied.position.index, lost) {
+                (stateless, fresh) = (Some(id), false);
+                continue;
+            }
             match judge(*id, Some(group.clone()), state) {
                 Ok(found) => {
                     let blank = |start: &Start| start.is_blank() && start.hard_state == HardState::default();
@@ -569,6 +574,15 @@ impl Facts<'_> {
             {
                 return verdict(Action::Refuse, error.to_string(), REPLACE);
             }
+        }
+        if let Some(id) = stateless.filter(|_| cluster) {
+            return verdict(
+                Action::Rebuild,
+                format!(
+                    "the state of shard {id} is damaged or missing, and the log cannot rebuild it; a start asks the other members"
+                ),
+                "start the node; if no other member has the data, keep the volume and restore a backup",
+            );
         }
         if self.state.damaged {
             let reason = self.state.problem.clone().unwrap_or_default();

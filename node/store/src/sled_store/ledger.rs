@@ -103,7 +103,6 @@ impl Database {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::{Batch, Opened, SledOptions, SledStore, StateStore};
 
     const OPTIONS: SledOptions = SledOptions { cache_bytes: 8 << 20 };

@@ -1,0 +1,119 @@
+//! The requests between members. They are JSON among the commands about replicas, so an earlier release says that it does not know them.
+
+use super::IntegrityService;
+use super::history_hashes::HashJob;
+use althing_raft::FOLLOWER_SNAPSHOT_TERM;
+use althing_raft::ids::{GroupId, Index, MemberId};
+use althing_raft::io::Role;
+use althing_routing::message::{ShardRequest, ShardResponse};
+use althing_routing::platform::Rpc;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::sync::PoisonError;
+use std::time::Duration;
+
+/// No request waits for long work: the caller repeats it.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A request about one replica.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum IntegrityRequest {
+    Integrity { group: u64, call: ReplicaCall },
+}
+
+/// What is asked of a replica. Repeating it is harmless.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum ReplicaCall {
+    /// Its digest as of a log index.
+    Digest { index: u64 },
+    /// The hash of its history.
+    Hash(HashJob),
+    /// Makes it compare itself with its peers.
+    Recheck,
+    /// A snapshot that covers a log index.
+    SendState { to: u64, covers: u64 },
+}
+
+/// A digest as members send it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct ReplicaDigest {
+    pub(super) tables: u32,
+    pub(super) compacted: i64,
+    pub(super) revision: i64,
+}
+
+/// The response of a replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) enum ReplicaResponse {
+    Digest(ReplicaDigest),
+    /// It has no digest of that index, and has applied this one.
+    Applied(u64),
+    Hash(u64),
+    UnderWay,
+    /// It cannot do it now, or does not respond.
+    Unable,
+    /// Its release does not know the request.
+    OtherRelease,
+}
+
+fn json(message: &impl Serialize) -> Bytes {
+    serde_json::to_vec(message)
+        .expect("invariant: names and numbers always serialise")
+        .into()
+}
+
+impl IntegrityService {
+    /// Asks a member, which may be this one.
+    pub(super) async fn ask(&self, member: MemberId, group: GroupId, call: ReplicaCall) -> ReplicaResponse {
+        let request = json(&IntegrityRequest::Integrity { group: group.0, call });
+        match self
+            .platform
+            .call(member, ShardRequest::Control(request), CALL_TIMEOUT)
+            .await
+        {
+            Ok(ShardResponse::Control(body)) => serde_json::from_slice(&body).unwrap_or(ReplicaResponse::OtherRelease),
+            Ok(_) | Err(_) => ReplicaResponse::Unable,
+        }
+    }
+
+    /// The response, in JSON. It may wait for a state's lock.
+    pub(crate) fn answer(&self, IntegrityRequest::Integrity { group, call }: IntegrityRequest) -> Bytes {
+        json(&self.respond(GroupId(group), call).unwrap_or(ReplicaResponse::Unable))
+    }
+
+    fn respond(&self, group: GroupId, call: ReplicaCall) -> Option<ReplicaResponse> {
+        let stores = &self.member.stores;
+        let store = stores.get(group).filter(|_| !stores.lacks_state(group))?;
+        let applied = store.applied().position.index.0;
+        Some(match call {
+            ReplicaCall::Digest { .. } if store.sealed().is_some() => return None,
+            ReplicaCall::Digest { index } => match stores.digests.request(&store, Index(index)) {
+                Some(digest) => ReplicaResponse::Digest(ReplicaDigest {
+                    tables: digest.tables,
+                    compacted: digest.history.from.0,
+                    revision: digest.history.upto?.0,
+                }),
+                None => ReplicaResponse::Applied(applied),
+            },
+            ReplicaCall::Hash(job) => self.work.hashes.poll(stores, store, job),
+            ReplicaCall::Recheck => {
+                self.work
+                    .accused
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(group);
+                ReplicaResponse::UnderWay
+            }
+            ReplicaCall::SendState { to, covers } => {
+                let soft = self.member.status.soft(group).filter(|_| applied >= covers)?;
+                let (snapshots, to) = (&self.transport.snapshots, MemberId(to));
+                self.transport.peers.address(to)?;
+                if !snapshots.is_sending(group, to) {
+                    let leads = soft.role == Role::Leader;
+                    snapshots.send(group, to, if leads { soft.term } else { FOLLOWER_SNAPSHOT_TERM });
+                }
+                ReplicaResponse::UnderWay
+            }
+        })
+    }
+}

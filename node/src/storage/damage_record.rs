@@ -1,0 +1,70 @@
+//! The file by which a process that has found damage tells the next one what to do. It is removed when the member serves again.
+
+use crate::clock::wall_seconds;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+const FILE: &str = "damage.json";
+
+/// What the next start does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum RepairStep {
+    /// Reads the whole state, and discards it only if the damage shows again: an error that a request causes at every
+    /// member must not cost them all their data.
+    Verify,
+    /// Discards the state of this group.
+    Discard(u64),
+    /// Goes on rebuilding what was discarded.
+    Rebuild,
+}
+
+/// Damage that is not repaired yet.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct DamageRecord {
+    pub(crate) reason: String,
+    /// Seconds since 1970.
+    pub(crate) found_at: u64,
+    pub(crate) next: RepairStep,
+}
+
+impl DamageRecord {
+    #[must_use]
+    pub(crate) fn new(reason: String, next: RepairStep) -> Self {
+        Self {
+            reason,
+            found_at: wall_seconds(),
+            next,
+        }
+    }
+
+    /// A record that cannot be read asks for a verification.
+    #[must_use]
+    pub(crate) fn read(dir: &Path) -> Option<Self> {
+        match fs::read(dir.join(FILE)).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+            Ok(record) => Some(record),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => Some(Self::new(format!("{FILE} is unreadable: {error}"), RepairStep::Verify)),
+        }
+    }
+
+    /// # Errors
+    /// If the disk refuses.
+    pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
+        let new = dir.join(FILE).with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
+        file.sync_all()?;
+        fs::rename(new, dir.join(FILE))?;
+        File::open(dir)?.sync_all()
+    }
+
+    /// # Errors
+    /// If the disk refuses.
+    pub(crate) fn remove(dir: &Path) -> io::Result<()> {
+        fs::remove_file(dir.join(FILE))
+    }
+}

@@ -1,0 +1,78 @@
+//! Opens the state store for a start, and discards what is damaged.
+
+use crate::config::Config;
+use crate::storage::damage_record::{DamageRecord, RepairStep};
+use crate::storage::groups::Store;
+use althing_raft::ids::GroupId;
+use althing_routing::recover;
+use althing_store::{Opened, SledOptions, SledStore, StateStore, StoreError};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// The state store's directory in the volume.
+pub(crate) const STATE_DIR: &str = "state";
+
+/// The states that a start can trust.
+pub(super) struct OpenStates {
+    pub(super) engine: SledStore,
+    pub(super) states: BTreeMap<GroupId, Store>,
+    /// With `Rebuild` if a state was discarded, and with `Verify` if a verification found nothing.
+    pub(super) damage: Option<DamageRecord>,
+}
+
+/// Records, durably, that states are to be rebuilt.
+pub(super) fn record_loss(dir: &Path, reason: String) -> Result<DamageRecord, StoreError> {
+    tracing::error!(
+        reason,
+        "a state is damaged or missing, and must be rebuilt from the log or from a peer"
+    );
+    let record = DamageRecord::new(reason, RepairStep::Rebuild);
+    record.write(dir).map_err(|source| StoreError::Io {
+        action: "record damage in",
+        path: dir.to_owned(),
+        source,
+    })?;
+    Ok(record)
+}
+
+/// Reads every value, and every row that an index names.
+fn verify(engine: &SledStore, states: &BTreeMap<GroupId, Store>) -> Result<(), StoreError> {
+    engine.verify()?;
+    states.values().try_for_each(Store::verify_index)
+}
+
+fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenStates, StoreError> {
+    let options = SledOptions {
+        cache_bytes: config.budgets().store_cache,
+    };
+    let (engine, opened) = SledStore::open(&config.data_dir.join(STATE_DIR), options)?;
+    if let Opened::Quarantined { reason, .. } = opened {
+        damage = Some(record_loss(&config.data_dir, reason)?);
+    }
+    let mut states = recover::open_states(&engine)?;
+    if let Some(record) = &mut damage {
+        match record.next {
+            RepairStep::Verify => verify(&engine, &states)?,
+            RepairStep::Discard(group) => {
+                if let Some(store) = states.remove(&GroupId(group)) {
+                    recover::clear(&store)?;
+                    engine.checkpoint()?;
+                }
+                *record = record_loss(&config.data_dir, record.reason.clone())?;
+            }
+            RepairStep::Rebuild => {}
+        }
+    }
+    Ok(OpenStates { engine, states, damage })
+}
+
+/// Opens the states, or an empty engine in place of a damaged one.
+pub(super) fn open(config: &Config) -> Result<OpenStates, StoreError> {
+    match try_open(config, DamageRecord::read(&config.data_dir)) {
+        Err(error) if error.is_damage() => {
+            SledStore::quarantine(&config.data_dir.join(STATE_DIR))?;
+            try_open(config, Some(record_loss(&config.data_dir, error.to_string())?))
+        }
+        opened => opened,
+    }
+}

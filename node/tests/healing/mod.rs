@@ -1,0 +1,199 @@
+//! Members with a damaged state find out, and heal without a person.
+
+mod divergence;
+mod load;
+mod rounds;
+
+use crate::support::requests::{changes_of, next, open};
+use crate::support::{Node, cut, eventually, http1, leader, leader_of};
+use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
+use althing_api::pb::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest, PutRequest};
+use althing_store::SledStore;
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use tonic::Code;
+
+const FREQUENT_CHECKS: [&str; 2] = ["--corrupt-check-interval", "1s"];
+const REBUILT: &str = "the state is rebuilt";
+/// A key whose value is too large for a pack, and begins with `NEEDLE`.
+const LARGE_KEY: &str = "a-large";
+const NEEDLE: &str = "the needle";
+
+fn large_value() -> String {
+    NEEDLE.to_owned() + &"x".repeat(20_000)
+}
+
+fn all(nodes: &[Node]) -> Vec<&Node> {
+    nodes.iter().collect()
+}
+
+/// After a split, no log can rebuild a shard.
+async fn cluster(members: usize, flags: &[&str]) -> Vec<Node> {
+    let nodes: Vec<_> = (0..members)
+        .map(|number| Node::start_with(&format!("orders-{number}"), flags))
+        .collect();
+    nodes[0].bootstrap().await;
+    nodes[0].fill(LARGE_KEY, &large_value()).await;
+    for next in 1..members {
+        leader_of(&all(&nodes[..next]), 0).await.add(&nodes[next]).await;
+    }
+    cut(&all(&nodes), &["m"]).await;
+    nodes
+}
+
+fn store_file(node: &Node, name: &str) -> PathBuf {
+    SledStore::current_dir(&node.data_dir().join("state"))
+        .unwrap()
+        .unwrap()
+        .join(name)
+}
+
+/// Flips a bit in every copy of the large value, also under a running member.
+async fn flip_large_value(node: &Node) {
+    eventually("the value is in the value log", || async {
+        let path = store_file(node, "values");
+        let (bytes, file) = (
+            fs::read(&path).unwrap(),
+            fs::File::options().write(true).open(&path).unwrap(),
+        );
+        let copies = bytes
+            .windows(NEEDLE.len())
+            .zip(0..)
+            .filter(|(window, _)| *window == NEEDLE.as_bytes());
+        let flipped = copies
+            .map(|(window, at)| file.write_all_at(&[window[0] ^ 1], at).unwrap())
+            .count();
+        (flipped > 0).then_some(()).ok_or("it is not".to_owned())
+    })
+    .await;
+}
+
+fn rebuilds(node: &Node) -> usize {
+    fs::read_to_string(node.log_path()).unwrap().matches(REBUILT).count()
+}
+
+async fn wait_for_rebuild(node: &Node, before: usize) {
+    eventually(&format!("{} is rebuilt", node.name), || async {
+        let status = node.status().await;
+        (rebuilds(node) > before && status.ready)
+            .then_some(())
+            .ok_or(status.not_ready_reason)
+    })
+    .await;
+}
+
+async fn assert_equal_hashes(nodes: &[&Node]) {
+    let put = || async { nodes[0].put("mark", "").await.map_err(|status| status.to_string()) };
+    let revision = eventually("a put is taken", put).await;
+    let mut hashes = Vec::new();
+    for node in nodes {
+        let hash = || async {
+            let response = MaintenanceClient::new(node.channel())
+                .hash_kv(HashKvRequest { revision })
+                .await;
+            Ok(response.map_err(|status| status.to_string())?.into_inner().hash)
+        };
+        hashes.push(eventually("the history is hashed", hash).await);
+    }
+    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+}
+
+async fn has_corrupt_alarm(node: &Node) -> bool {
+    let listed = MaintenanceClient::new(node.channel())
+        .alarm(AlarmRequest::default())
+        .await;
+    listed.is_ok_and(|listed| {
+        listed
+            .get_ref()
+            .alarms
+            .iter()
+            .any(|alarm| alarm.alarm() == AlarmType::Corrupt)
+    })
+}
+
+async fn metric(node: &Node, name: &str) -> u64 {
+    let page = node.metrics().await;
+    page.lines()
+        .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        .unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_reads_a_damaged_value_ends_its_watches_and_rebuilds_itself() {
+    let nodes = cluster(3, &[]).await;
+    let victim = leader(&all(&nodes)).await;
+    let id = victim.status().await.member_id;
+    let mut watch = open(&victim.endpoint(), vec![changes_of("quiet", "", 0)])
+        .await
+        .unwrap();
+    assert!(next(&mut watch).await.created);
+    flip_large_value(victim).await;
+
+    if let Ok(value) = victim.get(LARGE_KEY).await {
+        assert_eq!(value, Some(large_value()), "only another replica can have responded");
+    }
+    wait_for_rebuild(victim, 0).await;
+    assert!(watch.message().await.is_err());
+    assert_eq!(victim.status().await.member_id, id);
+    assert!(metric(victim, "althing_store_damage_timestamp_seconds").await > 0);
+    assert!(!has_corrupt_alarm(victim).await);
+    assert_equal_hashes(&all(&nodes)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_meets_damage_while_it_applies_an_entry_rebuilds_itself() {
+    let nodes = cluster(3, &[]).await;
+    crate::support::balanced(&all(&nodes)).await;
+    flip_large_value(&nodes[1]).await;
+    let touch = PutRequest {
+        key: LARGE_KEY.into(),
+        ignore_value: true,
+        ..PutRequest::default()
+    };
+    let put = || async {
+        nodes[0]
+            .kv()
+            .await
+            .put(touch.clone())
+            .await
+            .map_err(|status| status.to_string())
+    };
+    eventually("the others apply it", put).await;
+    wait_for_rebuild(&nodes[1], 0).await;
+    assert_equal_hashes(&all(&nodes)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_peer_it_raises_corrupt_keeps_its_files_and_says_what_to_restore() {
+    let mut node = cluster(1, &FREQUENT_CHECKS).await.remove(0);
+    flip_large_value(&node).await;
+    for _ in ["the scrub finds it", "a restart does not forget it"] {
+        eventually("it gives up", || async {
+            let reason = node.status().await.not_ready_reason;
+            let says_all = reason.starts_with("CORRUPT: ")
+                && reason.contains("wrong checksum")
+                && reason.contains("restore a backup");
+            says_all.then_some(()).ok_or(reason)
+        })
+        .await;
+        assert!(has_corrupt_alarm(&node).await);
+        assert_eq!(metric(&node, "althing_store_corrupt").await, 1);
+        let refused = node.get("other").await.unwrap_err();
+        assert!(
+            refused.code() == Code::Unavailable && refused.message().contains("corrupt"),
+            "{refused}"
+        );
+        for (path, code) in [
+            ("/health", "503"),
+            ("/readyz/data_corruption", "503"),
+            ("/livez", "200"),
+        ] {
+            let response = http1::get(node.client_address(), path).await.unwrap();
+            assert_eq!(response.split(' ').nth(1), Some(code), "{path}");
+        }
+        assert!(node.data_dir().join("state/quarantine-1/values").exists());
+        node.kill();
+        node.run();
+    }
+}
