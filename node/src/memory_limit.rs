@@ -72,6 +72,24 @@ impl MemoryLimit {
         })
     }
 
+    /// Bytes that the key indexes leave for responses.
+    #[must_use]
+    pub(crate) fn response_bytes_max(&self) -> u64 {
+        self.budgets.responses(self.indexes.load(Ordering::Relaxed))
+    }
+
+    /// What the member may take in all.
+    #[must_use]
+    pub(crate) fn total(&self) -> u64 {
+        self.budgets.total
+    }
+
+    /// The share of their budget that the key indexes take.
+    #[must_use]
+    pub(crate) fn index_ratio(&self) -> f64 {
+        self.indexes.load(Ordering::Relaxed) as f64 / self.budgets.key_indexes() as f64
+    }
+
     /// Bytes that one deletion may take while it is applied.
     #[must_use]
     pub(crate) fn deletion_bytes_max(&self) -> u64 {

@@ -4,16 +4,24 @@ use crate::integrity::{IntegrityRequest, IntegrityService};
 use crate::routing::descriptions::{Describer, Question};
 use crate::routing::member::{LocalService, Member};
 use crate::routing::{RequestLayer, member_call};
+use crate::transport::rpc::ANSWER_BYTES_MAX;
 use crate::transport::rpc::{RpcClient, RpcHandler};
 use althing_api::keyspace::KeyspaceError;
 use althing_raft::ids::MemberId;
 use althing_routing::message::{ShardRequest, ShardResponse};
+use althing_routing::platform::Replicas;
 use althing_routing::replica_service::ReplicaService;
+use althing_routing::tenants::Share;
+use althing_routing::tenants::memory::{MemoryAccount, MemoryUse, result_bytes};
+use althing_store::CommandResult;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+
+/// Copies of a response while it is encoded.
+const ENCODING_COPIES: u64 = 2;
 
 /// Answers requests.
 pub(crate) struct PeerService {
@@ -32,14 +40,17 @@ impl RpcHandler for PeerService {
         if body.is_empty() {
             return Bytes::new();
         }
-        let reply = match ShardRequest::decode(body) {
+        let request = ShardRequest::decode(body);
+        let is_read = matches!(request, Ok(ShardRequest::Read { .. }));
+        let reply = match request {
             Ok(ask) => self.reply(ask).await,
             Err(error) => {
                 tracing::warn!(%from, %error, "a request of a member cannot be read; is its version newer?");
                 ShardResponse::Failure(KeyspaceError::Stopped)
             }
         };
-        member_call::encode(reply).await
+        let encoded = self.encode(reply, is_read).await;
+        encoded.unwrap_or_else(|refusal| ShardResponse::Failure(refusal).encode())
     }
 }
 
@@ -86,6 +97,30 @@ impl PeerService {
         rpc.answer_by(&service);
         layer.platform.answer_here_by(&service);
         service
+    }
+
+    /// Encodes a response, and counts it until it is sent. Only a read can still be refused.
+    async fn encode(&self, response: ShardResponse, is_read: bool) -> Result<Bytes, KeyspaceError> {
+        let (member, account) = (
+            &self.layer.platform,
+            MemoryAccount(Share::CLUSTER.keyspace, MemoryUse::Copy),
+        );
+        let budget = member.tenants().memory();
+        let _copies = if is_read && let ShardResponse::Answer(CommandResult { result: Ok(result), .. }) = &response {
+            Some(
+                budget
+                    .reserve(member, account, ENCODING_COPIES * result_bytes(result))
+                    .await?,
+            )
+        } else {
+            None
+        };
+        let mut encoded = member_call::encode(response).await;
+        if is_read && encoded.len() > ANSWER_BYTES_MAX {
+            return Err(KeyspaceError::TooLarge);
+        }
+        budget.charge(account, encoded.len() as u64).attach([&mut encoded]);
+        Ok(encoded)
     }
 
     /// Does what may take long on the runtime. It ends if the caller waits no longer.

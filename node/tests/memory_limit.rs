@@ -1,5 +1,9 @@
 //! A member whose clients write more keys than its memory holds.
 
+mod admission;
+mod cluster;
+mod loads;
+
 use crate::support::requests::put;
 use crate::support::{Node, eventually};
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;

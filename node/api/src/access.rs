@@ -16,7 +16,7 @@ use crate::errors::{access_refused, status_of};
 use crate::keyspace::{
     Admission, Alarm, Auth, AuthCommand, AuthError, AuthState, Cluster, Consistency, HashQuery, Header, HistoryHash,
     Keyspace, KeyspaceError, Kv, Lease, Maintenance, MemberChange, MemberEntry, MemberMove, MemberRefusal, MetricsPage,
-    Scratch, Status, TimeToLive, Watch, WatchStream,
+    ResponseMemory, Scratch, Status, TimeToLive, Watch, WatchStream,
 };
 use crate::lease_checks::LeaseChecks;
 use crate::logins::{LoginSettings, Logins};
@@ -540,6 +540,10 @@ impl Admission for Guarded {
 
     fn transfer(&self, bytes: usize, more: bool) -> Duration {
         self.0.keyspace.transfer(bytes, more)
+    }
+
+    fn memory(&self) -> Option<&Arc<dyn ResponseMemory>> {
+        self.0.keyspace.memory()
     }
 }
 

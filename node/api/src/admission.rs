@@ -2,6 +2,7 @@
 
 use crate::errors::status_of;
 use crate::keyspace::Admission;
+use crate::unsent::{ResponseCopies, UNCOUNTED_BYTES, UnsentPieces, guarded};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
@@ -11,9 +12,9 @@ use std::time::Duration;
 use tokio::time::Sleep;
 use tonic::Status;
 
-/// Longest piece of an answer that is sent at once, if the keyspace has a limit. Large answers go out in such pieces, so that
+/// Longest piece of an answer that is sent at once. Large answers go out in such pieces, so that
 /// they share the rate with others of the keyspace.
-const PIECE_BYTES: usize = 256 << 10;
+pub(crate) const PIECE_BYTES: usize = 256 << 10;
 
 /// Longest time that a piece waits before it looks whether the keyspace has another limit by now.
 const LOOK: Duration = Duration::from_secs(1);
@@ -78,6 +79,11 @@ pub struct Metered<B> {
     /// What has yet to pass of the last frame.
     rest: Bytes,
     pause: Option<Pause>,
+    /// Those of a response's connection.
+    pub(crate) unsent: Option<Arc<UnsentPieces>>,
+    _copies: Option<ResponseCopies>,
+    /// Whether frames are lines of JSON, which some clients expect in one chunk each. Only a rate limit divides them.
+    has_lines: bool,
 }
 
 /// Time until the next piece may pass.
@@ -104,16 +110,48 @@ impl<B> Metered<B> {
             admission,
             rest: Bytes::new(),
             pause: None,
+            unsent: None,
+            _copies: None,
+            has_lines: false,
         }
     }
 
+    pub(crate) fn with_copies(self, copies: Option<ResponseCopies>) -> Self {
+        Self {
+            _copies: copies,
+            ..self
+        }
+    }
+
+    pub(crate) fn with_lines(self, has_lines: bool) -> Self {
+        Self { has_lines, ..self }
+    }
+
+    /// Counts a frame of a response until all its pieces are written.
+    fn counted(&self, frame: Bytes) -> Bytes {
+        if frame.len() > UNCOUNTED_BYTES
+            && self.unsent.is_some()
+            && let Some(memory) = self.admission.memory()
+        {
+            let hold = memory.charge(frame.len());
+            return guarded(frame, hold);
+        }
+        frame
+    }
+
     fn piece(&mut self) -> Frame<Bytes> {
-        let most = if self.admission.is_limited() {
-            PIECE_BYTES
-        } else {
-            usize::MAX
+        let is_counted = self.rest.len() > UNCOUNTED_BYTES;
+        // The last piece keeps the whole frame in memory, so it is never too small to be counted.
+        let length = match self.rest.len().checked_sub(PIECE_BYTES) {
+            Some(_) if self.has_lines && !self.admission.is_limited() => self.rest.len(),
+            Some(1..=UNCOUNTED_BYTES) => PIECE_BYTES - UNCOUNTED_BYTES,
+            Some(_) => PIECE_BYTES,
+            None => self.rest.len(),
         };
-        let piece = self.rest.split_to(self.rest.len().min(most));
+        let mut piece = self.rest.split_to(length);
+        if is_counted && let (Some(unsent), Some(memory)) = (&self.unsent, self.admission.memory()) {
+            piece = unsent.add(piece, memory);
+        }
         let more = !self.rest.is_empty();
         let wait = self.admission.transfer(piece.len(), more);
         self.pause = if more { Pause::of(wait) } else { None };
@@ -144,7 +182,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Metered<B> {
         };
         Poll::Ready(Some(frame.map(|frame| match frame.into_data() {
             Ok(data) => {
-                this.rest = data;
+                this.rest = this.counted(data);
                 this.piece()
             }
             Err(trailers) => trailers,

@@ -9,6 +9,7 @@
 
 mod documents;
 mod json;
+mod messages;
 mod methods;
 
 use crate::admission::{Entered, Metered, enter_method};
@@ -20,7 +21,7 @@ use crate::services::until;
 use crate::unary;
 use axum::body::BodyDataStream;
 use axum::response::IntoResponse;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use documents::Documents;
 use futures::future::{FutureExt, pending};
 use futures::stream::{self, BoxStream, Fuse, StreamExt};
@@ -31,7 +32,7 @@ pub use methods::PATHS;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 use std::convert::Infallible;
 use tonic::body::Body;
-use tonic::codec::{DecodeBuf, Decoder, EncodeBody, Streaming};
+use tonic::codec::EncodeBody;
 use tonic::service::Routes;
 use tonic::{Code, Status};
 use tonic_prost::ProstEncoder;
@@ -135,7 +136,7 @@ async fn translate(
     let mut answers = call(grpc, method, parts, requests).await?;
     let kind = method.descriptor.output();
     if !method.descriptor.is_server_streaming() {
-        let answer = answers.message().await?;
+        let answer = answers.next().await.transpose()?;
         let answer = answer.ok_or_else(|| Status::internal("the method has not answered"))?;
         let text = write(kind, answer, false).await?;
         return Ok(respond(StatusCode::OK, text.into()));
@@ -157,7 +158,7 @@ async fn call(
     method: &Method,
     parts: Parts,
     requests: BoxStream<'static, Result<DynamicMessage, Status>>,
-) -> Result<Streaming<Bytes>, Status> {
+) -> Result<BoxStream<'static, Result<Bytes, Status>>, Status> {
     let encoder = ProstEncoder::<DynamicMessage>::default();
     let mut request = Request::new(Body::new(EncodeBody::new_client(encoder, requests, None, None)));
     *request.method_mut() = http::Method::POST;
@@ -171,10 +172,7 @@ async fn call(
     {
         return Err(status);
     }
-    let (parts, body) = response.into_parts();
-    // An answer may be as large as the keyspace.
-    let bytes_max = Some(usize::MAX);
-    Ok(Streaming::new_response(Undecoded, body, parts.status, None, bytes_max))
+    Ok(messages::of(response.into_body()))
 }
 
 /// The headers of gRPC for those of a request.
@@ -194,19 +192,6 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
     }
     metadata.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     metadata
-}
-
-/// Takes answers as they are encoded, so that large ones are decoded on another thread.
-struct Undecoded;
-
-impl Decoder for Undecoded {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, source: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        let bytes = source.remaining();
-        Ok(Some(source.copy_to_bytes(bytes)))
-    }
 }
 
 /// The requests in a body.

@@ -382,6 +382,33 @@ pub trait Admission: Send + Sync + 'static {
     fn transfer(&self, _bytes: usize, _more: bool) -> Duration {
         Duration::ZERO
     }
+
+    /// Where the memory of responses is counted, if it is.
+    fn memory(&self) -> Option<&Arc<dyn ResponseMemory>> {
+        None
+    }
+}
+
+/// Bytes of a [`ResponseMemory`], until this is dropped.
+pub type MemoryHold = Box<dyn Send + Sync>;
+
+/// A member's budget for responses. The keyspace counts what it returns, and the API the copies that it makes.
+#[async_trait]
+pub trait ResponseMemory: Send + Sync + 'static {
+    /// Counts bytes that cannot wait.
+    fn charge(&self, bytes: usize) -> MemoryHold;
+
+    /// Waits for room for copies of a response.
+    ///
+    /// # Errors
+    /// `MemoryLimit` if there is none in time.
+    async fn reserve(&self, bytes: usize) -> Result<MemoryHold, KeyspaceError>;
+
+    /// Whether streams must pause.
+    fn is_overdrawn(&self) -> bool;
+
+    /// Whether a request or a stream waits for memory.
+    fn is_contended(&self) -> bool;
 }
 
 /// One keyspace, as its client port uses it. Shared as an `Arc`. The implementation limits the time of every call.

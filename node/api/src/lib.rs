@@ -33,6 +33,7 @@ mod root_user;
 pub mod server;
 mod services;
 mod unary;
+mod unsent;
 mod virtual_hosts;
 mod write_coalescer;
 

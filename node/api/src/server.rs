@@ -22,6 +22,7 @@ use crate::services::{
     WatchService,
 };
 use crate::unary::{self, Answer};
+use crate::unsent::{ResponseCopies, UnsentPieces};
 use crate::virtual_hosts::PortService;
 use crate::write_coalescer::{DelayedPongs, WriteCoalescer};
 use axum::http::{HeaderMap, StatusCode};
@@ -34,6 +35,7 @@ use hyper_util::server::conn::auto;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -230,12 +232,31 @@ impl Call {
 struct ConnectionService {
     port_service: PortService,
     closing: watch::Receiver<bool>,
+    unsent: Arc<UnsentPieces>,
+}
+
+/// Tells a response's body which connection it goes to.
+struct ConnectionResponse {
+    response: <PortService as hyper::service::Service<Request<Incoming>>>::Future,
+    unsent: Option<Arc<UnsentPieces>>,
+}
+
+impl Future for ConnectionResponse {
+    type Output = Result<http::Response<Metered<Answer>>, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let mut polled = self.response.as_mut().poll(context);
+        if let Poll::Ready(Ok(response)) = &mut polled {
+            response.body_mut().unsent = self.unsent.take();
+        }
+        polled
+    }
 }
 
 impl hyper::service::Service<Request<Incoming>> for ConnectionService {
     type Response = <PortService as hyper::service::Service<Request<Incoming>>>::Response;
     type Error = <PortService as hyper::service::Service<Request<Incoming>>>::Error;
-    type Future = <PortService as hyper::service::Service<Request<Incoming>>>::Future;
+    type Future = ConnectionResponse;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         // Calls of KV are short and frequent, and an extension costs an allocation.
@@ -254,7 +275,10 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
         if let Some(common_name) = self.port_service.common_name() {
             request.extensions_mut().insert(common_name.clone());
         }
-        self.port_service.call(request)
+        ConnectionResponse {
+            response: self.port_service.call(request),
+            unsent: Some(Arc::clone(&self.unsent)),
+        }
     }
 }
 
@@ -290,7 +314,9 @@ where
             },
         };
         let (close, closing) = watch::channel(false);
+        let unsent = Arc::<UnsentPieces>::default();
         let service = ConnectionService {
+            unsent: Arc::clone(&unsent),
             port_service: port_service.clone(),
             closing,
         };
@@ -299,7 +325,7 @@ where
         let socket = WriteCoalescer::new(TokioIo::new(AnyAuthority::new(socket)), pongs.clone());
         let connection = http.serve_connection(socket, service).into_owned();
         let mut ending = ending.clone();
-        tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             let mut connection = pin!(connection);
             let ended = tokio::select! {
                 biased;
@@ -320,6 +346,7 @@ where
                 tracing::debug!(%error, "a client's connection ended");
             }
         });
+        unsent.connection.get_or_init(|| task.abort_handle());
     }
     drop(ending);
     // This fails only if no connection is open any more.
@@ -377,6 +404,11 @@ impl ClientServer {
         if is_stranger {
             request.extensions_mut().insert(Entered);
         }
+        let has_lines = gateway::serves(request.uri().path()) && crate::observe::is_stream(called(&request));
+        let copies = admission.memory().map(ResponseCopies::new);
+        if let Some(copies) = &copies {
+            request.extensions_mut().insert(copies.clone());
+        }
         Box::pin(async move {
             let response = if !is_admitted && gateway::is_from_page(&request) {
                 gateway::refuse_page()
@@ -390,7 +422,11 @@ impl ClientServer {
                 unary::plain_text(response.headers_mut());
                 response
             };
-            Ok(response.map(|body| Metered::new(Answer::Other(body), admission)))
+            Ok(response.map(|body| {
+                Metered::new(Answer::Other(body), admission)
+                    .with_copies(copies)
+                    .with_lines(has_lines)
+            }))
         })
     }
 
@@ -499,7 +535,7 @@ where
     });
     let outcome = unary::in_time(timeout, work).await;
     let code = outcome.as_ref().err().map_or(Code::Ok, Status::code);
-    (unary::answer_soon(outcome).await, code)
+    (unary::answer_soon(outcome, &*services.admission).await, code)
 }
 
 impl hyper::service::Service<Request<Incoming>> for ClientServer {

@@ -4,11 +4,16 @@
 //! third of a call's processor time. This module implements the same protocol (gRPC over HTTP/2, PROTOCOL-HTTP2.md) for
 //! the simple case; compressed messages and all other calls go to tonic.
 
+use crate::admission::PIECE_BYTES;
 use crate::errors::{RequestError, deadline_passed, message_too_large};
+use crate::keyspace::Admission;
+use crate::pb::etcdserverpb::RangeResponse;
+use crate::pb::mvccpb::KeyValue;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body::{Body, Frame, SizeHint};
 use prost::Message;
+use std::any::Any;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -19,6 +24,10 @@ use tonic::metadata::MetadataMap;
 const PREFIX_BYTES: usize = 5;
 /// Messages above this size are encoded on another thread, because encoding takes longer than the switch.
 const LARGE_BYTES: usize = 256 << 10;
+/// Ranges above this size are encoded while they are sent, so that they are in memory only once.
+const PIECEWISE_BYTES: usize = 8 << 20;
+/// Number of the field `RangeResponse.kvs`.
+const KVS_FIELD: u32 = 2;
 /// Header with the time that the client waits. Every request needs this and the next two: a plain text would be read anew
 /// each time, and copied into each answer.
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -237,8 +246,11 @@ impl Gathered {
 
 /// An answer with its message, or with an error status alone. A large message is encoded on another thread, because this one
 /// serves sockets.
-pub(crate) async fn answer_soon<M: Message + 'static>(outcome: Result<tonic::Response<M>, Status>) -> Response<Answer> {
-    let message = match outcome {
+pub(crate) async fn answer_soon<M: Message + 'static>(
+    outcome: Result<tonic::Response<M>, Status>,
+    admission: &dyn Admission,
+) -> Response<Answer> {
+    let mut message = match outcome {
         Ok(response) => response.into_inner(),
         Err(status) => return refusal(&status),
     };
@@ -246,6 +258,16 @@ pub(crate) async fn answer_soon<M: Message + 'static>(outcome: Result<tonic::Res
     if len <= LARGE_BYTES {
         return answer(&message, len);
     }
+    if len > PIECEWISE_BYTES
+        && let Ok(announced) = u32::try_from(len)
+        && let Some(range) = (&mut message as &mut dyn Any).downcast_mut::<RangeResponse>()
+    {
+        return grpc_response(Answer::Range(Box::new(RangePieces::new(
+            std::mem::take(range),
+            announced,
+        ))));
+    }
+    let _copy = admission.memory().map(|memory| memory.charge(len));
     let made = tokio::task::spawn_blocking(move || answer(&message, len)).await;
     made.unwrap_or_else(|_| refusal(&Status::unavailable("the server is going down")))
 }
@@ -261,7 +283,11 @@ fn answer<M: Message>(message: &M, len: usize) -> Response<Answer> {
     out.put_u8(0);
     out.put_u32(announced);
     message.encode_raw(&mut out);
-    let mut response = Response::new(Answer::Message(Some(out.freeze()), true));
+    grpc_response(Answer::Message(Some(out.freeze()), true))
+}
+
+pub(crate) fn grpc_response<B>(body: B) -> Response<B> {
+    let mut response = Response::new(body);
     response
         .headers_mut()
         .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
@@ -275,10 +301,40 @@ pub(crate) fn refusal(status: &Status) -> Response<Answer> {
     response.map(Answer::Other)
 }
 
+/// The encoding of a range, piece by piece.
+pub struct RangePieces {
+    /// The prefix and all other fields, until they are sent. Fields may come in any order.
+    head: Vec<u8>,
+    kvs: std::vec::IntoIter<KeyValue>,
+}
+
+impl RangePieces {
+    fn new(mut range: RangeResponse, announced: u32) -> Self {
+        let (kvs, mut head) = (std::mem::take(&mut range.kvs).into_iter(), vec![0]);
+        head.put_u32(announced);
+        range.encode_raw(&mut head);
+        Self { head, kvs }
+    }
+
+    /// It is longer than [`PIECE_BYTES`], so a rate limit treats it as a part of something large.
+    fn next_piece(&mut self) -> Bytes {
+        let mut piece = std::mem::take(&mut self.head);
+        piece.reserve(2 * PIECE_BYTES);
+        while piece.len() <= PIECE_BYTES
+            && let Some(kv) = self.kvs.next()
+        {
+            prost::encoding::message::encode(KVS_FIELD, &kv, &mut piece);
+        }
+        piece.into()
+    }
+}
+
 /// The body of an answer.
 pub enum Answer {
     /// The message, until it is sent, and whether the trailers are still to be sent.
     Message(Option<Bytes>, bool),
+    /// A large range.
+    Range(Box<RangePieces>),
     /// A body made by tonic or axum.
     Other(tonic::body::Body),
 }
@@ -288,7 +344,15 @@ impl Body for Answer {
     type Error = Status;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        match self.get_mut() {
+        let this = self.get_mut();
+        match this {
+            Self::Range(pieces) => {
+                let piece = pieces.next_piece();
+                if pieces.kvs.len() == 0 {
+                    *this = Self::Message(None, true);
+                }
+                Poll::Ready(Some(Ok(Frame::data(piece))))
+            }
             Self::Message(message, trailers) => Poll::Ready(match message.take() {
                 Some(message) => Some(Ok(Frame::data(message))),
                 None if *trailers => {
@@ -314,6 +378,7 @@ impl Body for Answer {
     fn is_end_stream(&self) -> bool {
         match self {
             Self::Message(_, trailers) => !trailers,
+            Self::Range(_) => false,
             Self::Other(body) => body.is_end_stream(),
         }
     }
@@ -321,7 +386,7 @@ impl Body for Answer {
     fn size_hint(&self) -> SizeHint {
         match self {
             // Not exact: hyper would send a content length, and the trailers would not fit it.
-            Self::Message(..) => SizeHint::default(),
+            Self::Message(..) | Self::Range(_) => SizeHint::default(),
             Self::Other(body) => body.size_hint(),
         }
     }

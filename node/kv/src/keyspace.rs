@@ -68,4 +68,13 @@ pub enum KeyspaceError {
     /// The new leader is unknown or not a voter.
     #[error("bad leader transferee")]
     BadTransferee,
+    /// The response does not fit into what the member's memory limit leaves for it. Nothing was done.
+    #[error("the response needs {needed_mib} MiB, and the member's memory limit leaves {budget_mib} MiB for responses; {}",
+if needed_mib > budget_mib { "ask for fewer keys at a time" } else { "others use them now, try again" })]
+    MemoryLimit {
+        /// What the response needs.
+        needed_mib: u32,
+        /// The most that it could get.
+        budget_mib: u32,
+    },
 }

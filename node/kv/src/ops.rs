@@ -547,6 +547,19 @@ impl OpResult {
         }
     }
 
+    /// The number of keys that it shows.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        match self {
+            Self::Range(found) => found.kvs.len(),
+            Self::Put { prev } => usize::from(prev.is_some()),
+            Self::Delete { prev, .. } => prev.len(),
+            Self::Txn { results, .. } => results.iter().map(|(_, result)| result.key_count()).sum(),
+            Self::Shard(ShardResult::Finished(Some(result))) => result.key_count(),
+            Self::Compact | Self::Lease { .. } | Self::Shard(_) => 0,
+        }
+    }
+
     /// The same without the keys that it shows: what a state machine has where no client waits for the answer. All members
     /// agree on it.
     #[must_use]

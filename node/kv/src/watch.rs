@@ -70,6 +70,8 @@ pub enum WatchEnd {
     Stopped,
     /// The keyspace is being loaded from elsewhere, and has no history yet.
     Loading,
+    /// The changes of this revision do not fit into the member's memory. The client goes on as after a compaction beyond it.
+    TooLarge(Revision),
 }
 
 /// What a stream of watches says next.

@@ -1,6 +1,7 @@
 //! Runs cross-shard transactions and reads: the I/O around the state machines of `althing_shard::txn`, which decide.
 
 use crate::encoding::encoded;
+use crate::keyspace::cross_shard_failure;
 use crate::message::{ReadTerms, ShardRequest, ShardResponse};
 use crate::newest_revision::NewestRevisions;
 use crate::platform::{Env, Platform, PlatformEvent, Store};
@@ -24,6 +25,7 @@ use althing_store::ops::{
 };
 use futures::channel::oneshot;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -44,7 +46,24 @@ const DRIVER_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAINED_MAX: Duration = Duration::from_secs(15);
 
 /// What becomes of a write: its revision and result.
-pub(crate) type WriteAnswer = Result<(Revision, OpResult), Failure>;
+pub(crate) type WriteAnswer = Result<(Revision, OpResult), KeyspaceError>;
+
+/// The first refusal of a shard because of a request's size. The client gets it, and the request is not tried again.
+#[derive(Clone, Default)]
+pub(crate) struct SizeRefusal(Arc<OnceLock<KeyspaceError>>);
+
+impl SizeRefusal {
+    fn note(&self, response: &Result<ShardResponse, KeyspaceError>) {
+        if let Err(error @ (KeyspaceError::TooLarge | KeyspaceError::MemoryLimit { .. })) = response {
+            self.0.get_or_init(|| error.clone());
+        }
+    }
+
+    fn explain(&self, failure: Failure) -> KeyspaceError {
+        let refusal = self.0.get().filter(|_| matches!(failure, Failure::NotDone));
+        refusal.cloned().unwrap_or_else(|| cross_shard_failure(failure))
+    }
+}
 
 /// Runs requests over several shards.
 pub struct CrossShard<P> {
@@ -161,7 +180,7 @@ impl<P: Platform> CrossShard<P> {
             end,
             answer: told,
         }));
-        answer.await.unwrap_or(Err(Failure::Unknown))
+        answer.await.unwrap_or(Err(KeyspaceError::Timeout))
     }
 
     pub(crate) async fn drive(
@@ -176,7 +195,7 @@ impl<P: Platform> CrossShard<P> {
         self.alive().insert(id);
         let (mut txn, mut out) = Transaction::new(id, parts, order);
         let inputs = Arc::new(Queue::default());
-        let mut told = Some(told);
+        let (mut told, refusal) = (Some(told), SizeRefusal::default());
         let mut beat = Ticker { end: Some(end) };
         loop {
             for output in out.drain(..) {
@@ -188,6 +207,7 @@ impl<P: Platform> CrossShard<P> {
                         propose,
                         end,
                         inputs,
+                        refusal: refusal.clone(),
                     })),
                     Output::Stamp => self.platform.spawn(Task(Work::Stamp {
                         cross_shard,
@@ -197,7 +217,7 @@ impl<P: Platform> CrossShard<P> {
                     Output::Answer(answer) => {
                         if let Some(told) = told.take() {
                             // The client may be gone.
-                            let _ = told.send(answer);
+                            let _ = told.send(answer.map_err(|failure| refusal.explain(failure)));
                         }
                     }
                 }
@@ -212,24 +232,38 @@ impl<P: Platform> CrossShard<P> {
     }
 
     /// Puts a command of a transaction that has time until `end` into a shard's log, and says what became of it.
-    pub(crate) async fn propose(&self, table: &RouteTable, propose: Propose, end: Now) -> Answer {
+    pub(crate) async fn propose(
+        &self,
+        table: &RouteTable,
+        propose: Propose,
+        end: Now,
+        refusal: &SizeRefusal,
+    ) -> Answer {
         let wait = if propose.waits {
             lock_wait(end.since(self.platform.now()))
         } else {
             Duration::ZERO
         };
-        self.propose_at(&self.replicas(table, propose.group), propose, wait)
+        self.propose_at(&self.replicas(table, propose.group), propose, wait, refusal)
             .await
     }
 
-    async fn propose_at(&self, replicas: &[MemberId], propose: Propose, wait: Duration) -> Answer {
+    async fn propose_at(
+        &self,
+        replicas: &[MemberId],
+        propose: Propose,
+        wait: Duration,
+        refusal: &SizeRefusal,
+    ) -> Answer {
         let Propose { group, command, .. } = propose;
         let ask = ShardRequest::Execute {
             group,
             command: encoded(&Command::Shard(command)),
             wait,
         };
-        match self.shard_client.ask(group, replicas, &ask, COMMAND_TIMEOUT).await {
+        let response = self.shard_client.ask(group, replicas, &ask, COMMAND_TIMEOUT).await;
+        refusal.note(&response);
+        match response {
             Ok(ShardResponse::Answer(answer)) => match answer.result {
                 Ok(OpResult::Shard(result)) => Answer::Did(result),
                 Ok(_) => Answer::Unknown,
@@ -252,6 +286,7 @@ impl<P: Platform> CrossShard<P> {
                 | KeyspaceError::TooManyRequests
                 | KeyspaceError::TooLarge
                 | KeyspaceError::TooManyShards { .. }
+                | KeyspaceError::MemoryLimit { .. }
                 | KeyspaceError::Learner,
             ) => Answer::NotDone,
             Err(
@@ -270,11 +305,12 @@ impl<P: Platform> CrossShard<P> {
         table: &Arc<RouteTable>,
         parts: Parts,
         end: Now,
-    ) -> Result<(Revision, OpResult), Failure> {
+    ) -> Result<(Revision, OpResult), KeyspaceError> {
         if parts.each().len() > 1 {
             self.platform.note(PlatformEvent::CrossShardRead);
         }
         let (mut read, mut out) = SnapshotRead::new(parts);
+        let refusal = SizeRefusal::default();
         let inputs = Arc::new(Queue::default());
         let mut beat = Ticker { end: Some(end) };
         loop {
@@ -293,18 +329,22 @@ impl<P: Platform> CrossShard<P> {
                         attempt,
                         ranges,
                         inputs,
+                        refusal: refusal.clone(),
                     })),
                     // The shard's leader has waited with it and looks after its locks; the tick asks again, and a
                     // deadline ends it.
                     ReadOutput::Blocked { group, txn, .. } => {
                         tracing::debug!(%txn, shard = %group, "a read waits for a transaction that takes long");
                     }
-                    ReadOutput::Answer(answer) => return answer,
+                    ReadOutput::Answer(answer) => return answer.map_err(cross_shard_failure),
                 }
             }
             let input = beat
                 .next(&self.platform, &inputs, ReadInput::Tick, ReadInput::Deadline)
                 .await;
+            if let Some(refusal) = refusal.0.get() {
+                return Err(refusal.clone());
+            }
             read.step(input, &mut out);
         }
     }
@@ -315,6 +355,7 @@ impl<P: Platform> CrossShard<P> {
         table: &RouteTable,
         group: GroupId,
         ranges: Vec<Range>,
+        refusal: &SizeRefusal,
     ) -> Option<Result<Vec<RangeResult>, OpError>> {
         let ask = ShardRequest::Read {
             group,
@@ -328,7 +369,9 @@ impl<P: Platform> CrossShard<P> {
             },
         };
         let replicas = self.replicas(table, group);
-        let Ok(ShardResponse::Answer(answer)) = self.shard_client.ask(group, &replicas, &ask, ASK_TIMEOUT).await else {
+        let response = self.shard_client.ask(group, &replicas, &ask, ASK_TIMEOUT).await;
+        refusal.note(&response);
+        let Ok(ShardResponse::Answer(answer)) = response else {
             return None;
         };
         let found = match answer.result {
@@ -463,7 +506,9 @@ impl<P: Platform> CrossShard<P> {
             command: ShardCommand::Undrain { operation },
         };
         // If it comes to nothing, the next look shows it.
-        let _ = self.propose_at(&[self.platform.me()], propose, Duration::ZERO).await;
+        let _ = self
+            .propose_at(&[self.platform.me()], propose, Duration::ZERO, &SizeRefusal::default())
+            .await;
     }
 
     /// Cleans up decisions that dead members left in the shards that this member leads. Runs until the task is aborted.
@@ -525,8 +570,13 @@ impl<P: Platform> CrossShard<P> {
             .shards
             .get(&propose.group)
             .map(|shard| shard.replicas.clone());
-        self.propose_at(&replicas.unwrap_or_default(), propose, Duration::ZERO)
-            .await
+        self.propose_at(
+            &replicas.unwrap_or_default(),
+            propose,
+            Duration::ZERO,
+            &SizeRefusal::default(),
+        )
+        .await
     }
 }
 

@@ -10,6 +10,7 @@ mod headers;
 mod leases;
 mod load;
 mod pages;
+pub(crate) mod quota;
 
 use crate::cross_shard::CrossShard;
 use crate::encoding::encoded;
@@ -23,6 +24,7 @@ use crate::settled_reads::SettledReads;
 use crate::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
 use crate::tenants::Tenant;
+use crate::tenants::memory::{MemoryAccount, MemoryUse};
 use crate::watch::{WatchSession, Watches};
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
@@ -34,7 +36,7 @@ use althing_shard::route::{
 use althing_shard::txn::Failure;
 use althing_store::load::LoadBatch;
 use althing_store::ops::{
-    Command, LeaseOp, Op, OpError, OpResult, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn,
+    Command, LeaseOp, Op, OpError, OpResult, Put, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn,
 };
 use althing_store::{CommandResult, KeyspaceError, Weighing};
 use bytes::Bytes;
@@ -60,16 +62,24 @@ pub struct KeyspaceRouter<P> {
     tenant: Arc<Tenant>,
     auth: auth::AuthCache,
     answered: headers::Answered,
+    quota: quota::QuotaMeter,
 }
 
 /// The key by which kube-apiservers agree on a compaction. They compact only after they have put a revision there.
 const COMPACTION_KEY: &[u8] = b"compact_rev_key";
+/// Digits of the largest revision.
+const REVISION_BYTES_MAX: usize = 19;
+
+/// Whether a put needs space. The one that precedes a compaction of Kubernetes does not, or such a cluster would stay full.
+fn counts(put: &Put) -> bool {
+    put.key != COMPACTION_KEY || put.value.as_ref().is_none_or(|value| value.len() > REVISION_BYTES_MAX)
+}
 
 /// Whether a transaction may grant a lease, or put a key that `counts`. As in etcd, a lease needs space.
-fn adds(txn: &Txn, counts: fn(&[u8]) -> bool) -> bool {
+fn adds(txn: &Txn) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match op {
-        Op::Put(put) => counts(&put.key),
-        Op::Txn(inner) => adds(inner, counts),
+        Op::Put(put) => counts(put),
+        Op::Txn(inner) => adds(inner),
         Op::Lease(op) => matches!(op, LeaseOp::Grant { .. }),
         Op::Range(_) | Op::Delete(_) => false,
     })
@@ -79,20 +89,17 @@ fn adds(txn: &Txn, counts: fn(&[u8]) -> bool) -> bool {
 #[must_use]
 pub fn grows(command: &Command) -> bool {
     match command {
-        Command::Put(_) => true,
-        Command::Txn(txn) => adds(txn, |_| true),
+        Command::Put(put) => counts(put),
+        Command::Txn(txn) => adds(txn),
         Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => false,
     }
 }
 
-/// Whether a member that is short of memory refuses a command. The put that precedes a compaction of Kubernetes passes, or such
-/// a cluster would stay full. So does the end of a cross-shard transaction.
+/// Whether a member that is short of memory refuses a command. The end of a cross-shard transaction passes.
 pub(crate) fn needs_memory(command: &Command) -> bool {
     match command {
-        Command::Put(_) => true,
-        Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => {
-            adds(txn, |key| key != COMPACTION_KEY)
-        }
+        Command::Put(put) => counts(put),
+        Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => adds(txn),
         Command::Shard(ShardCommand::Load { batch }) => *batch != LoadBatch::default(),
         Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => false,
     }
@@ -115,6 +122,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             tenant: layer.platform.tenants().get(id),
             auth: auth::AuthCache::default(),
             answered: headers::Answered::default(),
+            quota: quota::QuotaMeter::default(),
         }
     }
 
@@ -251,7 +259,12 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut attached = BTreeSet::new();
         loop {
             let table = self.served(&mut retry).await?;
-            if (grows && table.full) || (self.platform.short_of_memory() && needs_memory(&command)) {
+            let is_full = grows
+                && match self.is_full_here(&table) {
+                    Some(is_full) => is_full,
+                    None => Box::pin(self.measure_quota(&table, bytes.len())).await,
+                };
+            if is_full || (self.platform.short_of_memory() && needs_memory(&command)) {
                 return Err(OpError::NoSpace.into());
             }
             let tried = self
@@ -286,8 +299,16 @@ impl<P: Platform> KeyspaceRouter<P> {
         // A request that met a lock waits at the shard's leader.
         let wait = retry.lock_wait(|| self.platform.now());
         if wait.is_none() && self.platform.is_voter(route.group) {
-            self.local.weigh(route.group, Weighing::of(command)).await?;
-            let (answer, timeline) = self.local.execute(route.group, bytes).await?;
+            let memory = match command {
+                Command::Put(Put { prev_kv: false, .. }) => None,
+                Command::Put(_) | Command::Delete(_) | Command::Txn(_) | Command::Compact(_) | Command::Shard(_) => {
+                    Some(self.local.admit(route.group, command).await?)
+                }
+            };
+            let (mut answer, timeline) = self.local.execute(route.group, bytes).await?;
+            if let (Some(memory), Ok(result)) = (memory, &mut answer.result) {
+                memory.attach_to_result(result);
+            }
             self.platform.trace(&timeline);
             return Ok(answer);
         }
@@ -384,8 +405,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         parts: Parts,
         retry: &RetryState,
     ) -> Result<(Revision, OpResult), KeyspaceError> {
-        let read = Box::pin(self.cross_shard.read(table, parts, retry.end())).await;
-        read.map_err(cross_shard_failure)
+        Box::pin(self.cross_shard.read(table, parts, retry.end())).await
     }
 
     async fn range_over(
@@ -494,17 +514,21 @@ impl<P: Platform> KeyspaceRouter<P> {
             }
             Plan::Snapshot(_) => unreachable!("invariant: what writes is no read"),
             Plan::TwoPhase(parts) => {
-                // Each shard weighs its part itself. Those that are here tell the client why they refuse.
+                // Each shard weighs its part itself. Those that are here refuse before any lock is taken.
+                let (mut bytes, tenants) = (0, self.platform.tenants());
                 for (group, part) in parts.each() {
                     if self.local.has(*group) {
-                        self.local.weigh(*group, Weighing::of_txn(part)).await?;
+                        bytes += self.local.weigh(*group, Weighing::of_txn(part)).await?;
                     }
                 }
+                let account = MemoryAccount(self.id, MemoryUse::Response);
+                let memory = tenants.memory().reserve(&self.platform, account, bytes).await?;
                 let written = self
                     .cross_shard
-                    .write(Arc::clone(table), parts, retry.order(), retry.end())
-                    .await;
-                written.map_err(cross_shard_failure)
+                    .write(Arc::clone(table), parts, retry.order(), retry.end());
+                let (revision, mut result) = written.await?;
+                memory.attach_to_result(&mut result);
+                Ok((revision, result))
             }
             Plan::Everywhere(groups) => {
                 for group in groups {

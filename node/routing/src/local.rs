@@ -5,6 +5,7 @@ use crate::lock_queues::WaitOutcome;
 use crate::message::{ReadTerms, ShardResponse};
 use crate::platform::{GroupRequest, Platform, PlatformEvent, ReplicaError, Store};
 use crate::queue::make_way;
+use crate::tenants::memory::{MemoryUse, Reservation, UNCOUNTED_BYTES};
 use althing_raft::ids::{GroupId, Term};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
@@ -13,7 +14,7 @@ use althing_shard::Refusal;
 use althing_shard::route::{names_revision, range_names_revision};
 use althing_shard::txn::READ_WAIT_MAX;
 use althing_store::codec::{decode_command, needs_stamp, prepares};
-use althing_store::ops::{KeyRange, OpError, Range, RangeResult, Revision, RevisionSource, Txn};
+use althing_store::ops::{Command, KeyRange, KeyValue, OpError, Range, RangeResult, Revision, RevisionSource, Txn};
 use althing_store::{
     CommandResult, HashQuery, HistoryHash, KeyspaceError, Locks, StoreError, Weighed, Weighing, footprint,
 };
@@ -121,21 +122,57 @@ impl<P: Platform> LocalReplicas<P> {
     }
 
     /// Refuses a transaction that reads so much that other commands would wait long for it, and a deletion that this member
-    /// has no memory for. To be asked by the member that proposes it.
+    /// has no memory for. To be asked by the member that proposes it. Returns the memory of its response.
     ///
     /// # Errors
     /// `TooLarge` if it is refused; `Stopped` if the group has no replica here.
-    pub(crate) async fn weigh(&self, group: GroupId, weighing: Option<Weighing>) -> Result<(), KeyspaceError> {
+    pub(crate) async fn weigh(&self, group: GroupId, weighing: Option<Weighing>) -> Result<u64, KeyspaceError> {
         let Some(mut weighing) = weighing else {
-            return Ok(());
+            return Ok(0);
         };
         let store = self.store(group)?;
         loop {
             match store.weigh(&mut weighing, self.platform.deletion_bytes_max()) {
-                Weighed::Light => return Ok(()),
+                Weighed::Light => return Ok(weighing.response_bytes()),
                 Weighed::Heavy => return Err(KeyspaceError::TooLarge),
                 Weighed::Unknown => make_way().await,
             }
+        }
+    }
+
+    /// Weighs a command, and reserves the memory of its response.
+    ///
+    /// # Errors
+    /// As of `weigh`, and `MemoryLimit`.
+    pub(crate) async fn admit(&self, group: GroupId, command: &Command) -> Result<Reservation, KeyspaceError> {
+        let bytes = self.weigh(group, Weighing::of(command)).await? + self.store(group)?.single_keys_bytes(command);
+        // The member that runs a cross-shard transaction reserves for all its parts.
+        if bytes <= UNCOUNTED_BYTES || matches!(command, Command::Shard(_)) {
+            return Ok(Reservation::default());
+        }
+        self.reserve(group, bytes).await
+    }
+
+    /// Reserves the memory of a response.
+    ///
+    /// # Errors
+    /// `MemoryLimit`.
+    pub(crate) async fn reserve(&self, group: GroupId, bytes: u64) -> Result<Reservation, KeyspaceError> {
+        let tenants = self.platform.tenants();
+        tenants
+            .memory()
+            .reserve(&self.platform, tenants.account(group, MemoryUse::Response), bytes)
+            .await
+    }
+
+    /// Whether the budget has room for a key that was read, which it counts from now on.
+    fn keeps(&self, group: GroupId, kv: &mut KeyValue) -> bool {
+        let (tenants, bytes) = (self.platform.tenants(), (kv.key.len() + kv.value.len()) as u64);
+        bytes <= UNCOUNTED_BYTES || {
+            let memory = tenants
+                .memory()
+                .try_reserve(tenants.account(group, MemoryUse::Range), bytes);
+            memory.map(|memory| memory.attach([&mut kv.key])).is_some()
         }
     }
 
@@ -295,7 +332,12 @@ impl<P: Platform> LocalReplicas<P> {
         let locks = locks(terms, range_names_revision(range));
         if matches!(range.keys, KeyRange::Single(_)) {
             for _ in 0..TRIES_HERE {
-                if let Some(found) = store.try_range_with(range, locks).transpose() {
+                if let Some(mut found) = store.try_range_with(range, locks).transpose() {
+                    if let Ok(Ok((_, result))) = &mut found
+                        && !result.kvs.iter_mut().all(|kv| self.keeps(group, kv))
+                    {
+                        break;
+                    }
                     return found.map_err(|error| self.broken(&error));
                 }
                 make_way().await;

@@ -11,7 +11,7 @@
 //!          Watch (9)   : a request of `crate::watch`
 //!          Hash (11)   : group u64 | from i64 | upto i64; 0: the present revision
 //! reply := Answer (1)  : answer of the state machine (`althing_store::answer`)
-//!          Failure (2) : kind u8
+//!          Failure (2) : kind u8; at the memory limit also: needed MiB u32 | budget MiB u32
 //!          Stamp (3)   : first revision i64
 //!          Control (4) : JSON
 //!          Newest (5)  : term u64 | revision i64 | confirmed u8
@@ -364,6 +364,12 @@ impl ShardResponse {
                 out.put_u8(1);
                 out.put_slice(&encode_answer(answer));
             }
+            Self::Failure(KeyspaceError::MemoryLimit { needed_mib, budget_mib }) => {
+                // Earlier releases do not read beyond the kind.
+                out.put_slice(&Self::Failure(KeyspaceError::TooManyRequests).encode());
+                out.put_u32_le(*needed_mib);
+                out.put_u32_le(*budget_mib);
+            }
             Self::Failure(failure) => {
                 let number = FAILURES.iter().position(|known| known == failure);
                 out.put_u8(2);
@@ -415,7 +421,14 @@ impl ShardResponse {
                 let failure = FAILURES
                     .get(usize::from(number))
                     .ok_or(ShardMessageError::Tag(number))?;
-                Ok(Self::Failure(failure.clone()))
+                Ok(Self::Failure(
+                    match (failure, bytes.try_get_u32_le(), bytes.try_get_u32_le()) {
+                        (KeyspaceError::TooManyRequests, Ok(needed_mib), Ok(budget_mib)) => {
+                            KeyspaceError::MemoryLimit { needed_mib, budget_mib }
+                        }
+                        _ => failure.clone(),
+                    },
+                ))
             }
             3 => Ok(Self::Stamp(Revision(bytes.try_get_i64_le().map_err(|_| short)?))),
             4 => Ok(Self::Control(bytes)),

@@ -269,6 +269,25 @@ pub trait Replicas: Sized {
         query: ChangeQuery,
     ) -> impl Future<Output = Result<Result<ChangesAnswer, StoreError>, KeyspaceError>>;
 
+    /// Does other work on a state machine where it may take a while.
+    fn read_with<T: Send + 'static>(
+        &self,
+        store: Arc<Store<Self>>,
+        read: impl FnOnce(&Store<Self>) -> T + Send + 'static,
+    ) -> impl Future<Output = Result<T, KeyspaceError>> {
+        async move { Ok(read(&store)) }
+    }
+
+    /// As `changes`, by [`Mvcc::changes_within`]. A platform without a memory limit need not heed the bound.
+    fn changes_within(
+        &self,
+        store: Arc<Store<Self>>,
+        query: ChangeQuery,
+        _revision_bytes_max: usize,
+    ) -> impl Future<Output = Result<Result<ChangesAnswer, StoreError>, KeyspaceError>> {
+        self.changes(store, query)
+    }
+
     /// Hashes history where it may take long.
     fn hash(
         &self,

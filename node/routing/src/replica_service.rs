@@ -1,5 +1,6 @@
 //! Carries out the scheduler's commands to this member about its replicas.
 
+use crate::keyspace::quota::SizesQuery;
 use crate::lifecycle::{self, LifecycleError};
 use crate::platform::{Env, GroupRequest, Platform};
 use crate::queue::within;
@@ -80,7 +81,10 @@ impl<P: Platform> ReplicaService<P> {
     pub async fn answer(&self, json: &Bytes) -> Bytes {
         let report = match serde_json::from_slice(json) {
             Ok(command) => self.carry_out(command).await.unwrap_or_else(ReplicaReport::No),
-            Err(error) => ReplicaReport::No(format!("not understood: {error}")),
+            Err(error) => match serde_json::from_slice::<SizesQuery>(json) {
+                Ok(query) => return query.answer(&self.layer.platform),
+                Err(_) => ReplicaReport::No(format!("not understood: {error}")),
+            },
         };
         let json = serde_json::to_vec(&report).expect("invariant: numbers, strings and lists always serialise");
         json.into()

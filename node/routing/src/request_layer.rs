@@ -11,12 +11,13 @@ use crate::sequencers::Sequencers;
 use crate::settled_reads::SettledReads;
 use crate::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
+use crate::tenants::memory::Reservation;
 use crate::watch::Watches;
 use althing_raft::ids::GroupId;
 use althing_shard::{AllocationId, Event};
 use althing_store::codec::decode_command;
 use althing_store::ops::{OpError, Revision};
-use althing_store::{KeyspaceError, Weighing};
+use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,15 +135,23 @@ impl<P: Platform> RequestLayer<P> {
         if self.platform.short_of_memory() && decoded.as_ref().is_some_and(needs_memory) {
             return ShardResponse::Answer(refused(OpError::NoSpace));
         }
-        let weighing = decoded.and_then(|command| Weighing::of(&command));
-        if let Err(refused) = self.local.weigh(group, weighing).await {
-            return executed(Err(refused));
-        }
-        executed(if wait.is_zero() {
+        let admitted = match &decoded {
+            Some(command) => self.local.admit(group, command).await,
+            None => Ok(Reservation::default()),
+        };
+        let memory = match admitted {
+            Ok(memory) => memory,
+            Err(refused) => return executed(Err(refused)),
+        };
+        let mut answer = if wait.is_zero() {
             self.local.execute(group, command).await.map(|(answer, _)| answer)
         } else {
             self.local.execute_in_turn(group, command, wait).await
-        })
+        };
+        if let Ok(CommandResult { result: Ok(result), .. }) = &mut answer {
+            memory.attach_to_result(result);
+        }
+        executed(answer)
     }
 
     /// Asks the sequencer of a shard that this member leads for revisions ([`althing_shard::Effect::Stamp`]). Returns

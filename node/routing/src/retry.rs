@@ -69,6 +69,7 @@ impl RetryState {
             | KeyspaceError::TooManyRequests
             | KeyspaceError::TooLarge
             | KeyspaceError::TooManyShards { .. }
+            | KeyspaceError::MemoryLimit { .. }
             | KeyspaceError::Stopped
             | KeyspaceError::Learner
             | KeyspaceError::BadTransferee => return Err(failure),

@@ -127,6 +127,7 @@ fn judge(ask: &ShardRequest, answer: Result<ShardResponse, CallError>) -> Verdic
             | KeyspaceError::TooManyRequests
             | KeyspaceError::TooLarge
             | KeyspaceError::TooManyShards { .. }
+            | KeyspaceError::MemoryLimit { .. }
             | KeyspaceError::BadTransferee => Verdict::Ended(failure),
         },
         Ok(reply) => Verdict::Done(reply),

@@ -148,6 +148,14 @@ impl<S: StateStore> SnapshotImports<S> {
         })
     }
 
+    /// About the bytes of memory that a group's import takes.
+    #[must_use]
+    pub fn index_bytes(&self, group: GroupId) -> u64 {
+        lock(&self.place(group))
+            .as_ref()
+            .map_or(0, |present| present.import.index_bytes())
+    }
+
     /// The last piece has come. If the import is whole and covers what it should, `offer` tells the event loop of it.
     ///
     /// # Errors

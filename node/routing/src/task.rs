@@ -3,7 +3,7 @@
 //! It is an enum instead of futures that are handed over, because a future of generic code cannot say that it is `Send`
 //! (see [`crate::platform`]).
 
-use crate::cross_shard::{CrossShard, WriteAnswer};
+use crate::cross_shard::{CrossShard, SizeRefusal, WriteAnswer};
 use crate::leases::LeaseWork;
 use crate::lifecycle::campaign;
 use crate::newest_revision::{NewestRevisions, Question};
@@ -43,6 +43,7 @@ pub(crate) enum Work<P: Platform> {
         cross_shard: Arc<CrossShard<P>>,
         table: Arc<RouteTable>,
         propose: Propose,
+        refusal: SizeRefusal,
         end: Now,
         inputs: Arc<Queue<Input>>,
     },
@@ -65,6 +66,7 @@ pub(crate) enum Work<P: Platform> {
         group: GroupId,
         attempt: u32,
         ranges: Vec<Range>,
+        refusal: SizeRefusal,
         inputs: Arc<Queue<ReadInput>>,
     },
     /// Releases the locks of a transaction that may have lost its coordinator.
@@ -145,9 +147,10 @@ impl<P: Platform> Task<P> {
                 propose,
                 end,
                 inputs,
+                refusal,
             } => {
                 let (group, asked) = (propose.group, propose.asked);
-                let answer = cross_shard.propose(&table, propose, end).await;
+                let answer = cross_shard.propose(&table, propose, end, &refusal).await;
                 inputs.push(Input::Answered { group, asked, answer });
             }
             Work::Stamp {
@@ -170,8 +173,9 @@ impl<P: Platform> Task<P> {
                 attempt,
                 ranges,
                 inputs,
+                refusal,
             } => {
-                let answer = cross_shard.part(&table, group, ranges).await;
+                let answer = cross_shard.part(&table, group, ranges, &refusal).await;
                 inputs.push(ReadInput::Answered { group, attempt, answer });
             }
             Work::Recover {

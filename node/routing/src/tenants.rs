@@ -4,12 +4,16 @@
 //! `althing_shard::tenancy` decides. Here is what it decides about: the limits of the present shard map, and what each
 //! keyspace has taken since this member started.
 
+pub mod memory;
+
 use althing_raft::ids::{GroupId, Now};
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::MetaState;
 use althing_shard::tenancy::{BURST, Bucket, DEBT_MAX, KeyspaceLimits, WEIGHT_MAX};
 use althing_store::KeyspaceError;
+use memory::{MemoryAccount, MemoryBudget, MemoryUse};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -50,6 +54,8 @@ pub struct Load {
 pub struct Tenant {
     /// Whether a rate is limited. Requests of a keyspace without such limits pay for no more than a look at this.
     has_rates: AtomicBool,
+    /// 0 without a quota.
+    quota_bytes: AtomicU64,
     rates: Mutex<Rates>,
     counts: Counts,
 }
@@ -117,6 +123,10 @@ impl Tenant {
         let has_rates = limits.requests_per_second.is_some() || limits.bytes_per_second.is_some();
         // No order is needed: some requests more or less may come in under the old limits.
         self.has_rates.store(has_rates, Ordering::Relaxed);
+    }
+
+    pub(crate) fn quota_bytes(&self) -> Option<u64> {
+        Some(self.quota_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
     /// Whether a rate of the keyspace is limited.
@@ -355,6 +365,8 @@ pub struct Tenants {
     shares: RwLock<Arc<Shares>>,
     /// The shards of keyspaces that have used up their quota.
     full: RwLock<BTreeSet<GroupId>>,
+    memory: Arc<MemoryBudget>,
+    default_quota: OnceLock<u64>,
 }
 
 impl Tenants {
@@ -368,6 +380,31 @@ impl Tenants {
         drop(all);
         let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(all.entry(keyspace).or_default())
+    }
+
+    /// The memory for the responses of all keyspaces.
+    #[must_use]
+    pub fn memory(&self) -> &Arc<MemoryBudget> {
+        &self.memory
+    }
+
+    /// The account of a group's keyspace.
+    #[must_use]
+    pub fn account(&self, group: GroupId, purpose: MemoryUse) -> MemoryAccount {
+        let shares = self.shares();
+        MemoryAccount(
+            if shares.are_one() {
+                KeyspaceId::DEFAULT
+            } else {
+                shares.of(group).keyspace
+            },
+            purpose,
+        )
+    }
+
+    /// Gives the default keyspace a quota for as long as the shard map has none. To be called before the first map.
+    pub fn assume_default_quota(&self, bytes: u64) {
+        self.default_quota.get_or_init(|| bytes);
     }
 
     /// The present shares.
@@ -389,7 +426,11 @@ impl Tenants {
     pub fn update(&self, map: &MetaState) {
         let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
         for (keyspace, record) in &map.keyspaces {
-            all.entry(*keyspace).or_default().set_limits(record.limits);
+            let tenant = all.entry(*keyspace).or_default();
+            tenant.set_limits(record.limits);
+            let assumed = self.default_quota.get().filter(|_| *keyspace == KeyspaceId::DEFAULT);
+            let quota = record.quota_bytes.or(assumed.copied());
+            tenant.quota_bytes.store(quota.unwrap_or_default(), Ordering::Relaxed);
         }
         // One that is in use stays, because its user would miss its next limits.
         all.retain(|keyspace, tenant| map.keyspaces.contains_key(keyspace) || Arc::strong_count(tenant) > 1);

@@ -13,6 +13,8 @@ pub(super) const STORE_CACHE_MIN: u64 = 1 << 20;
 const BASE: u64 = 88 << 20;
 /// Of what is left for the key indexes, one part in so many stays free: for deletions, a sweep, a start, and what the allocator keeps.
 const SPARE_SHARE: u64 = 4;
+/// Responses leave one part in so many of the limit: for commands under way, and what the allocator keeps.
+const RESPONSES_SPARE_SHARE: u64 = 8;
 /// The least that the key indexes get: about 60,000 keys. A small member does not fill all of its queues at once.
 const KEY_INDEXES_MIN: u64 = 8 << 20;
 /// The least that a deletion gets, for the same reason. Deleting must always be possible, because it makes room.
@@ -84,6 +86,14 @@ impl Budgets {
     pub(crate) fn key_indexes(self) -> u64 {
         let left = self.beyond_cache().saturating_sub(self.queues().iter().sum());
         (left - left / SPARE_SHARE).max(KEY_INDEXES_MIN)
+    }
+
+    /// Bytes that responses, snapshots and the queues to peers may take beside key indexes of so many bytes.
+    #[must_use]
+    pub(crate) fn responses(self, key_indexes: u64) -> u64 {
+        let queues = (self.log + self.checkpoint + self.watch_changes) as u64;
+        self.beyond_cache()
+            .saturating_sub(key_indexes + queues + self.total / RESPONSES_SPARE_SHARE)
     }
 
     /// Bytes that one deletion may take beside key indexes of so many bytes.

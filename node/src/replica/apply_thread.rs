@@ -3,6 +3,7 @@
 
 use crate::replica::apply::Applier;
 use crate::replica::backlog::{Backlog, Ready};
+use crate::replica::large_deletions::{LargeDeletions, is_large_deletion};
 use crate::replica::message::{ApplyJob, Job, SnapshotJob};
 use crate::replica::sweep_pace::{self, History};
 use crate::runtime::die;
@@ -57,7 +58,9 @@ impl ApplyThread {
         let mut write_at: Option<Instant> = None;
         let mut applied_at: Option<Instant> = None;
         let mut backlog = Backlog::default();
+        let mut deletions = LargeDeletions::new(Arc::clone(&self.applier));
         let mut handed = 0;
+        self.measure_indexes();
         loop {
             let mailbox = &self.applier.mailbox;
             let jobs = if backlog.is_empty() {
@@ -86,14 +89,15 @@ impl ApplyThread {
                     ApplyJob::Behind => {}
                     ApplyJob::Snapshot(job) => {
                         // Snapshots must not overtake entries.
-                        if !self.apply(&mut backlog, None) {
+                        let (SnapshotJob::Install { group, .. } | SnapshotJob::Discard { group, .. }) = &job;
+                        if !self.apply_all_of(*group, &mut backlog, &mut deletions) {
                             return;
                         }
                         self.snapshot_job(job);
                     }
                     ApplyJob::Retire { group, reply } => {
                         // What the event loop handed over before it let go.
-                        if !self.apply(&mut backlog, None) {
+                        if !self.apply_all_of(group, &mut backlog, &mut deletions) {
                             return;
                         }
                         leaving.extend(self.retire(group));
@@ -102,14 +106,17 @@ impl ApplyThread {
                     }
                 }
             }
+            while let Some(group) = deletions.next_ended(false) {
+                backlog.resume(group);
+            }
             let until = (!shares.are_one()).then(|| began + TURN);
-            if !self.apply(&mut backlog, until) {
+            if !self.apply(&mut backlog, &mut deletions, until) {
                 return;
             }
-            if backlog.is_empty() {
+            if backlog.is_empty() && deletions.is_empty() {
                 self.applier.answered(std::mem::take(&mut handed));
             }
-            write_at = self.write_out(idle, write_at);
+            write_at = self.write_out(idle, write_at, &deletions);
             if self.applier.checkpoint_due() {
                 // If it is busy it will see what is new by itself.
                 let _ = self.checkpointer.try_send(());
@@ -120,7 +127,7 @@ impl ApplyThread {
                 idle,
                 clients_write: sweep_pace::clients_write(applied_at.map(|at| began.duration_since(at))),
             };
-            sweep_at = self.sweep(turn, sweep_at, &mut leaving);
+            sweep_at = self.sweep(turn, sweep_at, &mut leaving, &deletions);
             // While clients write, that is once in each `WRITE_OUT_DELAY`.
             if write_at.is_none() {
                 self.measure_indexes();
@@ -132,17 +139,44 @@ impl ApplyThread {
         let stores = self.applier.groups.all();
         let bytes = stores.iter().map(|(_, store)| store.limited_index_bytes());
         self.applier.memory_limit.set_indexes(bytes.sum());
+        self.applier
+            .tenants
+            .memory()
+            .set_limit(self.applier.memory_limit.response_bytes_max());
+    }
+
+    /// The groups that this thread can write to without waiting for a large deletion.
+    fn free_stores(&self, deletions: &LargeDeletions) -> Vec<(GroupId, Arc<Store>)> {
+        let mut stores = self.applier.groups.all();
+        stores.retain(|(group, _)| !deletions.runs(*group));
+        stores
+    }
+
+    /// As `apply`, and waits for the large deletions of a group.
+    fn apply_all_of(&self, group: GroupId, backlog: &mut Backlog, deletions: &mut LargeDeletions) -> bool {
+        while self.apply(backlog, deletions, None) {
+            if !backlog.is_paused(group) {
+                return true;
+            }
+            backlog.resume(
+                deletions
+                    .next_ended(true)
+                    .expect("invariant: a paused group has a deletion"),
+            );
+        }
+        false
     }
 
     /// Applies what waits, until nothing is left or, if keyspaces take turns, the time has come. `false` if the node ended while there was no
     /// room: the log keeps what was not applied.
-    fn apply(&self, backlog: &mut Backlog, until: Option<Instant>) -> bool {
+    fn apply(&self, backlog: &mut Backlog, deletions: &mut LargeDeletions, until: Option<Instant>) -> bool {
         while let Some(Ready {
             group,
-            items,
+            mut items,
             bytes,
             committed,
             share,
+            ends_long,
         }) = backlog.next()
         {
             let store = self.applier.store(group);
@@ -151,9 +185,14 @@ impl ApplyThread {
                 return false;
             }
             let began = self.applier.clock.instant();
+            let large = items.pop_if(|last| ends_long && is_large_deletion(&store, last));
             self.applier.apply(group, &store, items, committed);
             if store.has_full_batch() {
                 self.give(&store);
+            }
+            if let Some(large) = large {
+                backlog.pause(group);
+                deletions.add(group, large, committed);
             }
             let ended = self.applier.clock.instant();
             backlog.took(share, ended.duration_since(began));
@@ -221,10 +260,10 @@ impl ApplyThread {
     }
 
     /// Gives the engine what was applied, once it is much or has waited long enough. Says when to come again.
-    fn write_out(&self, idle: bool, due: Option<Instant>) -> Option<Instant> {
+    fn write_out(&self, idle: bool, due: Option<Instant>, deletions: &LargeDeletions) -> Option<Instant> {
         let now = self.applier.clock.instant();
         let late = due.is_some_and(|due| due <= now);
-        let stores = self.applier.groups.all();
+        let stores = self.free_stores(deletions);
         let pending: usize = stores.iter().map(|(_, store)| store.pending_bytes()).sum();
         let full = stores.iter().any(|(_, store)| store.has_full_batch());
         if (late || full) && !self.disk_space.takes(pending as u64) {
@@ -259,7 +298,13 @@ impl ApplyThread {
     /// Deletes some of what is not needed any more: a step of each group, and then as many as the time allows that this
     /// turn took for other things ([`sweep_pace::allowance`]). Says when to go on ([`sweep_pace::rest`]); `None`: not before
     /// something is applied. A member does not rest if it is short of space, or [`Self::sweep_is_urgent`].
-    fn sweep(&self, turn: Turn, due: Option<Instant>, leaving: &mut Vec<Arc<Store>>) -> Option<Instant> {
+    fn sweep(
+        &self,
+        turn: Turn,
+        due: Option<Instant>,
+        leaving: &mut Vec<Arc<Store>>,
+        deletions: &LargeDeletions,
+    ) -> Option<Instant> {
         let now = self.applier.clock.instant();
         if due.is_some_and(|due| due > now) {
             return due;
@@ -274,7 +319,7 @@ impl ApplyThread {
         } else {
             IndexSaving::Never
         };
-        let stores = self.applier.groups.all();
+        let stores = self.free_stores(deletions);
         let rests = turn.clients_write && has_room && !self.sweep_is_urgent(&stores);
         let first = if rests { StepLength::Short } else { StepLength::Long };
         let step = |store: &Arc<Store>, length| match self.applier.soon(|| store.compact_step_with(saving, length)) {

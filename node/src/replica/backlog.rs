@@ -19,8 +19,10 @@ const BATCH_BYTES_MAX: usize = althing_store::BATCH_BYTES / 2;
 #[derive(Default)]
 pub(super) struct Backlog {
     groups: BTreeMap<GroupId, Pending>,
-    /// Each of these groups once.
+    /// Each of these groups once, unless it was paused when its turn came.
     line: FairQueue<GroupId>,
+    /// Groups whose entries wait, and whether they have lost their place in the line.
+    paused: BTreeMap<GroupId, bool>,
 }
 
 struct Pending {
@@ -40,6 +42,8 @@ pub(super) struct Ready {
     pub(super) committed: Instant,
     /// The keyspace that pays for them.
     pub(super) share: Share,
+    /// Whether the last one may take long.
+    pub(super) ends_long: bool,
 }
 
 impl Backlog {
@@ -67,9 +71,15 @@ impl Backlog {
     }
 
     /// The next batch. To be followed by [`Backlog::took`]. An entry that may take long is the last one of its batch: other
-    /// keyspaces may wait for their turn, and the memory has room for only one large deletion at a time.
+    /// keyspaces may wait for their turn, and a large deletion is applied alone.
     pub(super) fn next(&mut self) -> Option<Ready> {
-        let (_, group) = self.line.pop(|_| true)?;
+        let group = loop {
+            let (_, group) = self.line.pop(|_| true)?;
+            match self.paused.get_mut(&group) {
+                Some(lost_place) => *lost_place = true,
+                None => break group,
+            }
+        };
         let pending = self.groups.get_mut(&group)?;
         let ready = pending.batch(group)?;
         if pending.handed.is_empty() {
@@ -78,6 +88,21 @@ impl Backlog {
             self.line.push(pending.share.keyspace, group);
         }
         Some(ready)
+    }
+
+    /// Holds a group's entries back until [`Backlog::resume`].
+    pub(super) fn pause(&mut self, group: GroupId) {
+        self.paused.insert(group, false);
+    }
+
+    pub(super) fn is_paused(&self, group: GroupId) -> bool {
+        self.paused.contains_key(&group)
+    }
+
+    pub(super) fn resume(&mut self, group: GroupId) {
+        if self.paused.remove(&group) == Some(true) {
+            self.line.push(self.groups[&group].share.keyspace, group);
+        }
     }
 
     /// A batch of this keyspace took so long. Its bytes do not tell: a few of them may delete all keys.
@@ -96,19 +121,19 @@ impl Pending {
             bytes: 0,
             committed: *committed,
             share: self.share,
+            ends_long: false,
         };
-        let mut long = false;
         while let Some((items, committed)) = self.handed.front_mut() {
             let Some(next) = items.as_slice().first() else {
                 self.handed.pop_front();
                 continue;
             };
             let bytes = ready.bytes + next.bytes();
-            let full = long || ready.items.len() >= BATCH_ITEMS_MAX || bytes > BATCH_BYTES_MAX;
+            let full = ready.ends_long || ready.items.len() >= BATCH_ITEMS_MAX || bytes > BATCH_BYTES_MAX;
             if full && !ready.items.is_empty() {
                 break;
             }
-            long = may_take_long(next);
+            ready.ends_long = may_take_long(next);
             ready.bytes = bytes;
             ready.committed = *committed;
             ready.items.extend(items.next());

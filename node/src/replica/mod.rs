@@ -12,6 +12,7 @@ pub(crate) mod defrag;
 mod event_loop;
 pub(crate) mod handle;
 mod intake;
+mod large_deletions;
 mod log_reader;
 mod log_writer;
 mod lost_entries;

@@ -13,7 +13,7 @@ use crate::telemetry::metrics::CONTENT_TYPE;
 use althing_api::keyspace::{
     Admission, Alarm, Auth, AuthCommand, AuthError, AuthState, Cluster, Consistency, HashQuery, Header, HistoryHash,
     Identity, Keyspace, KeyspaceError, Kv, Maintenance, MemberChange, MemberEntry, MemberMove, MemberRefusal,
-    MetricsPage, Scratch, Status,
+    MetricsPage, ResponseMemory, Scratch, Status,
 };
 use althing_api::render::ETCD_API_VERSION;
 use althing_api::user_and_keyspace;
@@ -38,6 +38,7 @@ pub(crate) struct RoutedKeyspace {
     layer: Arc<RequestLayer>,
     router: KeyspaceRouter<Member>,
     scratch_places: ScratchPlaces,
+    memory: Arc<dyn ResponseMemory>,
 }
 
 impl RoutedKeyspace {
@@ -47,6 +48,7 @@ impl RoutedKeyspace {
             scratch_places: member.scratch_places.for_another(),
             member,
             router: KeyspaceRouter::new(id, &layer),
+            memory: layer.platform.response_memory(id),
             layer,
         }
     }
@@ -63,7 +65,7 @@ impl RoutedKeyspace {
     /// Whether what needs space is refused: for want of it on the volume or in memory, or because the keyspace holds as much as it may.
     fn short_of_space(&self) -> bool {
         let member = &self.member;
-        member.volume.short_of_space() || member.memory_limit.is_reached() || self.table().is_ok_and(|table| table.full)
+        member.volume.short_of_space() || member.memory_limit.is_reached() || self.router.is_full()
     }
 
     /// Whether clients have to wait until the keyspace has the user that the settings ask for.
@@ -302,6 +304,10 @@ impl Admission for RoutedKeyspace {
 
     fn transfer(&self, bytes: usize, more: bool) -> Duration {
         self.router.transfer(bytes, more)
+    }
+
+    fn memory(&self) -> Option<&Arc<dyn ResponseMemory>> {
+        Some(&self.memory)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What the request layer runs on in production: tokio, the connections to other members, and this node's event loop.
 
 mod lifecycle;
+mod memory;
 
 pub(crate) use lifecycle::start_born;
 
@@ -36,6 +37,7 @@ use althing_routing::platform::{
 };
 use althing_routing::task::Task;
 use althing_routing::tenants::Tenants;
+use althing_routing::tenants::memory::MemoryUse;
 use althing_routing::watch::Feeds;
 use althing_shard::map::Work;
 use althing_shard::{Done, Event, Refusal};
@@ -107,6 +109,9 @@ impl Member {
         volume: Arc<VolumeStatus>,
         tracer: Tracer,
     ) -> Self {
+        if let Some(bytes) = setup.config.quota_bytes {
+            replicas.tenants.assume_default_quota(bytes);
+        }
         Self(Arc::new(Inner {
             node: Arc::clone(&setup.node),
             replicas: Arc::clone(&replicas.handle),
@@ -134,6 +139,23 @@ impl Member {
         let weak: Weak<dyn LocalService> = Arc::downgrade(here) as Weak<dyn LocalService>;
         // A second one would answer the same.
         let _ = self.0.here.set(weak);
+    }
+
+    async fn call_peer(
+        &self,
+        member: MemberId,
+        request: &ShardRequest,
+        timeout: Duration,
+    ) -> Result<ShardResponse, CallError> {
+        let _asks = wait_for(WaitPlace::OtherMember);
+        let kind = if request.waits_for_news() {
+            CallKind::Waits
+        } else {
+            CallKind::Prompt
+        };
+        let answer = self.0.rpc.call(member, kind, request.encode(), timeout).await;
+        let answer = answer.map_err(|error| no_answer(&error))?;
+        Ok(member_call::decode(answer).await?)
     }
 
     /// Does what may read much on another thread. Keyspaces take turns, if there are several.
@@ -241,15 +263,7 @@ impl Rpc for Member {
             let reply = tokio::time::timeout(timeout.min(CALL_TIMEOUT_MAX), here.reply(request)).await;
             return reply.map_err(|_| no_answer(&RpcError::Timeout(member)));
         }
-        let _asks = wait_for(WaitPlace::OtherMember);
-        let kind = if request.waits_for_news() {
-            CallKind::Waits
-        } else {
-            CallKind::Prompt
-        };
-        let answer = self.0.rpc.call(member, kind, request.encode(), timeout).await;
-        let answer = answer.map_err(|error| no_answer(&error))?;
-        Ok(member_call::decode(answer).await?)
+        self.call_within(member, &request, timeout).await
     }
 }
 
@@ -372,7 +386,16 @@ impl Replicas for Member {
         range: Range,
         locks: Locks,
     ) -> Result<Result<RangeAnswer, StoreError>, KeyspaceError> {
-        self.read(store.group(), move || store.range_with(&range, locks)).await
+        self.read_within(
+            (store.group(), MemoryUse::Range),
+            move |fits| store.range_within(&range, locks, fits),
+            |memory, answer| {
+                if let Ok((_, found)) = answer {
+                    memory.attach(found.kvs.iter_mut().map(|kv| &mut kv.key));
+                }
+            },
+        )
+        .await
     }
 
     async fn read_txn(
@@ -381,7 +404,16 @@ impl Replicas for Member {
         txn: Txn,
         locks: Locks,
     ) -> Result<Result<TxnAnswer, StoreError>, KeyspaceError> {
-        self.read(store.group(), move || store.read_txn_with(&txn, locks)).await
+        self.read_within(
+            (store.group(), MemoryUse::Response),
+            move |fits| store.read_txn_within(&txn, locks, fits),
+            |memory, answer| {
+                if let Ok((_, result)) = answer {
+                    memory.attach_to_result(result);
+                }
+            },
+        )
+        .await
     }
 
     async fn changes(
@@ -390,6 +422,24 @@ impl Replicas for Member {
         query: ChangeQuery,
     ) -> Result<Result<ChangesAnswer, StoreError>, KeyspaceError> {
         self.read(store.group(), move || store.changes(&query)).await
+    }
+
+    async fn read_with<T: Send + 'static>(
+        &self,
+        store: Arc<Store>,
+        read: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T, KeyspaceError> {
+        self.read(store.group(), move || read(&store)).await
+    }
+
+    async fn changes_within(
+        &self,
+        store: Arc<Store>,
+        query: ChangeQuery,
+        revision_bytes_max: usize,
+    ) -> Result<Result<ChangesAnswer, StoreError>, KeyspaceError> {
+        self.read(store.group(), move || store.changes_within(&query, revision_bytes_max))
+            .await
     }
 
     async fn hash(&self, store: Arc<Store>, query: HashQuery) -> Result<Result<HashAnswer, StoreError>, KeyspaceError> {

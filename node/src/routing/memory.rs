@@ -58,12 +58,14 @@ impl MemoryParts {
             .map(|(id, _)| self.tenants.get(id).load().watches as u64);
         let usage = ProcessUsage::read();
         let bytes = |bytes: Option<i64>| bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
+        let outgoing = self.tenants.memory().usage();
         let known = [
             ("key_index", index),
             ("store_cache", cache),
             ("pending_rows", pending),
             ("raft_log", log),
             ("requests", requests),
+            ("responses", outgoing.used + outgoing.background),
             ("watch_changes", self.feeds.recent_bytes() as u64),
             ("watches", watches.sum::<u64>() * WATCH_BYTES),
             ("connections", self.client_slots.taken() as u64 * CONNECTION_BYTES),

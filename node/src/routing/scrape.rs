@@ -195,6 +195,7 @@ impl Scraper {
             let part = MemoryPart { part };
             metrics.memory_parts.get_or_create(&part).set(number(bytes));
         }
+        self.set_budgets();
         let sleeping = views.iter().filter(|(_, view)| view.raft.hibernates).count();
         metrics.groups_hibernating.set(number(sleeping as u64));
         let groups = self.status.count();
@@ -202,6 +203,22 @@ impl Scraper {
         metrics.groups_led.set(number(groups.led as u64));
         metrics.groups_leaderless.set(number(groups.leaderless as u64));
         metrics.text()
+    }
+
+    fn set_budgets(&self) {
+        let (metrics, responses) = (&self.metrics, self.tenants.memory().usage());
+        metrics.memory_limit.set(number(self.memory_limit.total()));
+        metrics
+            .memory_refusals
+            .inner()
+            .store(responses.refusals, Ordering::Relaxed);
+        for (part, ratio) in [
+            ("key_index", self.memory_limit.index_ratio()),
+            ("responses", responses.used as f64 / responses.capacity as f64),
+        ] {
+            let part = MemoryPart { part: part.to_owned() };
+            metrics.memory_budget_used.get_or_create(&part).set(ratio);
+        }
     }
 
     /// The newest revision of a keyspace that this member knows.

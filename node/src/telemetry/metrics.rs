@@ -401,6 +401,12 @@ metrics! { named;
     memory: Gauge = Gauge::default(), "process_resident_memory_bytes", "Resident memory";
     /// Its parts.
     memory_parts: Family<MemoryPart, Gauge> = Family::default(), "althing_memory_bytes", "About the bytes of memory that each part of the member takes";
+    /// Its limit.
+    memory_limit: Gauge = Gauge::default(), "althing_memory_limit_bytes", "The memory that the member may take: the least of its setting, its cgroup and the machine";
+    /// How much of each budget is used.
+    memory_budget_used: Family<MemoryPart, FloatGauge> = Family::default(), "althing_memory_budget_used_ratio", "The share of its memory budget that a part takes; at 1, puts (key_index) or large reads (responses) are refused";
+    /// Reads without memory.
+    memory_refusals: Counter = Counter::default(), "althing_memory_refusals", "Responses and reads for watches that did not get their memory";
     /// Processor time.
     cpu: FloatCounter = FloatCounter::default(), "process_cpu_seconds", "User and system time";
 }

@@ -67,6 +67,7 @@ impl Transport {
             Arc::clone(&handshake),
             Arc::clone(&replicas.handle),
             Arc::clone(&metrics),
+            Arc::clone(replicas.tenants.memory()),
             clock,
             net.clone(),
         ));
@@ -89,6 +90,7 @@ impl Transport {
             replicas: Arc::clone(&replicas.handle),
             stores: Arc::clone(&replicas.stores),
             imports: Arc::clone(&replicas.imports),
+            memory: Arc::clone(replicas.tenants.memory()),
             disk_space,
         };
         Arc::new(Self {

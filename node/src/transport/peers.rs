@@ -11,6 +11,7 @@ use crate::transport::liveness::{ATTEMPT_REST, Liveness, Look, Phase};
 use crate::transport::send_queue::{QueuedMessages, SendQueue};
 use althing_raft::ids::{MemberId, Now};
 use althing_raft::message::Message;
+use althing_routing::tenants::memory::MemoryBudget;
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Purpose};
 use althing_shard::peer_addresses::Address;
@@ -58,6 +59,7 @@ pub(crate) struct Peers {
     handshake: Arc<Handshake>,
     replicas: Arc<ReplicaHandle>,
     metrics: Arc<Metrics>,
+    memory: Arc<MemoryBudget>,
     clock: Clock,
     runtime: Handle,
     links: Mutex<BTreeMap<MemberId, Link>>,
@@ -72,6 +74,7 @@ impl Peers {
         handshake: Arc<Handshake>,
         replicas: Arc<ReplicaHandle>,
         metrics: Arc<Metrics>,
+        memory: Arc<MemoryBudget>,
         clock: Clock,
         runtime: Handle,
     ) -> Self {
@@ -79,6 +82,7 @@ impl Peers {
             handshake,
             replicas,
             metrics,
+            memory,
             clock,
             runtime,
             links: Mutex::default(),
@@ -102,7 +106,7 @@ impl Peers {
         });
         for (peer, address) in book {
             links.entry(peer).or_insert_with(|| {
-                let (send_queue, queued) = SendQueue::new(peer, &self.metrics);
+                let (send_queue, queued) = SendQueue::new(peer, &self.metrics, Arc::clone(&self.memory));
                 let liveness = Liveness::new(self.clock.now(), self.handshake.election_timeout);
                 let life = Arc::new(Life {
                     liveness: Mutex::new(liveness),

@@ -8,7 +8,8 @@ use crate::mailbox::Refused;
 use crate::net::connection::WriteHalf;
 use crate::telemetry::metrics::{Metrics, Peer};
 use althing_raft::ids::MemberId;
-use althing_raft::message::Message;
+use althing_raft::message::{Body, Message};
+use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget, Reservation};
 use althing_shard::frame::messages_to_frames;
 use bytes::Bytes;
 use prometheus_client::metrics::counter::Counter;
@@ -16,10 +17,23 @@ use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Parcels that wait for one peer. The core has at most some appends under way per follower, so more than this is a peer that takes
 /// nothing.
 const PARCELS_MAX: usize = 512;
+/// Bytes of entries that wait for one peer, unless a single turn has more: the appends that four shards may have under way.
+const ENTRY_BYTES_MAX: u32 = 64 << 20;
+
+/// A parcel's share of the queue and of the member's memory.
+type ParcelRoom = (OwnedSemaphorePermit, Reservation);
+
+fn entry_bytes(message: &Message) -> u64 {
+    let Body::Append { entries, .. } = &message.body else {
+        return 0;
+    };
+    entries.iter().map(|entry| entry.size_bytes() as u64).sum()
+}
 
 /// What waits.
 enum Queued {
@@ -32,7 +46,9 @@ enum Queued {
 /// Where messages go in.
 pub(crate) struct SendQueue {
     peer: MemberId,
-    queue: mpsc::Sender<Queued>,
+    queue: mpsc::Sender<(Queued, ParcelRoom)>,
+    room: Arc<Semaphore>,
+    memory: Arc<MemoryBudget>,
     /// Parcels that are queued, or being written by the stream's task: nothing may overtake them.
     waiting: AtomicUsize,
     socket: Mutex<Option<Arc<WriteHalf>>>,
@@ -43,16 +59,18 @@ pub(crate) struct SendQueue {
 }
 
 /// Where the stream's task takes out what waits.
-pub(crate) struct QueuedMessages(mpsc::Receiver<Queued>);
+pub(crate) struct QueuedMessages(mpsc::Receiver<(Queued, ParcelRoom)>);
 
 impl SendQueue {
     /// Not connected yet.
-    pub(crate) fn new(peer: MemberId, metrics: &Metrics) -> (Arc<Self>, QueuedMessages) {
+    pub(crate) fn new(peer: MemberId, metrics: &Metrics, memory: Arc<MemoryBudget>) -> (Arc<Self>, QueuedMessages) {
         let label = Peer { peer: peer.to_string() };
         let (queue, queued) = mpsc::channel(PARCELS_MAX);
         let send_queue = Self {
             peer,
             queue,
+            room: Arc::new(Semaphore::new(ENTRY_BYTES_MAX as usize)),
+            memory,
             waiting: AtomicUsize::new(0),
             socket: Mutex::default(),
             bytes: metrics.peer_sent.get_or_create_owned(&label),
@@ -78,9 +96,22 @@ impl SendQueue {
             }
             Some(_) | None => Queued::Turn(messages),
         };
+        let (bytes, permits) = match &parcel {
+            // It is never refused: the peer has its beginning.
+            Queued::Rest(frames) => (frames.iter().map(|frame| frame.len() as u64).sum(), 0),
+            Queued::Turn(messages) => {
+                let bytes: u64 = messages.iter().map(entry_bytes).sum();
+                (bytes, u32::try_from(bytes).unwrap_or(u32::MAX).min(ENTRY_BYTES_MAX))
+            }
+        };
+        let Ok(permit) = Arc::clone(&self.room).try_acquire_many_owned(permits) else {
+            self.failures.inc();
+            return Err(Refused);
+        };
+        let room = (permit, self.memory.charge(MemoryAccount::BACKGROUND, bytes));
         // Under the lock, so that nothing overtakes it.
         self.waiting.fetch_add(1, Ordering::AcqRel);
-        self.queue.try_send(parcel).map_err(|_| {
+        self.queue.try_send((parcel, room)).map_err(|_| {
             self.waiting.fetch_sub(1, Ordering::AcqRel);
             self.failures.inc();
             Refused
@@ -114,13 +145,15 @@ impl SendQueue {
     /// Sends what waits, in as few frames as possible, once something does. To be called again and again while the stream is open.
     pub(crate) async fn deliver(&self, socket: &WriteHalf, queued: &mut QueuedMessages) -> io::Result<()> {
         let parcel = queued.0.recv().await;
-        let parcel = parcel.expect("invariant: this queue holds a sender itself");
+        let (parcel, room) = parcel.expect("invariant: this queue holds a sender itself");
+        let mut rooms = vec![room];
         // Over when they are written, and also when the stream ends meanwhile.
         let mut taken = Taken(&self.waiting, 1);
         let frames = match parcel {
             Queued::Rest(frames) => frames,
             Queued::Turn(mut messages) => {
-                while let Ok(parcel) = queued.0.try_recv() {
+                while let Ok((parcel, room)) = queued.0.try_recv() {
+                    rooms.push(room);
                     taken.1 += 1;
                     match parcel {
                         Queued::Turn(more) => messages.extend(more),
@@ -211,7 +244,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_message_is_in_the_socket_when_send_returns() {
-        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics());
+        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics(), Arc::default());
         let (writer, mut reader) = connected().await;
         send_queue.open(writer, &mut queued);
         // No task runs that could deliver it.
@@ -223,7 +256,7 @@ mod tests {
     #[tokio::test]
     async fn what_a_full_socket_does_not_take_follows_in_order() {
         const MESSAGES: u64 = 300;
-        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics());
+        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics(), Arc::default());
         let (writer, mut reader) = connected().await;
         send_queue.open(Arc::clone(&writer), &mut queued);
         // Far more than a socket holds.
@@ -259,7 +292,7 @@ mod tests {
     #[tokio::test]
     async fn over_tls_a_message_goes_at_once_too_and_what_a_full_socket_does_not_take_follows_in_order() {
         const MESSAGES: u64 = 300;
-        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics());
+        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics(), Arc::default());
         let (here, there) = testing::connected().await;
         let ((mut heard, writer), (mut reader, _kept)) = (here.into_split(), there.into_split());
         let writer = Arc::new(writer);
@@ -295,7 +328,7 @@ mod tests {
 
     #[tokio::test]
     async fn what_waited_for_a_connection_is_out_of_date_and_bounded() {
-        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics());
+        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics(), Arc::default());
         for number in 0..PARCELS_MAX as u64 {
             send_queue.send(vec![message(number, 1)]).unwrap();
         }

@@ -12,6 +12,7 @@ use crate::transport::handshake::Handshake;
 use crate::transport::peers::Peers;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, Index, MemberId, Term};
+use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget};
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Purpose, SnapshotHead};
 use althing_store::snapshot::{Export, Progress};
@@ -322,6 +323,7 @@ pub(super) struct SnapshotReceiver {
     pub(super) replicas: Arc<ReplicaHandle>,
     pub(super) stores: Arc<Groups>,
     pub(super) imports: Arc<SnapshotImports>,
+    pub(super) memory: Arc<MemoryBudget>,
     pub(super) disk_space: DiskSpace,
 }
 
@@ -395,6 +397,9 @@ impl SnapshotReceiver {
         let imports = &self.imports;
         timely(write_frame(socket, &Frame::SnapshotFrom(progress.encode()))).await?;
         loop {
+            // Its key index grows beside that of the state which it replaces.
+            let index_bytes = tokio::task::block_in_place(|| imports.index_bytes(group));
+            let _index = self.memory.charge(MemoryAccount::BACKGROUND, index_bytes);
             match timely(read_frame(socket)).await?.0 {
                 Frame::SnapshotChunk(chunk) => {
                     // One at a time: the disk sets the pace.

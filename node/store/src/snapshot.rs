@@ -341,6 +341,12 @@ impl<S: StateStore> Import<S> {
         self.started.then_some(&self.state.record.meta)
     }
 
+    /// About the bytes of memory that its key index takes.
+    #[must_use]
+    pub fn index_bytes(&self) -> u64 {
+        self.state.index.sums.memory() + self.state.leases.memory()
+    }
+
     /// How far it has come. Not valid after a refused chunk: drop the import then.
     #[must_use]
     pub fn progress(&self) -> Progress {

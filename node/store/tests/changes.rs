@@ -334,6 +334,7 @@ fn follow(mvcc: &Mvcc<MemStore>, written: &AtomicBool, hold: Option<HistoryHold>
                 position = first.0 - 1;
             }
             Err(ChangesEnd::WrongShard) => panic!("it owns all keys"),
+            Err(ChangesEnd::TooLarge(_)) => panic!("it has no limit"),
         }
     }
 }

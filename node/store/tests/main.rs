@@ -10,6 +10,7 @@ mod engine;
 mod format;
 mod hash;
 mod history;
+mod large_deletions;
 mod leases;
 mod loads;
 mod model;

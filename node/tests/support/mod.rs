@@ -209,6 +209,11 @@ impl Node {
         self.process = Some(Process::start(&mut self.command(), &self.log_path()).unwrap());
     }
 
+    /// As `run`, with a command that the caller has made of [`Node::command`].
+    pub(crate) fn run_command(&mut self, command: &mut Command) {
+        self.process = Some(Process::start(command, &self.log_path()).unwrap());
+    }
+
     /// As `run`, with another stderr than its log file.
     pub(crate) fn run_with_stderr(&mut self, stderr: impl Into<Stdio>) {
         let mut command = self.command();

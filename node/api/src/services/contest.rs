@@ -212,7 +212,7 @@ impl Contest {
                 // If history is compacted that far, the caller looks at the keys again.
                 WatchUpdate::Events { .. }
                 | WatchUpdate::Ended {
-                    end: WatchEnd::Compacted(_),
+                    end: WatchEnd::Compacted(_) | WatchEnd::TooLarge(_),
                     ..
                 } => return Ok(()),
                 WatchUpdate::Ended {

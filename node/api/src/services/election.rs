@@ -265,7 +265,7 @@ impl Observation {
             }
             // The leader may be another one by now.
             WatchUpdate::Ended {
-                end: WatchEnd::Compacted(_),
+                end: WatchEnd::Compacted(_) | WatchEnd::TooLarge(_),
                 ..
             } => self.followed = None,
             WatchUpdate::Ended {

@@ -7,6 +7,7 @@ use crate::errors::{RequestError, mismatched, status_of};
 use crate::keyspace::{Consistency, Header, Keyspace};
 use crate::pb::etcdserverpb as pb;
 use crate::server::Limits;
+use crate::unsent::ResponseCopies;
 use crate::{parse, render};
 use althing_auth::Request as Asked;
 use althing_kv::ops::{Command, OpResult, Revision};
@@ -50,6 +51,7 @@ async fn execute(keyspace: &dyn Keyspace, command: Command) -> Result<(Header, O
 #[tonic::async_trait]
 impl pb::kv_server::Kv for KvService {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
+        let copies = request.extensions().get::<ResponseCopies>().cloned();
         let retained = reads_retained(&request);
         let (keyspace, request) = self.gate.admit(request)?;
         let (mut range, consistency) = parse::range(request)?;
@@ -58,6 +60,10 @@ impl pb::kv_server::Kv for KvService {
             .range(range, consistency)
             .await
             .map_err(|error| status_of(&error))?;
+        if let Some(copies) = copies {
+            let bytes = result.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+            copies.reserve(result.kvs.len(), bytes).await?;
+        }
         Ok(Response::new(render::range(render::header(header), result)))
     }
 
@@ -122,14 +128,20 @@ impl pb::kv_server::Kv for KvService {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+        let copies = request.extensions().get::<ResponseCopies>().cloned();
+
         let (keyspace, request) = self.gate.admit(request)?;
         let size = self.check_size(&request);
         let (txn, consistency) = parse::txn(request, self.limits.max_txn_ops)?;
         let (header, result) = if txn.read_only() {
-            keyspace
+            let (header, result) = keyspace
                 .read_txn(txn, consistency)
                 .await
-                .map_err(|error| status_of(&error))?
+                .map_err(|error| status_of(&error))?;
+            if let Some(copies) = copies {
+                copies.reserve(result.key_count(), result.bytes()).await?;
+            }
+            (header, result)
         } else {
             size?;
             execute(&*keyspace, Command::Txn(txn)).await?

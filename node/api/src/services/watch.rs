@@ -5,32 +5,42 @@
 //! would encode them for each.
 
 mod arrivals;
+mod frames;
 mod responses;
 
 use super::stream::{Answers, LeaderWatch, closed, until};
 use crate::access::{Gate, asks_for_retained};
+use crate::admission::PIECE_BYTES;
 use crate::clients::StreamWatches;
 use crate::errors::{WatchRefusal, status_of};
-use crate::keyspace::{Keyspace, KeyspaceError, WatchStream};
+use crate::keyspace::{Keyspace, KeyspaceError, MemoryHold, WatchStream};
 use crate::pb::etcdserverpb as pb;
+use crate::unary::grpc_response;
+use althing_kv::watch::WatchUpdate;
 use arrivals::{Arrivals, Outcome};
-use futures::future::{BoxFuture, FutureExt, pending};
+use frames::WatchFrames;
+use futures::future::{BoxFuture, FutureExt, pending, poll_fn};
 use futures::stream;
+use http::HeaderValue;
 pub(crate) use responses::WATCHES_MAX;
 use responses::{Action, Responses, WatchResponse};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use tokio::time::{Instant, sleep_until};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
-use tonic::server::{Grpc, NamedService};
+use tonic::server::NamedService;
 use tonic::{Request, Response, Status, Streaming};
-use tonic_prost::ProstCodec;
-use tower::{Service, service_fn};
+use tonic_prost::ProstDecoder;
+use tower::Service;
 
 /// Path of the service's only method.
 const PATH: &str = "/etcdserverpb.Watch/Watch";
+const ENCODING: &str = "grpc-encoding";
+/// How long a stream pauses while unsent responses have filled the memory.
+const MEMORY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The Watch service of one keyspace's client port.
 #[derive(Clone)]
@@ -43,6 +53,25 @@ pub(crate) struct WatchService {
 impl WatchService {
     pub(crate) fn new(gate: Gate, fragment_bytes: usize) -> Self {
         Self { gate, fragment_bytes }
+    }
+
+    /// Responses are compressed if requests are.
+    fn respond(&self, request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
+        let compression = match request.headers().get(ENCODING).map(HeaderValue::as_bytes) {
+            None | Some(b"identity") => None,
+            Some(b"gzip") => Some(CompressionEncoding::Gzip),
+            Some(_) => return Err(Status::unimplemented("grpc: the only supported compression is gzip")),
+        };
+        let decoder = ProstDecoder::<pb::WatchRequest>::default();
+        let request = request.map(|body| Streaming::new_request(decoder, body, compression, None));
+        let responses = self.open(Request::from_http(request))?.into_inner();
+        let mut response = grpc_response(Body::new(WatchFrames::new(responses, compression)));
+        if compression.is_some() {
+            response
+                .headers_mut()
+                .insert(ENCODING, HeaderValue::from_static("gzip"));
+        }
+        Ok(response)
     }
 
     fn open(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Answers<WatchResponse>>, Status> {
@@ -63,6 +92,7 @@ impl WatchService {
             keyspace,
             responses: Responses::new(self.fragment_bytes),
             of_client,
+            unsent: None,
         };
         let responses = stream::unfold(session, |mut session| async move {
             let response = session.next().await;
@@ -91,13 +121,24 @@ impl Service<http::Request<Body>> for WatchService {
             if request.uri().path() != PATH {
                 return Ok(Status::unimplemented("").into_http());
             }
-            let open = service_fn(|request| std::future::ready(service.open(request)));
-            let mut grpc = Grpc::new(ProstCodec::<WatchResponse, pb::WatchRequest>::default())
-                .accept_compressed(CompressionEncoding::Gzip)
-                .send_compressed(CompressionEncoding::Gzip);
-            Ok(grpc.streaming(open, request).await)
+            Ok(service.respond(request).unwrap_or_else(Status::into_http))
         }
         .boxed()
+    }
+}
+
+/// The next update, once there is memory for a copy of it. One change may wake thousands of streams, so each looks when it wakes.
+async fn next_update(watches: &mut dyn WatchStream, keyspace: &dyn Keyspace) -> WatchUpdate {
+    let mut next = watches.next();
+    loop {
+        let unless_overdrawn = poll_fn(|context| match keyspace.memory() {
+            Some(memory) if memory.is_overdrawn() => Poll::Ready(None),
+            Some(_) | None => next.poll_unpin(context).map(Some),
+        });
+        match unless_overdrawn.await {
+            Some(update) => return update,
+            None => Box::pin(sleep(MEMORY_PAUSE)).await,
+        }
     }
 }
 
@@ -114,6 +155,8 @@ struct Session {
     responses: Responses,
     /// Counts the watches among those of the client.
     of_client: StreamWatches,
+    /// Counts the events of a response that takes several frames.
+    unsent: Option<MemoryHold>,
 }
 
 impl Session {
@@ -124,16 +167,14 @@ impl Session {
             if let Some(response) = self.responses.pop() {
                 return Ok(response);
             }
+            self.unsent = None;
             let listens = self.more_requests && !self.responses.crowded();
             tokio::select! {
                 request = self.requests.message(), if listens => match request? {
                     Some(request) => self.execute(request).await?,
                     None => self.more_requests = false,
                 },
-                update = self.watches.next() => {
-                    let taken = self.responses.update(update, self.keyspace.header());
-                    taken.map_err(|error| status_of(&error))?;
-                }
+                update = next_update(&mut *self.watches, &*self.keyspace) => self.take(update)?,
                 () = async {
                     match arrival {
                         Some(due) => sleep_until(due).await,
@@ -149,6 +190,20 @@ impl Session {
                 }
             }
         }
+    }
+
+    fn take(&mut self, update: WatchUpdate) -> Result<(), Status> {
+        if let WatchUpdate::Events { events, .. } = &update {
+            let kvs = events
+                .iter()
+                .flat_map(|shared| shared.event.prev_kv.iter().chain([&shared.event.kv]));
+            let bytes = kvs.map(|kv| size_of_val(kv) + kv.key.len() + kv.value.len()).sum();
+            if bytes > 2 * PIECE_BYTES {
+                self.unsent = self.keyspace.memory().map(|memory| memory.charge(bytes));
+            }
+        }
+        let taken = self.responses.update(update, self.keyspace.header());
+        taken.map_err(|error| status_of(&error))
     }
 
     /// Creates the new watches whose turn has come. Says when the next one has its turn, if one waits.

@@ -50,8 +50,10 @@ impl<P: Platform> KeyspaceRouter<P> {
     }
 
     /// The revision for an answer of the leases' home, which may have seen fewer revisions than other shards.
-    pub(super) fn answer_of_home(&self, revision: Revision) -> Revision {
-        self.answered.or_newer(revision.max(self.present_revision()))
+    /// `before` is the present revision from before the request: a later one may be that of another write.
+    pub(super) fn answer_of_home(&self, revision: Revision, before: Revision) -> Revision {
+        self.answered.tell(revision);
+        revision.max(before)
     }
 }
 

@@ -39,14 +39,15 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut retry = self.retry_state();
         loop {
             let table = self.served(&mut retry).await?;
-            if table.full || self.platform.short_of_memory() {
+            if self.is_full() || self.platform.short_of_memory() {
                 return Err(OpError::NoSpace.into());
             }
+            let before = self.present_revision();
             let granted = self
                 .at_home(&table, LeaseRequest::Grant { lease: id, ttl }, &retry)
                 .await;
             match granted {
-                Ok(revision) => return Ok((self.answer_of_home(revision), id, ttl)),
+                Ok(revision) => return Ok((self.answer_of_home(revision, before), id, ttl)),
                 Err(KeyspaceError::Op(OpError::LeaseExists)) if lease.is_none() => {
                     id = lease_id(self.cross_shard.next_id());
                 }
@@ -67,11 +68,12 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut retry = self.retry_state();
         loop {
             let table = self.served(&mut retry).await?;
+            let before = self.present_revision();
             let revoked = self.at_home(&table, LeaseRequest::Revoke { lease }, &retry).await;
             match revoked {
                 Ok(revision) => {
                     self.follow(home_of_leases(&table).group, &retry).await;
-                    return Ok(self.answer_of_home(revision));
+                    return Ok(self.answer_of_home(revision, before));
                 }
                 Err(failure) => self.again(failure, &mut retry).await?,
             }
@@ -217,6 +219,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                         | KeyspaceError::TooManyRequests
                         | KeyspaceError::TooLarge
                         | KeyspaceError::TooManyShards { .. }
+                        | KeyspaceError::MemoryLimit { .. }
                         | KeyspaceError::Stopped
                         | KeyspaceError::Learner
                         | KeyspaceError::NotLeader

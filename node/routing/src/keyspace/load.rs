@@ -37,6 +37,7 @@ fn repeatable(failure: KeyspaceError) -> KeyspaceError {
         | KeyspaceError::NoLeader
         | KeyspaceError::TooLarge
         | KeyspaceError::TooManyShards { .. }
+        | KeyspaceError::MemoryLimit { .. }
         | KeyspaceError::Stopped
         | KeyspaceError::Learner
         | KeyspaceError::NotLeader

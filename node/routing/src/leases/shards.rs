@@ -1,6 +1,6 @@
 //! What concerns all shards that have a lease.
 
-use crate::keyspace::{cross_shard_failure, unroutable};
+use crate::keyspace::unroutable;
 use crate::leases::lessors::{Lessors, patient};
 use crate::leases::message::{LeaseRequest, LeaseResponse};
 use crate::local::failed;
@@ -79,7 +79,7 @@ impl<P: Platform> Lessors<P> {
             Plan::One(_) => self.run_at(home, txn, retry).await,
             Plan::TwoPhase(parts) => {
                 let done = self.cross_shard.write(table, parts, retry.order(), retry.end()).await;
-                let (revision, result) = done.map_err(cross_shard_failure)?;
+                let (revision, result) = done?;
                 let result = Ok(result);
                 Ok(CommandResult { revision, result })
             }
@@ -94,7 +94,10 @@ impl<P: Platform> Lessors<P> {
     pub(super) async fn keys(&self, group: GroupId, lease: LeaseId, span: &Span) -> Result<Vec<Bytes>, KeyspaceError> {
         self.platform.catch_up(group, Footprint::All).await.map_err(failed)?;
         let store = self.local.store(group)?;
-        let keys = store.lease_keys(lease);
+        let memory = self.local.reserve(group, store.lease_keys_bytes(lease)).await?;
+        let mut keys = store.settled_lease_keys(lease).ok_or(OpError::WrongShard)?;
+        // They stay together.
+        memory.attach(keys.last_mut());
         // Afterwards, because a split may come in between.
         if store.shard_range().span != *span {
             return Err(OpError::WrongShard.into());

@@ -93,6 +93,7 @@ fn is_unknown(failure: &KeyspaceError) -> bool {
         | KeyspaceError::TooManyRequests
         | KeyspaceError::TooLarge
         | KeyspaceError::TooManyShards { .. }
+        | KeyspaceError::MemoryLimit { .. }
         | KeyspaceError::Learner => false,
     }
 }

@@ -3,8 +3,9 @@
 use crate::platform::Platform;
 use crate::watch::Watches;
 use crate::watch::bell::Bell;
-use crate::watch::feed::{Found, Seat, TURN};
+use crate::watch::feed::{Found, Seat};
 use crate::watch::history::Past;
+use crate::watch::memory::never_fits;
 use crate::watch::turns::Slots;
 use althing_raft::ids::{GroupId, Now};
 use althing_raft::mutant::Mutant;
@@ -137,6 +138,7 @@ impl ClientWatch {
         slots: &Slots,
     ) -> Pulled {
         self.bell.quiet();
+        let turn = watches.turn();
         for _ in 0..LOOKS_MAX {
             if self.parts.is_empty()
                 && let Err(end) = self.find_shards(watches, keyspace)
@@ -158,12 +160,23 @@ impl ClientWatch {
                         continue;
                     }
                     Some(Past::Compacted(revision)) => return Pulled::Ended(WatchEnd::Compacted(revision)),
+                    Some(Past::TooLarge(revision)) => return Pulled::Ended(WatchEnd::TooLarge(revision)),
+                    Some(Past::NoMemory(refusal)) => {
+                        if let Some(revision) = self.merge.pending() {
+                            if never_fits(&refusal, self.merge.bytes()) {
+                                return Pulled::Ended(WatchEnd::TooLarge(revision));
+                            }
+                            // Watches that keep the events of some shards would wait for each other.
+                            self.leave_shards();
+                            return Pulled::More;
+                        }
+                    }
                     Some(Past::Failed) => {}
                 }
                 if part.reading.is_some() {
                     continue;
                 }
-                match part.seat.read(after) {
+                match part.seat.read(after, turn) {
                     Found::Batch(batch) => self.merge.add(number, &batch),
                     Found::Last(batch) => {
                         self.merge.add(number, &batch);
@@ -180,7 +193,7 @@ impl ClientWatch {
                     Found::Ended => moved = true,
                 }
             }
-            let taken = self.merge.take(TURN);
+            let taken = self.merge.take(turn);
             goes_on |= !taken.is_empty();
             let events = self.wanted(taken);
             if !events.is_empty() {

@@ -193,9 +193,9 @@ pub(super) enum Found {
 
 impl Seat {
     /// The next changes after a revision.
-    pub(super) fn read(&self, after: Revision) -> Found {
+    pub(super) fn read(&self, after: Revision, most: Most) -> Found {
         let state = self.feed.read();
-        match state.hub.read(self.place, after, TURN) {
+        match state.hub.read(self.place, after, most) {
             Some(batch) if !state.ended => Found::Batch(batch),
             Some(batch) if batch.upto > after => Found::Last(batch),
             None if !state.ended => Found::Behind,
@@ -333,7 +333,7 @@ impl<P: Platform> Watches<P> {
                 },
                 // Its watches take what is here, and go on at the shards that have their keys now. If this feed was too
                 // slow for a compaction, each watch finds out by itself whether it has lost anything.
-                Ok(Err(ChangesEnd::WrongShard | ChangesEnd::Compacted(_))) => return,
+                Ok(Err(ChangesEnd::WrongShard | ChangesEnd::Compacted(_) | ChangesEnd::TooLarge(_))) => return,
                 Err(_) if !self.is_routed(feed) => return,
                 Err(error) => {
                     tracing::debug!(group = %feed.group, %error, "the changes of a shard cannot be read now");
@@ -369,7 +369,7 @@ impl<P: Platform> Watches<P> {
                     feed.publish(&request, changes, self.recent_bytes());
                     return true;
                 }
-                Ok(Err(ChangesEnd::Compacted(_))) => {}
+                Ok(Err(ChangesEnd::Compacted(_) | ChangesEnd::TooLarge(_))) => {}
                 Ok(Ok(_) | Err(ChangesEnd::WrongShard)) | Err(_) => return false,
             }
         }

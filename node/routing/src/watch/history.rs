@@ -10,6 +10,7 @@ use crate::watch::feed::Feed;
 use crate::watch::message::ChangesRequest;
 use crate::watch::{Job, RETRY_PAUSE, Watches};
 use althing_shard::watch::{Batch, Keys};
+use althing_store::KeyspaceError;
 use althing_store::ops::{KeyRange, Revision};
 use althing_store::watch::SharedEvent;
 use althing_store::{Changes, ChangesEnd};
@@ -30,6 +31,10 @@ pub(super) enum Past {
     Changes(Arc<Batch>),
     /// They are compacted: history begins at this revision.
     Compacted(Revision),
+    /// This revision can never fit into memory.
+    TooLarge(Revision),
+    /// There is no memory for them now.
+    NoMemory(KeyspaceError),
     /// No replica answered, or the shard has other keys now. The watch looks at its feed, and asks again.
     Failed,
 }
@@ -211,6 +216,8 @@ impl<P: Platform> Watches<P> {
             let past = match self.changes(request).await {
                 Ok(Ok(changes)) => Past::Changes(Arc::new(batch(changes))),
                 Ok(Err(ChangesEnd::Compacted(revision))) => Past::Compacted(revision),
+                Ok(Err(ChangesEnd::TooLarge(revision))) => Past::TooLarge(revision),
+                Err(refusal @ KeyspaceError::MemoryLimit { .. }) => Past::NoMemory(refusal),
                 Ok(Err(ChangesEnd::WrongShard)) | Err(_) => {
                     // The watches would ask again at once.
                     self.platform.sleep(RETRY_PAUSE).await;

@@ -229,6 +229,12 @@ impl WatchResponse {
                 out.put_u8(2);
                 out.put_i64_le(revision.0);
             }
+            Self::Changes(Err(ChangesEnd::TooLarge(revision))) => {
+                // Earlier releases do not read the last byte, and take it for a compaction beyond the revision.
+                out.put_u8(2);
+                out.put_i64_le(revision.0.saturating_add(1));
+                out.put_u8(1);
+            }
             Self::Changes(Err(ChangesEnd::WrongShard)) => out.put_u8(3),
             Self::Resolved { index, revision } => {
                 out.put_u8(4);
@@ -244,7 +250,10 @@ impl WatchResponse {
             1 => Ok(Self::Changes(Ok(decode_changes(bytes)?))),
             2 => {
                 let revision = Revision(bytes.try_get_i64_le().map_err(|_| short)?);
-                Ok(Self::Changes(Err(ChangesEnd::Compacted(revision))))
+                Ok(Self::Changes(Err(match bytes.try_get_u8() {
+                    Ok(1) => ChangesEnd::TooLarge(Revision(revision.0.saturating_sub(1))),
+                    Ok(_) | Err(_) => ChangesEnd::Compacted(revision),
+                })))
             }
             3 => Ok(Self::Changes(Err(ChangesEnd::WrongShard))),
             4 => Ok(Self::Resolved {

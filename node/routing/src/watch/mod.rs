@@ -18,6 +18,7 @@
 //! | `hold`, `remote_feeds` | keep what a feed, here or at another member, has yet to read |
 //! | `resolve` | how far a shard without writes is, for watches over several shards |
 //! | `read`, `message` | reads here or at another member |
+//! | `memory` | keeps events within the member's memory |
 //! | `present` | the present revision of a keyspace |
 
 mod bell;
@@ -27,6 +28,7 @@ mod feed;
 mod feeds;
 mod history;
 mod hold;
+mod memory;
 mod message;
 mod present;
 mod read;
@@ -71,6 +73,8 @@ pub(crate) struct Watches<P> {
     /// By shard and its partition keys: a shard that was split has another feed.
     feeds: Mutex<BTreeMap<(GroupId, Span), Arc<Feed>>>,
     remote_feeds: RemoteFeeds,
+    /// The last revision of each replica that was too large for a feed.
+    left_out: Mutex<BTreeMap<GroupId, Revision>>,
     /// Shards that are being asked how far they are.
     resolving: AtomicUsize,
 }
@@ -130,6 +134,7 @@ impl<P> Watches<P> {
             newest,
             feeds: Mutex::default(),
             remote_feeds: RemoteFeeds::default(),
+            left_out: Mutex::default(),
             resolving: AtomicUsize::new(0),
         }
     }

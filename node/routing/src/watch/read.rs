@@ -5,7 +5,7 @@ use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{ChangesAnswer, GroupRequest, Platform, PlatformEvent, Store};
 use crate::queue::within;
 use crate::task::{Task, Work};
-use crate::watch::feed::TURN;
+use crate::watch::memory::REVISION_BYTES_MAX;
 use crate::watch::message::{ChangesRequest, Resolved, WatchRequest, WatchResponse};
 use crate::watch::{Job, Watches, unexpected};
 use althing_raft::ids::{GroupId, Index, MemberId};
@@ -14,7 +14,7 @@ use althing_raft::mutant::Mutant;
 use althing_shard::Done;
 use althing_shard::watch::Most;
 use althing_store::ops::Revision;
-use althing_store::{ChangeQuery, KeyspaceError};
+use althing_store::{ChangeQuery, ChangesEnd, KeyspaceError};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ impl<P: Platform> Watches<P> {
     /// Reads once from a replica of this member.
     ///
     /// # Errors
-    /// If the state store fails.
+    /// If the state store fails, or there is no memory now.
     pub(super) async fn look(
         &self,
         store: Arc<Store<P>>,
@@ -73,7 +73,15 @@ impl<P: Platform> Watches<P> {
         let Resolved { revision, index } = request.resolved;
         let applied = store.applied().position.index >= index || Mutant::ResolveWithoutIndex.active();
         let resolved = revision > Revision(0) && applied;
-        let most = if request.keys.is_some() { TURN } else { FEED };
+        let (group, is_feed) = (request.group, request.keys.is_none());
+        // Only a feed that begins does not wait.
+        if is_feed
+            && request.wait.is_zero()
+            && let Some(large) = self.last_left_out(group).filter(|large| *large > after)
+        {
+            return Ok(Err(ChangesEnd::TooLarge(large)));
+        }
+        let most = if is_feed { FEED } else { self.turn() };
         let query = ChangeQuery {
             keys: request.keys.clone(),
             after,
@@ -84,9 +92,20 @@ impl<P: Platform> Watches<P> {
             bytes_max: most.bytes,
         };
         let found = if current.0.saturating_sub(after.0) <= NEAR && after >= store.last_large_revision() {
-            store.changes(&query)
+            store.changes_within(&query, REVISION_BYTES_MAX)
         } else {
-            self.platform.changes(store, query).await?
+            self.platform
+                .changes_within(Arc::clone(&store), query.clone(), REVISION_BYTES_MAX)
+                .await?
+        };
+        let found = match found {
+            Ok(Err(ChangesEnd::TooLarge(revision))) if is_feed => {
+                self.leave_out(group, revision);
+                found
+            }
+            Ok(Err(ChangesEnd::TooLarge(revision))) => self.read_large(Arc::clone(&store), query, revision).await?,
+            Ok(found) if !is_feed => Ok(self.counted(group, found).await?),
+            found => found,
         };
         found.map_err(|error| {
             tracing::error!(group = %request.group, %error, "the state store failed a read for watches");
@@ -128,7 +147,8 @@ impl<P: Platform> Watches<P> {
         if self.replica(request.group).is_some() {
             self.changes_here(&request).await
         } else {
-            self.changes_elsewhere(request).await
+            self.counted(request.group, self.changes_elsewhere(request).await?)
+                .await
         }
     }
 

@@ -418,6 +418,7 @@ async fn serve(shell: &Shell, ask: Ask) -> End {
             | KeyspaceError::TooManyRequests
             | KeyspaceError::TooLarge
             | KeyspaceError::TooManyShards { .. }
+            | KeyspaceError::MemoryLimit { .. }
             | KeyspaceError::BadTransferee => End::Failed(format!("{failure:?}")),
         },
     }

@@ -14,7 +14,9 @@ use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
 use althing_routing::local::failed;
 use althing_routing::member_info::{Addresses, MemberInfo, with_port};
+use althing_routing::platform::Replicas;
 use althing_routing::replica_command::{ReplicaCommand, StepDto};
+use althing_routing::tenants::memory::{MemoryAccount, Reservation};
 use althing_shard::multi_raft::GroupView;
 use althing_store::ops::OpError;
 use std::sync::Arc;
@@ -22,12 +24,15 @@ use std::time::Duration;
 
 /// How long a request waits for a temporary file while others have them. The backups of many keyspaces may begin in the same minute.
 const SCRATCH_WAIT: Duration = Duration::from_secs(60);
+/// Memory of the buffers in which the rows of such a file are sorted and merged.
+const SCRATCH_MEMORY_BYTES: u64 = 32 << 20;
 
 /// A temporary file's share of the volume.
 struct VolumeRoom {
     volume: Arc<VolumeStatus>,
     /// Kept as long as the file is.
     _place: ScratchPlace,
+    _memory: Reservation,
 }
 
 impl Room for VolumeRoom {
@@ -156,9 +161,11 @@ impl RoutedKeyspace {
             tracing::error!(%error, "cannot make a temporary file on the volume");
             KeyspaceError::Stopped
         })?;
+        let budget = self.layer.platform.tenants().memory();
         let room = VolumeRoom {
             volume: Arc::clone(&self.member.volume),
             _place: place,
+            _memory: budget.charge(MemoryAccount::BACKGROUND, SCRATCH_MEMORY_BYTES),
         };
         Ok(Scratch {
             file,

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 /// Bytes of one piece: a few hundred microseconds of a fast network, which is how long a small call waits behind a large one.
-const PIECE_BYTES: usize = 256 << 10;
+pub(super) const PIECE_BYTES: usize = 256 << 10;
 /// Bytes of one write. What is gathered beyond goes into the next one.
 const WRITE_BYTES: usize = 1 << 20;
 

@@ -1,6 +1,6 @@
 //! The connection of one peer, from the side that answers.
 
-use super::chunks::{Gathering, RpcMessage, Says, write};
+use super::chunks::{Gathering, PIECE_BYTES, RpcMessage, Says, write};
 use super::{ANSWER_BYTES_MAX, CALL_BYTES_MAX, CALLS_MAX, RpcClient, WAITS_MAX};
 use crate::mailbox::Mailbox;
 use crate::net::connection::Connection;
@@ -15,6 +15,10 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
+
+/// Bytes of the answers in several pieces that are sent at the same time, unless it is a single one. The peer gathers them before
+/// its memory budget can count them.
+const GATHERED_BYTES_MAX: usize = 16 << 20;
 
 /// An answer's share of what may be under way: a call, and bytes.
 type Share = (OwnedSemaphorePermit, OwnedSemaphorePermit);
@@ -53,7 +57,7 @@ async fn take(
     let mut gathering = Gathering::new(CALL_BYTES_MAX);
     // The caller keeps the places of each kind apart.
     let places = Arc::new(Semaphore::new(CALLS_MAX + WAITS_MAX));
-    let room = Arc::new(Semaphore::new(ANSWER_BYTES_MAX));
+    let room = Arc::new(Semaphore::new(GATHERED_BYTES_MAX));
     let mut removed = pin!(membership.removed(from));
     // Ends with the connection.
     let mut tasks = JoinSet::new();
@@ -81,6 +85,11 @@ async fn take(
                 None => Err("the node is starting, or going down".to_owned()),
             };
             let bytes = answer.as_ref().map_or(0, Bytes::len);
+            let bytes = if bytes > PIECE_BYTES {
+                bytes.min(GATHERED_BYTES_MAX)
+            } else {
+                0
+            };
             let share = (place, acquire(&room, bytes).await);
             answered.inc();
             answers.push(RpcMessage {

@@ -2,6 +2,7 @@
 
 use crate::error::StoreError;
 use crate::mvcc::exec::Exec;
+use crate::mvcc::large_deletion::LargeDeletion;
 use crate::mvcc::layout::AppliedRecord;
 use crate::mvcc::leases::LeaseChanges;
 use crate::mvcc::saved_index::scan_cost;
@@ -59,7 +60,7 @@ fn member_change(
 
 /// The changes that a batch of entries makes to a state.
 pub(super) struct News {
-    record: AppliedRecord,
+    pub(super) record: AppliedRecord,
     delta: Delta,
     written: Written,
     members: MemberChanges,
@@ -68,6 +69,8 @@ pub(super) struct News {
     leases: LeaseChanges,
     /// The split or merge that the last command asks for.
     reshape: Option<Reshape>,
+    /// The only command, if it has yet to be carried out.
+    deferred: Option<Box<LargeDeletion>>,
 }
 
 impl News {
@@ -86,6 +89,17 @@ pub(super) fn free<T>(tried: Result<T, TryLockError<T>>) -> Option<T> {
 }
 
 impl State {
+    /// Adds changes to the index. `oldest` is the first of their revisions.
+    pub(super) fn extend_index(&mut self, delta: Delta, oldest: Option<i64>) {
+        let cost = scan_cost(&self.index);
+        for (key, history) in delta {
+            self.index.extend(&key, history.head, &history.changes);
+        }
+        if let Some(oldest) = oldest {
+            self.saved.add_rows(scan_cost(&self.index) - cost, oldest);
+        }
+    }
+
     /// Adds the changes of a batch.
     pub(super) fn take_in(&mut self, news: News) {
         if news.record.needs_log && !self.record.needs_log {
@@ -100,13 +114,7 @@ impl State {
         if news.delta.len() > LARGE_BATCH_KEYS {
             self.last_large = self.record.current;
         }
-        let cost = scan_cost(&self.index);
-        for (key, history) in news.delta {
-            self.index.extend(&key, history.head, &history.changes);
-        }
-        if let Some(oldest) = news.written.oldest() {
-            self.saved.add_rows(scan_cost(&self.index) - cost, oldest);
-        }
+        self.extend_index(news.delta, news.written.oldest());
         for (member, context) in &news.members {
             match context {
                 Some(context) => self.members.insert(*member, context.clone()),
@@ -192,6 +200,12 @@ impl<S: StateStore> Mvcc<S> {
     ) -> Result<Vec<Option<CommandResult>>, StoreError> {
         let mut writer = self.writer();
         let (mut news, mut results) = self.run(&self.read(), items, applied, is_awaited, writer.closing)?;
+        if let Some(deletion) = news.deferred.take() {
+            let answer = results[0].as_mut().expect("invariant: the only item was a command");
+            let deleted = self.delete_in_steps(&writer, &deletion, news, answer);
+            deleted.inspect_err(|error| self.distrust_saved_index(self.read().slot(), error))?;
+            return Ok(results);
+        }
         match news.reshape.take() {
             None => self.write().take_in(news),
             Some(reshape) => {
@@ -245,8 +259,8 @@ impl<S: StateStore> Mvcc<S> {
             return Ok(None);
         };
         let (news, results) = self.run(&state, items, applied, &|_| true, closing)?;
-        // A split or merge takes too long for this thread.
-        if news.reshape.is_some() {
+        // A split, a merge or a large deletion takes too long for this thread.
+        if news.reshape.is_some() || news.deferred.is_some() {
             return Ok(None);
         }
         drop(state);
@@ -281,7 +295,12 @@ impl<S: StateStore> Mvcc<S> {
             items.iter().take(last).all(|item| !item.ends_batch()),
             "invariant: the caller ends a batch where it must end"
         );
+        if state.is_deleting {
+            let (group, what) = (self.group, "a large deletion has failed half-way".to_owned());
+            return Err(StoreError::Corrupt { group, what });
+        }
         let mut exec = Exec::new(&self.store, state, &applied);
+        exec.defers = matches!(items, [ApplyItem::Command { command, .. }] if state.is_large_deletion(command));
         let mut members = MemberChanges::new();
         let mut results = Vec::with_capacity(items.len());
         for (at, item) in items.iter().enumerate() {
@@ -323,6 +342,7 @@ impl<S: StateStore> Mvcc<S> {
             txn_changes,
             leases,
             reshape,
+            deferred,
             ..
         } = exec;
         let news = News {
@@ -333,6 +353,7 @@ impl<S: StateStore> Mvcc<S> {
             txns: (!txn_changes.is_empty()).then(|| (txns.into_owned(), txn_changes)),
             leases,
             reshape,
+            deferred,
         };
         Ok((news, results))
     }

@@ -17,6 +17,7 @@ use crate::mvcc::holds::Holds;
 use crate::mvcc::index::LOOKS_MAX;
 use crate::mvcc::layout::{Row, RowId, RowLocation, Slot};
 use crate::mvcc::read::Found;
+use crate::mvcc::response_size::EVENT_BYTES;
 use crate::mvcc::row_sources::Source;
 use crate::mvcc::{Mvcc, State, decode_row, parse_row, successor};
 use crate::ops::{KeyRange, KeyValue, Partitioning, Revision};
@@ -83,6 +84,8 @@ pub enum ChangesEnd {
     /// The shard does not own all of the keys, or was merged into another one, or has left this member, or is being
     /// loaded. Look the route up again.
     WrongShard,
+    /// The changes of this revision, which is the next one, need more memory than the reader has.
+    TooLarge(Revision),
 }
 
 type Answer = Result<Changes, ChangesEnd>;
@@ -117,10 +120,17 @@ struct Reading<'q> {
     earlier: usize,
     /// Whether further revisions do not fit.
     full: bool,
+    /// Memory of the events of `revision`, and the most that those of one revision may take.
+    revision_bytes: usize,
+    revision_bytes_max: usize,
 }
 
 fn bytes_of(kv: &KeyValue) -> usize {
     kv.key.len() + kv.value.len()
+}
+
+fn event_memory(row: &Row) -> usize {
+    EVENT_BYTES + row.key.len() + row.live.as_ref().map_or(0, |live| live.value.len())
 }
 
 fn event(row: Row, revision: i64) -> Event {
@@ -145,7 +155,7 @@ impl Reading<'_> {
     fn add(&mut self, revision: i64, row: Row) -> bool {
         let (events_max, bytes_max) = (self.query.events_max, self.query.bytes_max);
         if revision != self.revision {
-            self.revision = revision;
+            (self.revision, self.revision_bytes) = (revision, 0);
             self.earlier = self.events.len();
             if self.earlier > 0 && (self.earlier >= events_max || self.bytes >= bytes_max) {
                 self.end_before(self.earlier, revision);
@@ -155,10 +165,12 @@ impl Reading<'_> {
         if self.query.keys.as_ref().is_some_and(|keys| !keys.contains(&row.key)) {
             return true;
         }
+        self.revision_bytes += event_memory(&row);
         let event = event(row, revision);
         self.bytes += bytes_of(&event.kv);
         self.events.push(event);
-        if self.earlier > 0 && (self.events.len() > events_max || self.bytes > bytes_max) {
+        let is_full = self.earlier > 0 && (self.events.len() > events_max || self.bytes > bytes_max);
+        if is_full || self.revision_bytes > self.revision_bytes_max {
             self.end_before(self.earlier, revision);
             return false;
         }
@@ -179,13 +191,16 @@ impl Reading<'_> {
         }
     }
 
-    fn answer(self) -> Changes {
+    fn answer(self) -> Answer {
+        if self.full && self.events.is_empty() {
+            return Err(ChangesEnd::TooLarge(Revision(self.upto + 1)));
+        }
         let complete = self.upto >= self.last;
-        Changes {
+        Ok(Changes {
             events: self.events,
             upto: Revision(if complete { self.settled } else { self.upto }),
             epoch: self.epoch,
-        }
+        })
     }
 }
 
@@ -234,6 +249,8 @@ impl State {
             revision: 0,
             earlier: 0,
             full: false,
+            revision_bytes: 0,
+            revision_bytes_max: usize::MAX,
         })
     }
 
@@ -297,7 +314,12 @@ impl State {
                 listed.bytes += change.bytes() as usize;
                 rows.push((at, change.place(), self.find(change.place())));
             }
-            if listed.first > 0 && listed.bytes > reading.query.bytes_max {
+            let is_full = if listed.first > 0 {
+                listed.bytes > reading.query.bytes_max
+            } else {
+                listed.bytes + at * EVENT_BYTES > reading.revision_bytes_max
+            };
+            if is_full {
                 reading.end_before(listed.first, revision);
                 rows.retain(|(at, ..)| *at < listed.first);
                 break;
@@ -331,6 +353,7 @@ struct Scan<'q> {
     upto: i64,
     /// About how much it reads of each slot.
     limit: PageLimit,
+    revision_bytes_max: usize,
 }
 
 impl<'q> Scan<'q> {
@@ -361,6 +384,7 @@ impl<'q> Scan<'q> {
             after,
             upto,
             limit,
+            revision_bytes_max: reading.revision_bytes_max,
         }
     }
 
@@ -410,7 +434,7 @@ impl<'q> Scan<'q> {
             end: Some(behind(upto)),
         };
         let (mut count, mut bytes) = (0, 0);
-        let mut first = None;
+        let (mut first, mut first_bytes) = (None, 0);
         loop {
             let page = store.scan(&span, Order::Forward, self.limit)?;
             let Some((last, _)) = page.last() else {
@@ -437,7 +461,12 @@ impl<'q> Scan<'q> {
                     continue;
                 }
                 if self.keys.is_none_or(|keys| keys.contains(&row.key)) {
+                    first_bytes += if first == Some(revision) { event_memory(&row) } else { 0 };
                     rows.wanted.push((place(id), row));
+                    if first_bytes > self.revision_bytes_max {
+                        // These rows are enough for `Reading::add` to leave their revision out.
+                        return Ok(revision);
+                    }
                 } else {
                     rows.others += 1;
                 }
@@ -462,8 +491,16 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// The inner one says why there are no more changes. The outer one is the engine's.
     pub fn changes(&self, query: &ChangeQuery) -> Result<Result<Changes, ChangesEnd>, StoreError> {
+        self.changes_within(query, usize::MAX)
+    }
+
+    /// As `changes`. The changes end before a revision whose events take more memory than `revision_bytes_max`.
+    ///
+    /// # Errors
+    /// As of `changes`; [`ChangesEnd::TooLarge`] if that revision is the next one.
+    pub fn changes_within(&self, query: &ChangeQuery, revision_bytes_max: usize) -> Result<Answer, StoreError> {
         for _ in 0..TRIES_MAX {
-            if let Some(answer) = self.look_for_changes(query)? {
+            if let Some(answer) = self.look_for_changes(query, revision_bytes_max)? {
                 return Ok(answer);
             }
         }
@@ -471,10 +508,13 @@ impl<S: StateStore> Mvcc<S> {
     }
 
     /// One attempt; `None` if rows were deleted or moved before they were read.
-    fn look_for_changes(&self, query: &ChangeQuery) -> Result<Option<Answer>, StoreError> {
+    fn look_for_changes(&self, query: &ChangeQuery, revision_bytes_max: usize) -> Result<Option<Answer>, StoreError> {
         let state = self.read();
         let mut reading = match state.begin(query, &self.holds) {
-            Ok(reading) => reading,
+            Ok(reading) => Reading {
+                revision_bytes_max,
+                ..reading
+            },
             Err(end) => return Ok(Some(Err(end))),
         };
         let Some(state) = self.collect(state, &mut reading)? else {
@@ -483,7 +523,7 @@ impl<S: StateStore> Mvcc<S> {
         if query.prev_kv && !self.add_previous(state, &mut reading)? {
             return Ok(None);
         }
-        Ok(Some(Ok(reading.answer())))
+        Ok(Some(reading.answer()))
     }
 
     /// Gives the events the keys before them. One deletion may have a million, so writers come in between. `false` if the

@@ -2,6 +2,8 @@
 
 use crate::mvcc::shard::{Access, each_key, each_key_of_txn, each_lease, each_lease_of_txn};
 use crate::ops::{Command, KeyRange, LeaseId, Revision, ShardCommand, Txn, TxnId};
+use bytes::Bytes;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// The keys that a request reads and those that it may change, in any branch; and the same of leases.
@@ -11,7 +13,7 @@ pub struct Claim {
     read: Vec<(KeyRange, Option<Revision>)>,
     /// Single keys that it may change, in order. The revocation of a lease may have thousands, and every command of the
     /// shard is compared with them.
-    written: Vec<KeyRange>,
+    written: Vec<Bytes>,
     /// Ranges that it may change.
     written_ranges: Vec<KeyRange>,
     /// Leases that must stay (`Read`), and those that it may end (`Write`).
@@ -41,22 +43,21 @@ impl Claim {
     fn add(&mut self, keys: &KeyRange, access: Access, at: Option<Revision>) {
         match access {
             Access::Read => self.read.push((keys.clone(), at)),
-            Access::Write if matches!(keys, KeyRange::Single(_)) => self.written.push(keys.clone()),
+            Access::Write if matches!(keys, KeyRange::Single(_)) => self.written.push(keys.start().clone()),
             Access::Write => self.written_ranges.push(keys.clone()),
         }
     }
 
     /// To be called once all keys are added.
     fn sorted(mut self) -> Self {
-        self.written
-            .sort_unstable_by(|one, other| one.start().cmp(other.start()));
+        self.written.sort_unstable();
         self
     }
 
     /// Whether one of the two requests may change keys or end leases that the other one needs.
     #[must_use]
     pub fn conflicts(&self, other: &Self) -> bool {
-        self.each().any(|(keys, access, _)| other.touches(keys, access)) || self.leases_conflict(other)
+        self.each().any(|(keys, access, _)| other.touches(&keys, access)) || self.leases_conflict(other)
     }
 
     /// Whether one of the two requests may end leases that the other one needs.
@@ -75,16 +76,20 @@ impl Claim {
 
     /// Whether another request's access to these keys conflicts with this claim.
     pub(crate) fn touches(&self, keys: &KeyRange, access: Access) -> bool {
-        let first = self.written.partition_point(|written| written.start() < keys.start());
+        let first = self.written.partition_point(|written| written < keys.start());
         let first = self.written.get(first);
-        first.is_some_and(|written| keys.contains(written.start()))
+        first.is_some_and(|written| keys.contains(written))
             || self.written_ranges.iter().any(|written| written.overlaps(keys))
             || access == Access::Write && self.read.iter().any(|(read, _)| read.overlaps(keys))
     }
 
-    pub(crate) fn each(&self) -> impl Iterator<Item = (&KeyRange, Access, Option<Revision>)> {
-        let read = self.read.iter().map(|(keys, at)| (keys, Access::Read, *at));
-        let written = self.written.iter().chain(&self.written_ranges);
+    pub(crate) fn each(&self) -> impl Iterator<Item = (Cow<'_, KeyRange>, Access, Option<Revision>)> {
+        let read = self
+            .read
+            .iter()
+            .map(|(keys, at)| (Cow::Borrowed(keys), Access::Read, *at));
+        let single = self.written.iter().cloned().map(KeyRange::Single).map(Cow::Owned);
+        let written = single.chain(self.written_ranges.iter().map(Cow::Borrowed));
         read.chain(written.map(|keys| (keys, Access::Write, None)))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::mvcc::State;
 use crate::mvcc::index::{Change, Head};
+use crate::mvcc::large_deletion::{LargeDeletion, PlannedOp};
 use crate::mvcc::layout::{Live, Row, RowId, RowLocation};
 use crate::mvcc::leases::{LeaseChanges, lease_id};
 use crate::mvcc::load_exec::attaches;
@@ -83,6 +84,11 @@ pub(crate) struct Exec<'a, S> {
     pub(super) written: Written,
     /// Changes of the running command: each key with its previous head and lease, for `take_back`.
     changed: Vec<(Bytes, Head, Option<LeaseId>)>,
+    /// Number of its changes in earlier steps of a large deletion.
+    pub(super) changed_before: usize,
+    /// Whether the command is a large deletion, which is only planned here.
+    pub(super) defers: bool,
+    pub(super) deferred: Option<Box<LargeDeletion>>,
 }
 
 impl<'a, S: StateStore> Exec<'a, S> {
@@ -106,6 +112,9 @@ impl<'a, S: StateStore> Exec<'a, S> {
             delta: Delta::new(),
             written: Written::default(),
             changed: Vec::new(),
+            changed_before: 0,
+            defers: false,
+            deferred: None,
         }
     }
 
@@ -129,6 +138,9 @@ impl<'a, S: StateStore> Exec<'a, S> {
                 self.check_put(put)?;
                 self.put(put)
             }),
+            Command::Delete(delete) if self.defers => self
+                .admit(command, stamp)
+                .map(|()| self.defer(PlannedOp::Delete(delete.clone()))),
             Command::Delete(delete) => self.admit(command, stamp).and_then(|()| self.delete(delete)),
             Command::Txn(txn) => self.admit(command, stamp).and_then(|()| self.txn(txn)),
             Command::Compact(revision) => self
@@ -196,7 +208,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
     /// Runs a transaction: comparisons and checks first, on the state before it, so that it never stops half-way.
     pub(crate) fn txn(&mut self, txn: &Txn) -> Result<OpResult, Fail> {
         let path = self.checked_path(txn)?;
-        self.run_txn(txn, &path)
+        self.run_or_defer(txn, &path)
     }
 
     /// The path of a transaction, or the first error that it would meet.
@@ -207,15 +219,15 @@ impl<'a, S: StateStore> Exec<'a, S> {
     }
 
     /// The revision that the running command has created, or the current one while it has changed nothing.
-    fn revision_now(&self) -> i64 {
-        if self.changed.is_empty() {
+    pub(super) fn revision_now(&self) -> i64 {
+        if self.changed.is_empty() && self.changed_before == 0 {
             self.current
         } else {
             self.current + 1
         }
     }
 
-    fn view(&self) -> View<'_> {
+    pub(super) fn view(&self) -> View<'_> {
         View {
             index: &self.state.index,
             delta: Some(&self.delta),
@@ -260,16 +272,13 @@ impl<'a, S: StateStore> Exec<'a, S> {
     }
 
     pub(super) fn verdict(&self, compare: &Compare) -> Result<Verdict, Fail> {
-        let rows = self.view().list(&compare.keys, self.current, usize::MAX).rows;
-        if rows.is_empty() {
-            return Ok(Verdict::Empty(compare_holds(compare, None)));
-        }
-        for place in rows {
-            if !compare_holds(compare, Some(&self.fetch(place)?)) {
-                return Ok(Verdict::Fails);
-            }
-        }
-        Ok(Verdict::Holds)
+        let mut verdict = Ok(Verdict::Empty(compare_holds(compare, None)));
+        self.view().each_while(&compare.keys, self.current, |_, change| {
+            let holds = self.fetch(change.place()).map(|kv| compare_holds(compare, Some(&kv)));
+            verdict = holds.map(|holds| if holds { Verdict::Holds } else { Verdict::Fails });
+            matches!(verdict, Ok(Verdict::Holds))
+        });
+        verdict
     }
 
     /// Whether an existing key would lie outside of a shard range.
@@ -353,7 +362,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
         read_revision(range.revision, current, self.newest.unwrap_or(current), history)
     }
 
-    fn range(&self, range: &Range) -> Result<RangeResult, Fail> {
+    pub(super) fn range(&self, range: &Range) -> Result<RangeResult, Fail> {
         let revision = self.read_revision(range, self.revision_now())?;
         if !self.awaited {
             return Ok(RangeResult::default());
@@ -366,7 +375,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
         Ok(kvs.finish(listing.count, listing.more))
     }
 
-    fn put(&mut self, put: &Put) -> Result<OpResult, Fail> {
+    pub(super) fn put(&mut self, put: &Put) -> Result<OpResult, Fail> {
         let shows = put.prev_kv && self.awaited;
         let before = if shows || put.value.is_none() || put.lease.is_none() {
             let rows = self
@@ -448,7 +457,8 @@ impl<'a, S: StateStore> Exec<'a, S> {
 
     /// Records a change of a key. `was` is its head before, which the caller has looked up.
     pub(super) fn change(&mut self, key: &Bytes, was: Head, head: Head, live: Option<Live>) {
-        let sub = u32::try_from(self.changed.len()).expect("invariant: a command changes fewer than 2^32 keys");
+        let sub = u32::try_from(self.changed_before + self.changed.len())
+            .expect("invariant: a command changes fewer than 2^32 keys");
         let place = RowLocation {
             source: self.state.own,
             late: self.late,
@@ -505,7 +515,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
         }
     }
 
-    fn fetch(&self, place: RowLocation) -> Result<KeyValue, Fail> {
+    pub(super) fn fetch(&self, place: RowLocation) -> Result<KeyValue, Fail> {
         let here = (place.source == self.state.own).then(|| self.written.get(place));
         let row = match here.flatten().or_else(|| self.state.waiting(place)) {
             Some(row) => Some(row.clone()),

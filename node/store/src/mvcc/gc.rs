@@ -217,7 +217,8 @@ impl<S: StateStore> Mvcc<S> {
     /// If the engine fails.
     pub fn compact_step_with(&self, saving: IndexSaving, length: StepLength) -> Result<Sweep, StoreError> {
         let mut writer = self.writer();
-        if writer.is_pinned() {
+        // After a large deletion has failed half-way, the index must not be saved.
+        if writer.is_pinned() || self.read().is_deleting {
             return Ok(Sweep::Paused);
         }
         if let Some(slot) = writer.stale_slots.last().copied() {

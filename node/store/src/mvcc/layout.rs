@@ -12,6 +12,7 @@
 //! group u64 | 'D' | slot u32 | 'T' | transaction -> the decision, if this group coordinates it
 //! group u64 | 'D' | slot u32 | 'G' | lease -> record of a lease that existed when the slot began
 //! group u64 | 'D' | slot u32 | 'H' | lease -> record of a lease that is newer, or has changed since
+//! group u64 | 'D' | slot u32 | 'U'         -> main i64 | late u8: an unfinished deletion, see `large_deletion.rs`
 //! group u64 | 'D' | slot u32 | 'I' | ...   -> the saved key index, see `saved_index.rs`
 //! ```
 //!
@@ -122,6 +123,11 @@ impl Slot {
     /// The key of the row that says that the state needs its log ([`AppliedRecord::needs_log`]).
     pub(crate) fn needs_log_key(self) -> Vec<u8> {
         self.kind(b'E')
+    }
+
+    /// The key of the marker of a large deletion that is not finished.
+    pub(crate) fn unfinished_key(self) -> Vec<u8> {
+        self.kind(b'U')
     }
 
     /// The key of the saved index's header. The keys of its other rows begin with it.

@@ -21,6 +21,11 @@ use std::ops::Bound;
 const GRANTED: u8 = 0;
 const ATTACHED: u8 = 1;
 
+/// Memory of a key that has a lease, beside one more copy of the key: its entries in two trees that are half full.
+const LEASED_KEY_MEMORY: usize = 176;
+/// Memory of a lease: its record, and its deadline at the lessor.
+const LEASE_MEMORY: usize = 192;
+
 /// What a shard knows of a lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum LeaseRecord {
@@ -134,9 +139,21 @@ pub(crate) struct Leases {
     keys: LeaseKeys,
     /// The lease of each key that has one.
     of_key: BTreeMap<Bytes, LeaseId>,
+    /// Bytes of these keys.
+    key_bytes: usize,
 }
 
 impl Leases {
+    /// About the bytes that they take.
+    pub(crate) fn memory(&self) -> u64 {
+        (self.records.len() * LEASE_MEMORY + self.of_key.len() * LEASED_KEY_MEMORY + self.key_bytes) as u64
+    }
+
+    /// A lease's keys, in order.
+    pub(super) fn keys_of(&self, lease: LeaseId) -> impl Iterator<Item = &Bytes> {
+        keys_of(&self.keys, lease)
+    }
+
     /// All records, by id.
     pub(crate) fn records(&self) -> Vec<(LeaseId, LeaseRecord)> {
         let records = self.records.iter();
@@ -163,12 +180,14 @@ impl Leases {
     /// Notes the lease that a key has from now on.
     pub(crate) fn set_key(&mut self, key: &[u8], lease: Option<LeaseId>) {
         if let Some((key, before)) = self.of_key.remove_entry(key) {
+            self.key_bytes -= key.len();
             self.keys.remove(&(before, key));
         }
         if let Some(lease) = lease {
             // Copied: the key of a command or a row shares the memory of its value.
             let key = Bytes::copy_from_slice(key);
             self.keys.insert((lease, key.clone()));
+            self.key_bytes += key.len();
             self.of_key.insert(key, lease);
         }
     }
@@ -214,6 +233,7 @@ impl Leases {
         let (mut mine, mut theirs) = (Self::default(), Self::default());
         for (key, lease) in &self.of_key {
             let half = if right.owns(key) { &mut theirs } else { &mut mine };
+            half.key_bytes += key.len();
             half.of_key.insert(key.clone(), *lease);
             half.keys.insert((*lease, key.clone()));
         }
@@ -242,6 +262,7 @@ impl Leases {
 
     /// Adds those of the right neighbour. `shard` is what the two are together.
     pub(super) fn merge(&mut self, neighbour: &Self, shard: &Shard) {
+        self.key_bytes += neighbour.key_bytes;
         self.keys.extend(neighbour.keys.iter().cloned());
         let keys = neighbour.of_key.iter();
         self.of_key.extend(keys.map(|(key, lease)| (key.clone(), *lease)));
@@ -369,6 +390,24 @@ impl<S: StateStore> Mvcc<S> {
     #[must_use]
     pub fn lease_keys(&self, lease: LeaseId) -> Vec<Bytes> {
         keys_of(&self.read().leases.keys, lease).cloned().collect()
+    }
+
+    /// As `lease_keys`; `None` while a large deletion may have taken a part of them.
+    #[must_use]
+    pub fn settled_lease_keys(&self, lease: LeaseId) -> Option<Vec<Bytes>> {
+        let state = self.read();
+        (!state.is_deleting).then(|| state.leases.keys_of(lease).cloned().collect())
+    }
+
+    /// Bytes of a copy of [`Mvcc::lease_keys`].
+    #[must_use]
+    pub fn lease_keys_bytes(&self, lease: LeaseId) -> u64 {
+        let state = self.read();
+        state
+            .leases
+            .keys_of(lease)
+            .map(|key| (size_of::<Bytes>() + key.len()) as u64)
+            .sum()
     }
 
     /// All leases with their times to live, by id. Only their home has any.

@@ -15,6 +15,7 @@ mod hash;
 mod holds;
 mod index;
 mod install;
+mod large_deletion;
 pub(crate) mod layout;
 mod lease_exec;
 pub(crate) mod leases;
@@ -22,6 +23,7 @@ mod lending;
 mod load_exec;
 mod open;
 mod read;
+mod response_size;
 mod retained;
 pub(crate) mod row_sources;
 mod saved_index;
@@ -136,6 +138,8 @@ impl Locks {
     fn admit(self, state: &State, heed: impl FnOnce(&Transactions) -> Result<(), OpError>) -> Result<(), OpError> {
         match (self, state.record.shard.source) {
             (Self::Heed, _) => heed(&state.txns),
+            // The present values may be those of half a transaction.
+            (Self::Ignore, _) if state.is_deleting => heed(&state.txns),
             (Self::Ignore, _) | (Self::Absent, RevisionSource::Dense) => Ok(()),
             (Self::Absent, RevisionSource::Sequenced) => Err(OpError::WrongShard),
         }
@@ -162,7 +166,7 @@ pub struct StoreSize {
     pub keys: u64,
     /// Stored changes, including old ones and deletions.
     pub revisions: u64,
-    /// About the bytes of memory that the key index takes.
+    /// About the bytes of memory that the key index takes, with the leases.
     pub index: u64,
     /// Of `in_use`: what clients have compacted and the group retains. Counted after each compaction, a little later.
     pub retained: u64,
@@ -209,6 +213,8 @@ pub(crate) struct State {
     saved: SavedIndex,
     /// See [`Mvcc::last_large_revision`].
     last_large: i64,
+    /// Whether the index and the keys of leases have a part of a large deletion.
+    is_deleting: bool,
 }
 
 impl State {
@@ -226,6 +232,7 @@ impl State {
             retained: RetainedBytes::default(),
             saved: SavedIndex::default(),
             last_large: 0,
+            is_deleting: false,
         }
     }
 
@@ -547,7 +554,7 @@ impl<S: StateStore> Mvcc<S> {
             in_use: sums.bytes,
             keys: sums.live_keys,
             revisions: sums.rows,
-            index: sums.memory(),
+            index: sums.memory() + state.leases.memory(),
             retained: state.retained_bytes(),
         }
     }
@@ -557,11 +564,12 @@ impl<S: StateStore> Mvcc<S> {
     #[must_use]
     pub fn limited_index_bytes(&self) -> u64 {
         let state = self.read();
-        if state.record.swept >= state.record.current {
+        let index = if state.record.swept >= state.record.current {
             state.index.sums.memory_of_live_keys()
         } else {
             state.index.sums.memory()
-        }
+        };
+        index + state.leases.memory()
     }
 
     /// Makes the applied state durable and returns its position: the WAL may drop entries up to there. Runs on any

@@ -54,6 +54,7 @@ impl<S: StateStore> Mvcc<S> {
         state.own = u8::try_from(inherited.len()).expect("invariant: a group has at most 256 sources");
         state.sources = inherited;
         state.sources.push(Source::own(slot));
+        state.roll_back_deletion(&store)?;
         state.load_tables(&store)?;
         state.load_index(&store)?;
         state.count_at_once();

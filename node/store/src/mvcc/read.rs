@@ -20,6 +20,9 @@ const READ_RETRIES: usize = 3;
 /// As `RangeAnswer`, for a transaction.
 type TxnAnswer = Result<(Revision, OpResult), OpError>;
 
+/// Says whether a read may take so many bytes of memory; `None`: it may take any.
+type MemoryCheck<'c> = Option<&'c dyn Fn(u64) -> bool>;
+
 /// A row of an answer.
 pub(super) enum Found {
     /// The engine does not have it yet.
@@ -165,7 +168,20 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// As of `range`.
     pub fn range_with(&self, range: &Range, locks: Locks) -> Result<RangeAnswer, StoreError> {
-        self.retry(|state, hold| self.look(&self.store, state, range, locks, hold))
+        self.retry(|state, hold| self.look(&self.store, state, range, locks, hold, None))
+    }
+
+    /// As `range_with`. Before any row is listed, `fits` is asked whether the read may take so many bytes of memory.
+    ///
+    /// # Errors
+    /// As of `range`; `WouldWait` if it may not.
+    pub fn range_within(
+        &self,
+        range: &Range,
+        locks: Locks,
+        fits: &dyn Fn(u64) -> bool,
+    ) -> Result<RangeAnswer, StoreError> {
+        self.retry(|state, hold| self.look(&self.store, state, range, locks, hold, Some(fits)))
     }
 
     /// As `range`, for a thread that must not wait: `None` if it would have to.
@@ -184,7 +200,7 @@ impl<S: StateStore> Mvcc<S> {
         let Some(state) = free(self.state.try_read()) else {
             return Ok(None);
         };
-        match self.look(&self.store.without_waiting(), state, range, locks, false) {
+        match self.look(&self.store.without_waiting(), state, range, locks, false, None) {
             Err(StoreError::WouldWait) => Ok(None),
             found => found,
         }
@@ -210,7 +226,24 @@ impl<S: StateStore> Mvcc<S> {
     /// As `read_txn`.
     pub fn read_txn_with(&self, txn: &Txn, locks: Locks) -> Result<Result<(Revision, OpResult), OpError>, StoreError> {
         assert!(txn.read_only(), "invariant: transactions that write go through the log");
-        self.retry(|state, hold| self.look_txn(state, txn, locks, hold))
+        self.retry(|state, hold| self.look_txn(state, txn, locks, hold, None))
+    }
+
+    /// As `read_txn_with`, with `fits` as in [`Mvcc::range_within`].
+    ///
+    /// # Errors
+    /// As of `range_within`.
+    ///
+    /// # Panics
+    /// As `read_txn`.
+    pub fn read_txn_within(
+        &self,
+        txn: &Txn,
+        locks: Locks,
+        fits: &dyn Fn(u64) -> bool,
+    ) -> Result<TxnAnswer, StoreError> {
+        assert!(txn.read_only(), "invariant: transactions that write go through the log");
+        self.retry(|state, hold| self.look_txn(state, txn, locks, hold, Some(fits)))
     }
 
     /// Tries a read a few times without the lock and then once with it, so that it ends however much is deleted
@@ -251,6 +284,7 @@ impl<S: StateStore> Mvcc<S> {
         range: &Range,
         locks: Locks,
         hold: bool,
+        fits: MemoryCheck<'_>,
     ) -> Result<Option<RangeAnswer>, StoreError> {
         // Prepared transactions may still commit below the current revision, so a serializable read's header names one
         // before them.
@@ -265,6 +299,9 @@ impl<S: StateStore> Mvcc<S> {
             Ok(revision) => revision,
             Err(error) => return Ok(Some(Err(error))),
         };
+        if fits.is_some_and(|fits| !fits(state.range_bytes(range))) {
+            return Err(StoreError::WouldWait);
+        }
         let listed = state.list(range, revision);
         let (shelf, _held) = self.fetching(store, state, hold);
         Ok(listed.fetch(&shelf)?.map(|result| Ok((Revision(current), result))))
@@ -278,6 +315,7 @@ impl<S: StateStore> Mvcc<S> {
         txn: &Txn,
         locks: Locks,
         hold: bool,
+        fits: MemoryCheck<'_>,
     ) -> Result<Option<TxnAnswer>, StoreError> {
         let free = |()| locks.admit(&state, |txns| txns.admit_txn(txn));
         if let Err(error) = state.admit_read(|shard| shard.owns_txn(txn)).and_then(free) {
@@ -286,6 +324,11 @@ impl<S: StateStore> Mvcc<S> {
         let listed = {
             let exec = Exec::reading(&self.store, &state);
             let path = exec.checked_path(txn);
+            if let (Ok(path), Some(fits)) = (&path, fits)
+                && !fits(state.txn_bytes(txn, path))
+            {
+                return Err(StoreError::WouldWait);
+            }
             path.and_then(|path| Ok(state.list_txn(&exec, txn, &path)?))
         };
         let listed = match listed {

@@ -305,7 +305,7 @@ impl<S: StateStore> Exec<'_, S> {
                 self.late = revision.0 <= self.current;
                 self.current = revision.0 - 1;
                 self.newest = Some(i64::MAX);
-                let result = self.run_txn(&prepared.part, &path);
+                let result = self.run_or_defer(&prepared.part, &path);
                 self.newest = None;
                 Some(result?)
             }

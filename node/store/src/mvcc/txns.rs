@@ -169,7 +169,7 @@ impl Transactions {
             return BTreeSet::new();
         }
         let claim = Claim::of_txn(txn);
-        let locks = |prepared: &Prepared| claim.each().any(|(keys, access, at)| prepared.locks(keys, access, at));
+        let locks = |prepared: &Prepared| claim.each().any(|(keys, access, at)| prepared.locks(&keys, access, at));
         let locking = self.prepared.iter().filter(|(_, prepared)| locks(prepared));
         locking.map(|(txn, _)| *txn).collect()
     }
@@ -178,11 +178,13 @@ impl Transactions {
     pub(crate) fn in_the_way(&self, need: &Need) -> Option<(TxnId, GroupId)> {
         let mut prepared = self.prepared.iter();
         let found = prepared.find(|(txn, prepared)| {
-            let locks = |(keys, access, at)| prepared.locks(keys, access, at);
             let later = !need.ended.is_empty() && Mutant::WaitForLaterLocks.active();
             later
                 || need.ended.contains(txn)
-                || need.keys.each().any(locks)
+                || need
+                    .keys
+                    .each()
+                    .any(|(keys, access, at)| prepared.locks(&keys, access, at))
                 || prepared.locks.leases_conflict(&need.keys)
         });
         found.map(|(txn, prepared)| (*txn, prepared.coordinator))

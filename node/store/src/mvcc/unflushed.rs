@@ -67,6 +67,8 @@ pub(crate) struct Unflushed {
     dirty: bool,
     /// Whether the engine does not know yet that the state needs its log.
     needs_log: bool,
+    /// Whether the applied record completes a large deletion.
+    ends_deletion: bool,
 }
 
 impl Unflushed {
@@ -116,6 +118,11 @@ impl Unflushed {
     /// Notes that the state needs its log from now on.
     pub(super) fn need_log(&mut self) {
         self.needs_log = true;
+    }
+
+    /// Notes that a large deletion is complete.
+    pub(super) fn end_deletion(&mut self) {
+        self.ends_deletion = true;
     }
 
     /// Adds a batch.
@@ -221,6 +228,9 @@ impl State {
             }
         }
         batch.put(slot.applied_key(), self.record.encode());
+        if pending.ends_deletion {
+            batch.delete(slot.unfinished_key());
+        }
         if pending.needs_log && self.record.needs_log {
             batch.put(slot.needs_log_key(), Bytes::new());
         }

@@ -119,7 +119,7 @@ impl View<'_> {
     }
 
     /// As `each`, until `visit` returns `false`.
-    fn each_while(self, keys: &KeyRange, revision: i64, mut visit: impl FnMut(&[u8], Change) -> bool) {
+    pub(crate) fn each_while(self, keys: &KeyRange, revision: i64, mut visit: impl FnMut(&[u8], Change) -> bool) {
         let mut visit = |key: &[u8], base: Option<&History>, delta: Option<&History>| {
             Self::visible(base, delta, revision).is_none_or(|change| visit(key, change))
         };
@@ -209,7 +209,7 @@ pub(crate) fn rows_wanted(range: &Range) -> usize {
 }
 
 /// Rows beyond twice its limit that a range collects before it drops those that cannot be in its answer.
-const COLLECTED_MIN: usize = 256;
+pub(super) const COLLECTED_MIN: usize = 256;
 
 /// Collects the rows of a range in key order, and keeps little more than its answer needs. With a filter or another order, a range
 /// fetches all rows whatever its limit is.
@@ -251,7 +251,7 @@ impl<'r> Collector<'r> {
     }
 }
 
-fn limit_of(range: &Range) -> usize {
+pub(super) fn limit_of(range: &Range) -> usize {
     range
         .limit
         .map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))

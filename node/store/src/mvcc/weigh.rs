@@ -1,10 +1,12 @@
 //! How much a command reads beside what it writes. The thread that applies commands does these reads, and all other
 //! commands wait for them. So a member weighs a command before it proposes it.
 //!
-//! It also weighs the memory of deletions. A replica that runs out of it while it applies one would do so at each start.
+//! It also weighs the memory of deletions. A member of an earlier release applies each in one piece, and if it runs out of
+//! memory then, it does so at each start.
 
 use crate::mvcc::Mvcc;
 use crate::mvcc::index::IndexCursor;
+use crate::mvcc::response_size::returned_bytes;
 use crate::mvcc::view::rows_wanted;
 use crate::ops::{Command, Delete, KeyRange, Op, Revision, ShardCommand, Txn};
 use crate::state::StateStore;
@@ -26,6 +28,11 @@ const DELETED_KEY_BYTES: u64 = 512;
 const DELETED_KEY_COPIES: u64 = 3;
 /// Copies of a previous value that the client has asked for: as it is read, and in the encoded answer.
 const PREVIOUS_COPIES: u64 = 2;
+
+/// Memory that a deleted key takes until the engine has its row.
+pub(super) fn deleted_key_bytes(key: &[u8]) -> u64 {
+    DELETED_KEY_BYTES + DELETED_KEY_COPIES * key.len() as u64
+}
 
 /// Keys that a command reads.
 #[derive(Debug)]
@@ -56,6 +63,7 @@ pub struct Weighing {
     looks: usize,
     /// Memory that its deletions take.
     deletion_bytes: u64,
+    response_bytes: u64,
 }
 
 /// What [`Mvcc::weigh`] has found.
@@ -142,7 +150,14 @@ impl Weighing {
             bytes: 0,
             looks: 0,
             deletion_bytes: 0,
+            response_bytes: 0,
         }
+    }
+
+    /// Memory of the keys that the response may have, as far as they were looked at.
+    #[must_use]
+    pub fn response_bytes(&self) -> u64 {
+        self.response_bytes
     }
 
     fn is_heavy(&self) -> bool {
@@ -173,10 +188,14 @@ impl<S: StateStore> Mvcc<S> {
                         *rows -= 1;
                         weighing.rows += 1;
                         weighing.bytes += change.bytes();
+                        weighing.response_bytes += returned_bytes(change.bytes());
                     }
                     Purpose::Delete { prev_kv, .. } => {
                         let previous = if *prev_kv { PREVIOUS_COPIES * change.bytes() } else { 0 };
-                        weighing.deletion_bytes += DELETED_KEY_BYTES + DELETED_KEY_COPIES * key.len() as u64 + previous;
+                        weighing.deletion_bytes += deleted_key_bytes(key) + previous;
+                        if *prev_kv {
+                            weighing.response_bytes += returned_bytes(change.bytes());
+                        }
                     }
                 }
             });

@@ -39,7 +39,7 @@ pub(crate) struct WatchResponse {
     #[prost(bool, tag = "7")]
     fragment: bool,
     #[prost(bytes = "bytes", repeated, tag = "11")]
-    events: Vec<Bytes>,
+    pub(super) events: Vec<Bytes>,
 }
 
 impl WatchResponse {
@@ -275,6 +275,17 @@ impl Responses {
             } => self.ready.push_back(WatchResponse {
                 canceled: true,
                 compact_revision,
+                ..WatchResponse::new(header, Revision(0), id)
+            }),
+            // Clients know how to go on after a compaction: they list the keys again.
+            WatchUpdate::Ended {
+                id,
+                end: WatchEnd::TooLarge(Revision(large)),
+                revision: _,
+            } => self.ready.push_back(WatchResponse {
+                canceled: true,
+                compact_revision: large + 1,
+                cancel_reason: format!("etcdserver: the events of revision {large} exceed the member's memory limit"),
                 ..WatchResponse::new(header, Revision(0), id)
             }),
             WatchUpdate::Ended {

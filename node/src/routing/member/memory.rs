@@ -1,0 +1,132 @@
+//! Reads and responses within the member's memory budget.
+
+use super::Member;
+use althing_api::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
+use althing_raft::ids::{GroupId, MemberId};
+use althing_routing::message::{ShardRequest, ShardResponse};
+use althing_routing::platform::{CallError, Env, Replicas};
+use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget, MemoryUse, Reservation, result_bytes};
+use althing_shard::map::KeyspaceId;
+use althing_store::{CommandResult, StoreError};
+use async_trait::async_trait;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Makes a reservation enough for so many bytes, if that needs no wait.
+fn extend(memory: &mut Reservation, budget: &Arc<MemoryBudget>, account: MemoryAccount, bytes: u64) -> bool {
+    memory.covers(bytes) || {
+        *memory = Reservation::default();
+        budget.try_reserve(account, bytes).map(|more| *memory = more).is_some()
+    }
+}
+
+impl Member {
+    fn budget(&self) -> &Arc<MemoryBudget> {
+        self.0.tenants.memory()
+    }
+
+    /// The budget as the API of a keyspace uses it.
+    pub(crate) fn response_memory(&self, keyspace: KeyspaceId) -> Arc<dyn ResponseMemory> {
+        let member = self.clone();
+        Arc::new(KeyspaceMemory { member, keyspace })
+    }
+
+    /// Reads on another thread. A read that does not fit waits without a thread, and begins again with its memory.
+    pub(super) async fn read_within<T: Send + 'static>(
+        &self,
+        (group, purpose): (GroupId, MemoryUse),
+        read: impl Fn(&dyn Fn(u64) -> bool) -> Result<T, StoreError> + Send + Sync + 'static,
+        attach: fn(Reservation, &mut T),
+    ) -> Result<Result<T, StoreError>, KeyspaceError> {
+        let (account, deadline) = (self.0.tenants.account(group, purpose), self.deadline());
+        let (read, mut memory) = (Arc::new(read), Reservation::default());
+        while self.now() < deadline {
+            let (read, budget) = (Arc::clone(&read), Arc::clone(self.budget()));
+            let attempt = move || {
+                let (memory, needed) = (RefCell::new(memory), Cell::new(0));
+                let mut found = read(&|bytes| {
+                    needed.set(bytes);
+                    extend(&mut memory.borrow_mut(), &budget, account, bytes)
+                });
+                if let Ok(found) = &mut found {
+                    attach(memory.into_inner(), found);
+                }
+                (found, needed.get())
+            };
+            memory = match self.read(group, attempt).await? {
+                (Err(StoreError::WouldWait), needed) => self.budget().reserve(self, account, needed).await?,
+                (found, _) => return Ok(found),
+            };
+        }
+        Err(KeyspaceError::Timeout)
+    }
+
+    /// Calls another member, and counts the keys that it returns. Only the response tells their size. So a read that does not fit is
+    /// dropped, and repeated when it has its memory.
+    pub(super) async fn call_within(
+        &self,
+        member: MemberId,
+        request: &ShardRequest,
+        timeout: Duration,
+    ) -> Result<ShardResponse, CallError> {
+        let (mut memory, end) = (Reservation::default(), self.now().after(timeout));
+        loop {
+            let mut response = self.call_peer(member, request, end.since(self.now())).await?;
+            let (
+                ShardRequest::Read { group, .. } | ShardRequest::Execute { group, .. },
+                ShardResponse::Answer(CommandResult { result: Ok(result), .. }),
+            ) = (request, &mut response)
+            else {
+                return Ok(response);
+            };
+            let (account, bytes) = (
+                self.0.tenants.account(*group, MemoryUse::Response),
+                result_bytes(result),
+            );
+            if matches!(request, ShardRequest::Execute { .. }) {
+                memory = self.budget().charge(account, bytes);
+            }
+            if extend(&mut memory, self.budget(), account, bytes) {
+                memory.attach_to_result(result);
+                return Ok(response);
+            }
+            drop(response);
+            match self.budget().reserve(self, account, bytes).await {
+                Ok(reserved) => memory = reserved,
+                Err(refusal) => return Ok(ShardResponse::Failure(refusal)),
+            }
+        }
+    }
+}
+
+struct KeyspaceMemory {
+    member: Member,
+    keyspace: KeyspaceId,
+}
+
+#[async_trait]
+impl ResponseMemory for KeyspaceMemory {
+    fn charge(&self, bytes: usize) -> MemoryHold {
+        let account = MemoryAccount(self.keyspace, MemoryUse::Response);
+        Box::new(self.member.budget().charge(account, bytes as u64))
+    }
+
+    async fn reserve(&self, bytes: usize) -> Result<MemoryHold, KeyspaceError> {
+        let account = MemoryAccount(self.keyspace, MemoryUse::Copy);
+        Ok(Box::new(
+            self.member
+                .budget()
+                .reserve(&self.member, account, bytes as u64)
+                .await?,
+        ))
+    }
+
+    fn is_overdrawn(&self) -> bool {
+        self.member.budget().is_overdrawn()
+    }
+
+    fn is_contended(&self) -> bool {
+        self.member.budget().is_contended()
+    }
+}

@@ -1,0 +1,121 @@
+//! The memory that a response will take. The index knows it before any row is fetched.
+
+use crate::mvcc::exec::Path;
+use crate::mvcc::index::{IndexCursor, LOOKS_MAX};
+use crate::mvcc::view::{COLLECTED_MIN, View, limit_of, rows_wanted};
+use crate::mvcc::{ChangeQuery, Mvcc, State};
+use crate::ops::{Command, Delete, KeyRange, Op, Put, Range, Revision, SortTarget, Txn};
+use crate::state::StateStore;
+use bytes::Bytes;
+
+/// Memory of a row that is listed: its location, and its key in the engine.
+const LISTED_BYTES: u64 = 128;
+/// Memory of a key in a response, beside the key and its value.
+const RETURNED_BYTES: u64 = 192;
+/// The same of an event.
+pub(super) const EVENT_BYTES: usize = 384;
+/// The allocator rounds a size up by about one part in so many.
+const ROUNDING_SHARE: u64 = 8;
+
+/// Memory of a row of so many bytes in a response.
+pub(super) fn returned_bytes(row: u64) -> u64 {
+    RETURNED_BYTES + row + row / ROUNDING_SHARE
+}
+
+impl State {
+    /// Memory that a range takes while it is read.
+    pub(super) fn range_bytes(&self, range: &Range) -> u64 {
+        let wanted = rows_wanted(range) as u64;
+        if wanted == 0 {
+            return 0;
+        }
+        let named = range.revision.map(|revision| revision.0).filter(|named| *named > 0);
+        let has_values = !range.keys_only || matches!(range.sort, Some((SortTarget::Value, _)));
+        let (min, max) = range.mod_revision;
+        let (mut rows, mut stored, mut returned, mut largest) = (0, 0, 0, 0);
+        let view = View {
+            index: &self.index,
+            delta: None,
+        };
+        view.each_while(&range.keys, named.unwrap_or(self.record.current), |key, change| {
+            let revision = change.place().id.main;
+            if revision >= min && (max == 0 || revision <= max) {
+                let bytes = returned_bytes(if has_values { change.bytes() } else { key.len() as u64 });
+                returned += bytes;
+                largest = bytes.max(largest);
+            }
+            rows += 1;
+            stored += change.bytes();
+            rows < wanted && range.bytes_max.is_none_or(|max| stored <= max)
+        });
+        let collected = limit_of(range).saturating_mul(2).saturating_add(COLLECTED_MIN) as u64;
+        rows * LISTED_BYTES + collected.saturating_mul(largest).min(returned)
+    }
+
+    /// The same for a transaction that only reads.
+    pub(super) fn txn_bytes(&self, txn: &Txn, path: &Path) -> u64 {
+        let mut nested = path.nested.iter();
+        let ops = path.branch(txn).iter().map(|op| match op {
+            Op::Range(range) => self.range_bytes(range),
+            Op::Txn(inner) => nested.next().map_or(0, |path| self.txn_bytes(inner, path)),
+            Op::Put(_) | Op::Delete(_) | Op::Lease(_) => 0,
+        });
+        ops.sum()
+    }
+}
+
+impl<S: StateStore> Mvcc<S> {
+    /// Memory of the single keys that a command's response may have. [`Mvcc::weigh`] finds that of its ranges.
+    #[must_use]
+    pub fn single_keys_bytes(&self, command: &Command) -> u64 {
+        match command {
+            Command::Put(Put { key, prev_kv: true, .. })
+            | Command::Delete(Delete {
+                keys: KeyRange::Single(key),
+                prev_kv: true,
+            }) => self.key_bytes(key, None),
+            Command::Txn(txn) => self.single_keys_bytes_of(txn),
+            Command::Put(_) | Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => 0,
+        }
+    }
+
+    fn single_keys_bytes_of(&self, txn: &Txn) -> u64 {
+        let ops = txn.success.iter().chain(&txn.failure).map(|op| match op {
+            Op::Put(Put { key, prev_kv: true, .. })
+            | Op::Delete(Delete {
+                keys: KeyRange::Single(key),
+                prev_kv: true,
+            }) => self.key_bytes(key, None),
+            Op::Range(Range {
+                keys: KeyRange::Single(key),
+                revision,
+                ..
+            }) => self.key_bytes(key, *revision),
+            Op::Txn(inner) => self.single_keys_bytes_of(inner),
+            Op::Range(_) | Op::Put(_) | Op::Delete(_) | Op::Lease(_) => 0,
+        });
+        ops.sum()
+    }
+
+    fn key_bytes(&self, key: &[u8], at: Option<Revision>) -> u64 {
+        let at = at.filter(|at| at.0 > 0).map_or(i64::MAX, |at| at.0);
+        let change = self.read().index.get(key).and_then(|history| history.at(at));
+        change.map_or(0, |change| returned_bytes(change.bytes()))
+    }
+
+    /// Memory of a query's events at one revision. It looks at all keys of the query, and lets writers in between.
+    #[must_use]
+    pub fn revision_bytes(&self, query: &ChangeQuery, Revision(revision): Revision) -> u64 {
+        let keys = query.keys.clone().unwrap_or(KeyRange::From(Bytes::new()));
+        let (mut bytes, mut next) = (0, Some(IndexCursor::default()));
+        while let Some(cursor) = next {
+            next = self.read().index.look_through(&keys, cursor, LOOKS_MAX, |_, history| {
+                for change in history.between(revision - 1, revision) {
+                    let before = history.at(revision - 1).filter(|_| query.prev_kv);
+                    bytes += EVENT_BYTES as u64 + change.bytes() + before.map_or(0, |before| before.bytes());
+                }
+            });
+        }
+        bytes
+    }
+}
