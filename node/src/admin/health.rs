@@ -1,13 +1,25 @@
 //! Whether the node runs and serves, and what it is.
 
 use super::Context;
+use super::error::refuse;
 use super::shards::shard_statuses;
 use crate::storage::formats::formats;
-use althing_admin::{ClientsStatus, NodeStatus, ShardStatus, StorageStatus, paths};
+use althing_admin::{ClientsStatus, NodeStatus, ProblemReason, ShardStatus, StorageStatus, paths};
+use althing_raft::ids::GroupId;
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::StatusCode;
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+
+/// Refuses requests about members and layouts while their state is lost. An empty list would be taken for the truth.
+pub(super) async fn require_meta_state(State(context): State<Context>, request: Request, next: Next) -> Response {
+    let stores = &context.member.stores;
+    match stores.damage.obstacle().filter(|_| stores.lacks_state(GroupId::META)) {
+        Some(reason) => refuse(ProblemReason::Unavailable, reason).into_response(),
+        None => next.run(request).await,
+    }
+}
 
 /// The process is alive
 #[utoipa::path(get, path = paths::HEALTHZ, responses((status = 200, description = "alive", body = String)))]

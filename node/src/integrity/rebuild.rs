@@ -20,7 +20,7 @@ const OTHER_RELEASE_ELECTION_TIMEOUTS: u32 = 15;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum StateSource {
     Peer(MemberId),
-    /// It is here, or is being installed.
+    /// It is being installed, or the log has the rest.
     Arrived,
     LeaderOfOtherRelease,
     NotFound,
@@ -36,10 +36,10 @@ impl IntegrityService {
                 let source = self.request_state(group, sources.get(&group).copied()).await;
                 sources.insert(group, source);
             }
-            sources.retain(|group, _| self.stores().needs_snapshot(*group).is_some());
+            sources.retain(|group, _| self.stores().lacks_state(*group));
             let is_found = |source: &StateSource| matches!(source, StateSource::Peer(_) | StateSource::Arrived);
             let missing = sources.iter().find(|(_, source)| !is_found(source));
-            if missing.is_none() {
+            if missing.is_none() && self.stores().damage.is_rebuilding() {
                 all_found_at = Instant::now();
                 self.make_room();
             }
@@ -48,7 +48,7 @@ impl IntegrityService {
             }
             let has_waited = |timeouts| all_found_at.elapsed() > self.config.election_timeout * timeouts;
             let next = match missing {
-                None => "it is being rebuilt from peers".to_owned(),
+                None => "it is being rebuilt".to_owned(),
                 Some((group, _)) if has_waited(SEARCH_ELECTION_TIMEOUTS) => format!(
                     "no peer that responds can send shard {group}. Start the members that have it, or restore a backup of its keyspace"
                 ),

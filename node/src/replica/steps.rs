@@ -74,8 +74,8 @@ impl ReplicaSteps {
     /// If no random number can be had.
     pub(crate) fn start(&self, group: GroupId, store: Arc<Store>, start: Start) -> Result<(), LifecycleError> {
         let shared = &self.shared;
-        if start.applied.position.index < start.log_start.index {
-            shared.groups.set_stateless(group, start.log_start.index);
+        if shared.groups.damage.is_rebuilding() {
+            shared.groups.begin_rebuild(group, &start);
         }
         shared.groups.insert(group, Arc::clone(&store));
         let random = || draw().map_err(|error| LifecycleError::NoStart(error.to_string()));

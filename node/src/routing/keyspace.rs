@@ -321,7 +321,20 @@ impl Keyspace for RoutedKeyspace {
     }
 
     fn withholds_data(&self) -> bool {
-        self.member.stores.damage.withholds()
+        let stores = &self.member.stores;
+        if !stores.damage.withholds() {
+            return false;
+        }
+        // A lost shard of one tenant does not cost the others their data.
+        let shard_map = self.layer.shard_maps.current();
+        let mut own = shard_map
+            .state
+            .shards
+            .iter()
+            .filter(|(_, shard)| shard.keyspace == self.id);
+        !stores.damage.is_rebuilding()
+            || stores.lacks_state(GroupId::META)
+            || own.any(|(group, _)| stores.lacks_state(*group))
     }
 
     fn has_leader(&self) -> bool {

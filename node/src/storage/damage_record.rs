@@ -17,6 +17,8 @@ pub(crate) enum RepairStep {
     Verify,
     /// Discards the state of this group.
     Discard(u64),
+    /// Copies the intact groups out of quarantine.
+    Salvage,
     /// Goes on rebuilding what was discarded.
     Rebuild,
 }

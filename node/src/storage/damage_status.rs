@@ -103,6 +103,11 @@ impl DamageStatus {
         self.withholds.load(Ordering::Acquire)
     }
 
+    #[must_use]
+    pub(crate) fn is_rebuilding(&self) -> bool {
+        matches!(self.findings().condition, StateCondition::Lost(_))
+    }
+
     /// What was reported.
     #[must_use]
     pub(crate) fn record(&self) -> Option<DamageRecord> {

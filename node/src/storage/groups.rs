@@ -3,6 +3,7 @@
 use crate::storage::damage_status::DamageStatus;
 use crate::storage::digest_points::DigestPoints;
 use althing_raft::ids::{GroupId, Index};
+use althing_raft::io::Start;
 use althing_store::{Mvcc, SledStore};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -19,8 +20,8 @@ pub(crate) struct Groups {
     stores: RwLock<BTreeMap<GroupId, Arc<Store>>>,
     /// Each [`SweepHurry`] has a clone of it.
     hurries: Arc<()>,
-    /// Replicas that started without their state, each with the index that a snapshot must cover.
-    stateless: RwLock<BTreeMap<GroupId, Index>>,
+    /// Replicas that started after a loss of states, each with the start of its log and its commit index then.
+    stateless: RwLock<BTreeMap<GroupId, (Index, Index)>>,
     pub(crate) damage: DamageStatus,
     pub(crate) digests: DigestPoints,
 }
@@ -60,28 +61,35 @@ impl Groups {
             .cloned()
     }
 
-    pub(crate) fn set_stateless(&self, group: GroupId, log_start: Index) {
-        self.stateless
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(group, log_start);
+    pub(crate) fn begin_rebuild(&self, group: GroupId, start: &Start) {
+        let first = start.log_start.index;
+        let last = start.entries.last().map_or(first, |entry| entry.index);
+        let mut stateless = self.stateless.write().unwrap_or_else(PoisonError::into_inner);
+        stateless.insert(group, (first, start.hard_state.commit.clamp(first, last)));
     }
 
-    /// The index that a snapshot must cover, if the replica lacks its state.
+    /// One of those two indexes, if the state is behind it.
+    fn lacks(&self, group: GroupId, pick: fn((Index, Index)) -> Index) -> Option<Index> {
+        let index = pick(
+            *self
+                .stateless
+                .read()
+                .unwrap_or_else(PoisonError::into_inner)
+                .get(&group)?,
+        );
+        (self.get(group)?.applied().position.index < index).then_some(index)
+    }
+
+    /// The index that a snapshot must cover, if the log cannot rebuild the state.
     #[must_use]
     pub(crate) fn needs_snapshot(&self, group: GroupId) -> Option<Index> {
-        let log_start = *self
-            .stateless
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&group)?;
-        (self.get(group)?.applied().position.index < log_start).then_some(log_start)
+        self.lacks(group, |(log_start, _)| log_start)
     }
 
     /// Whether the state must answer nothing, also to peers.
     #[must_use]
     pub(crate) fn lacks_state(&self, group: GroupId) -> bool {
-        self.damage.withholds() && (self.needs_snapshot(group).is_some() || self.damage.record().is_some())
+        self.damage.withholds() && (self.lacks(group, |(_, commit)| commit).is_some() || self.damage.record().is_some())
     }
 
     pub(crate) fn remove(&self, group: GroupId) {

@@ -15,6 +15,7 @@ pub(crate) mod lost_entries;
 mod meta_migration;
 mod open;
 pub mod recovery;
+mod salvage;
 pub(crate) mod states;
 pub(crate) mod volume;
 pub(crate) mod volume_status;

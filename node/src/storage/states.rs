@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::groups::Store;
+use crate::storage::salvage::salvage;
 use althing_raft::ids::GroupId;
 use althing_routing::recover;
 use althing_store::{Opened, SledOptions, SledStore, StateStore, StoreError};
@@ -26,7 +27,11 @@ pub(super) fn record_loss(dir: &Path, reason: String) -> Result<DamageRecord, St
         reason,
         "a state is damaged or missing, and must be rebuilt from the log or from a peer"
     );
-    let record = DamageRecord::new(reason, RepairStep::Rebuild);
+    record_step(dir, reason, RepairStep::Rebuild)
+}
+
+fn record_step(dir: &Path, reason: String, next: RepairStep) -> Result<DamageRecord, StoreError> {
+    let record = DamageRecord::new(reason, next);
     record.write(dir).map_err(|source| StoreError::Io {
         action: "record damage in",
         path: dir.to_owned(),
@@ -47,7 +52,11 @@ fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenSta
     };
     let (engine, opened) = SledStore::open(&config.data_dir.join(STATE_DIR), options)?;
     if let Opened::Quarantined { reason, .. } = opened {
-        damage = Some(record_loss(&config.data_dir, reason)?);
+        damage = Some(record_step(&config.data_dir, reason, RepairStep::Salvage)?);
+    }
+    if let Some(record) = damage.take_if(|record| record.next == RepairStep::Salvage) {
+        salvage(&engine, &config.data_dir)?;
+        damage = Some(record_loss(&config.data_dir, record.reason)?);
     }
     let mut states = recover::open_states(&engine)?;
     if let Some(record) = &mut damage {
@@ -60,7 +69,7 @@ fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenSta
                 }
                 *record = record_loss(&config.data_dir, record.reason.clone())?;
             }
-            RepairStep::Rebuild => {}
+            RepairStep::Salvage | RepairStep::Rebuild => {}
         }
     }
     Ok(OpenStates { engine, states, damage })
@@ -71,7 +80,8 @@ pub(super) fn open(config: &Config) -> Result<OpenStates, StoreError> {
     match try_open(config, DamageRecord::read(&config.data_dir)) {
         Err(error) if error.is_damage() => {
             SledStore::quarantine(&config.data_dir.join(STATE_DIR))?;
-            try_open(config, Some(record_loss(&config.data_dir, error.to_string())?))
+            let record = record_step(&config.data_dir, error.to_string(), RepairStep::Salvage)?;
+            try_open(config, Some(record))
         }
         opened => opened,
     }

@@ -40,6 +40,7 @@ pub(crate) mod fuzz;
 mod ledger;
 mod pacer;
 mod pages;
+mod quarantined;
 mod read;
 mod removal;
 mod rows;
@@ -281,6 +282,10 @@ impl SledStore {
             }
             Err(error) => return Err(error),
         };
+        Ok((Self::of(dir, database, lock), opened))
+    }
+
+    fn of(dir: &Path, database: Arc<Database>, lock: File) -> Self {
         let inner = Inner {
             dir: dir.to_owned(),
             current: RwLock::new(database),
@@ -290,7 +295,7 @@ impl SledStore {
             defragmenting: Mutex::new(()),
             _lock: lock,
         };
-        Ok((Self(Arc::new(inner), Wait::Yes), opened))
+        Self(Arc::new(inner), Wait::Yes)
     }
 
     /// Opens and checks the database that the marker names; `None` if there is none.
@@ -325,20 +330,6 @@ impl SledStore {
             Self::mark(dir, &name.to_string_lossy())?;
         }
         Ok(Some(database))
-    }
-
-    /// Deletes the stores in quarantine.
-    ///
-    /// # Errors
-    /// If the disk fails.
-    pub fn remove_quarantined(dir: &Path) -> Result<(), StoreError> {
-        for item in fs::read_dir(dir).map_err(io_error("list", dir))? {
-            let item = item.map_err(io_error("list", dir))?;
-            if item.file_name().to_string_lossy().starts_with(QUARANTINE) {
-                remove_dir(&item.path())?;
-            }
-        }
-        Ok(())
     }
 
     /// Moves away a store that turned out to be unusable after it was opened (in `Mvcc::open`, or by the check of rule

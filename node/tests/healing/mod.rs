@@ -51,6 +51,10 @@ fn store_file(node: &Node, name: &str) -> PathBuf {
 
 /// Flips a bit in every copy of the large value, also under a running member.
 async fn flip_large_value(node: &Node) {
+    flip(node, NEEDLE).await;
+}
+
+async fn flip(node: &Node, needle: &str) {
     eventually("the value is in the value log", || async {
         let path = store_file(node, "values");
         let (bytes, file) = (
@@ -58,9 +62,9 @@ async fn flip_large_value(node: &Node) {
             fs::File::options().write(true).open(&path).unwrap(),
         );
         let copies = bytes
-            .windows(NEEDLE.len())
+            .windows(needle.len())
             .zip(0..)
-            .filter(|(window, _)| *window == NEEDLE.as_bytes());
+            .filter(|(window, _)| *window == needle.as_bytes());
         let flipped = copies
             .map(|(window, at)| file.write_all_at(&[window[0] ^ 1], at).unwrap())
             .count();
@@ -196,4 +200,26 @@ async fn without_a_peer_it_raises_corrupt_keeps_its_files_and_says_what_to_resto
         node.kill();
         node.run();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_with_damage_in_different_shards_rebuild_each_other() {
+    let mut nodes = cluster(2, &FREQUENT_CHECKS).await;
+    let other_value = "in the other shard".to_owned() + &"y".repeat(20_000);
+    // Values from before the split lie in a slot that both shards read.
+    nodes[0]
+        .fill("b", &("in the first shard".to_owned() + &"x".repeat(20_000)))
+        .await;
+    nodes[0].fill("z", &other_value).await;
+    assert_equal_hashes(&all(&nodes)).await;
+    for (node, needle) in nodes.iter_mut().zip(["in the first shard", "in the other shard"]) {
+        assert!(node.terminate().success());
+        flip(node, needle).await;
+    }
+    nodes.iter_mut().for_each(Node::run);
+    for node in &nodes {
+        wait_for_rebuild(node, 0).await;
+    }
+    assert_equal_hashes(&all(&nodes)).await;
+    assert!(nodes[1].get("z").await.unwrap() == Some(other_value));
 }

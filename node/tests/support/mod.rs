@@ -32,6 +32,11 @@ pub(crate) fn loopback() -> String {
     althing_launcher::reserve_host().unwrap().to_string()
 }
 
+/// `ALTHING_TEST_NODE` names another binary to test, such as a release build.
+pub(crate) fn binary() -> std::ffi::OsString {
+    std::env::var_os("ALTHING_TEST_NODE").unwrap_or_else(|| env!("CARGO_BIN_EXE_althing-node").into())
+}
+
 /// Our binary under a name of etcd's, so that it takes etcd's flags.
 pub(crate) fn etcd_command(name: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_althing-node"));
@@ -92,7 +97,7 @@ impl Node {
         Self {
             name: name.to_owned(),
             host: loopback(),
-            program: env!("CARGO_BIN_EXE_althing-node").into(),
+            program: binary().into(),
             dir,
             extra: extra.iter().map(|arg| (*arg).to_owned()).collect(),
             env: Vec::new(),

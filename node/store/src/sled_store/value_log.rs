@@ -18,6 +18,9 @@ use std::sync::Arc;
 /// Its name in the directory of a database.
 const FILE: &str = "values";
 
+/// The error of a bad sector.
+const EIO: i32 = 5;
+
 /// Where a value is, and its CRC-32C.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Pointer {
@@ -86,6 +89,7 @@ impl ValueLog {
             Ok(()) if crc32c::crc32c(&value) == checksum => return Ok(value.into()),
             Ok(()) => "has a wrong checksum",
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => "is cut off",
+            Err(error) if error.raw_os_error() == Some(EIO) => "cannot be read from the disk",
             Err(error) => return Err(io_error("read", &self.path)(error)),
         };
         Err(self.damaged(format!("the value at byte {} {what}", extent.offset)))
