@@ -404,6 +404,9 @@ pub trait ResponseMemory: Send + Sync + 'static {
     /// `MemoryLimit` if there is none in time.
     async fn reserve(&self, bytes: usize) -> Result<MemoryHold, KeyspaceError>;
 
+    /// Room for a large request while it arrives, if there is some now. To wait would only leave it in the buffers of HTTP/2.
+    fn receive(&self, bytes: usize) -> Option<MemoryHold>;
+
     /// Whether streams must pause.
     fn is_overdrawn(&self) -> bool;
 

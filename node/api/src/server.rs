@@ -500,7 +500,7 @@ async fn read_check<In: prost::Message + Default>(
     admission: &dyn Admission,
     is_check: fn(&In) -> bool,
 ) -> Option<(tonic::Request<In>, usize)> {
-    let (request, bytes) = unary::read(request, CHECK_BYTES_MAX).await.ok()?;
+    let (request, bytes) = unary::read(request, CHECK_BYTES_MAX, admission).await.ok()?;
     let enters = is_check(request.get_ref()) && admission.admit_health().is_ok();
     enters.then_some((request, bytes))
 }
@@ -522,7 +522,7 @@ where
     let work = pin!(async {
         let admission = &*services.admission;
         let (request, bytes) = match (enter(admission).await, is_check) {
-            (Ok(()), _) => unary::read(request, services.decoding_bytes_max).await?,
+            (Ok(()), _) => unary::read(request, services.decoding_bytes_max, admission).await?,
             (Err(refused), Some(is_check)) => {
                 // Boxed, because it is rare: otherwise the futures of all requests would have room for it.
                 let checked = Box::pin(read_check(request, admission, is_check)).await;

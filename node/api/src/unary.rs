@@ -5,8 +5,8 @@
 //! the simple case; compressed messages and all other calls go to tonic.
 
 use crate::admission::PIECE_BYTES;
-use crate::errors::{RequestError, deadline_passed, message_too_large};
-use crate::keyspace::Admission;
+use crate::errors::{RequestError, deadline_passed, message_too_large, status_of};
+use crate::keyspace::{Admission, KeyspaceError};
 use crate::pb::etcdserverpb::RangeResponse;
 use crate::pb::mvccpb::KeyValue;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -26,6 +26,10 @@ const PREFIX_BYTES: usize = 5;
 const LARGE_BYTES: usize = 256 << 10;
 /// Ranges above this size are encoded while they are sent, so that they are in memory only once.
 const PIECEWISE_BYTES: usize = 8 << 20;
+/// Requests above this size need room while they arrive.
+const COUNTED_REQUEST_BYTES: usize = 64 << 10;
+/// How long such a request may keep that room.
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of the field `RangeResponse.kvs`.
 const KVS_FIELD: u32 = 2;
 /// Header with the time that the client waits. Every request needs this and the next two: a plain text would be read anew
@@ -148,7 +152,11 @@ fn hex(digit: u8) -> Option<u8> {
 }
 
 /// Reads the message of a request. Says its bytes too.
-pub(crate) async fn read<B, M>(request: Request<B>, bytes_max: usize) -> Result<(tonic::Request<M>, usize), Status>
+pub(crate) async fn read<B, M>(
+    request: Request<B>,
+    bytes_max: usize,
+    admission: &dyn Admission,
+) -> Result<(tonic::Request<M>, usize), Status>
 where
     B: Body<Data = Bytes> + Unpin,
     M: Message + Default,
@@ -160,6 +168,15 @@ where
         let frame = frame.map_err(|_| Status::cancelled("the request ended early"))?;
         if let Ok(data) = frame.into_data() {
             message.add(data, bytes_max)?;
+            if let Some(bytes) = message.announced().filter(|bytes| *bytes > COUNTED_REQUEST_BYTES)
+                && let Some(memory) = admission.memory()
+            {
+                let _room = memory
+                    .receive(bytes)
+                    .ok_or_else(|| status_of(&KeyspaceError::TooManyRequests))?;
+                Box::pin(read_rest(&mut body, &mut message, bytes)).await?;
+                break;
+            }
         }
     }
     let message = message.finish()?;
@@ -172,6 +189,25 @@ where
         message,
     );
     Ok((request, bytes))
+}
+
+/// Reads the rest of a large message, which has announced so many bytes.
+async fn read_rest(
+    body: &mut (impl Body<Data = Bytes> + Unpin),
+    message: &mut Gathered,
+    bytes: usize,
+) -> Result<(), Status> {
+    message.rest.reserve(PREFIX_BYTES + bytes - message.rest.len());
+    let rest = async {
+        while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await {
+            let frame = frame.map_err(|_| Status::cancelled("the request ended early"))?;
+            if let Ok(data) = frame.into_data() {
+                message.add(data, bytes)?;
+            }
+        }
+        Ok(())
+    };
+    in_time(Ok(Some(ARRIVAL_TIMEOUT)), rest).await
 }
 
 fn undecodable(error: &prost::DecodeError) -> Status {
@@ -445,7 +481,8 @@ mod tests {
         let mut request = Request::new(axum::body::Body::from(&[0_u8; PREFIX_BYTES][..]));
         let common_name = certificate.common_name().unwrap().clone();
         request.extensions_mut().insert(common_name.clone());
-        let (message, _): (tonic::Request<RangeRequest>, _) = read(request, 10).await.unwrap();
+        let (message, _): (tonic::Request<RangeRequest>, _) =
+            read(request, 10, &crate::admission::Strangers).await.unwrap();
         assert_eq!(message.extensions().get::<CommonName>(), Some(&common_name));
     }
 

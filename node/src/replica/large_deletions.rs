@@ -7,6 +7,7 @@ use crate::storage::groups::Store;
 use althing_raft::ids::GroupId;
 use althing_shard::{EntryWork, Item};
 use althing_store::codec::decode_command;
+use althing_store::ops::{Command, ShardCommand};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -20,7 +21,11 @@ pub(super) fn is_large_deletion(store: &Store, item: &Item) -> bool {
     let EntryWork::Command { command, .. } = &item.work else {
         return false;
     };
-    decode_command(command.clone()).is_ok_and(|command| store.is_large_deletion(&command))
+    match decode_command(command.clone()) {
+        // To lock the keys of a large lease takes long too.
+        Ok(Command::Shard(ShardCommand::Prepare { part, .. })) => store.is_large_deletion(&Command::Txn(part)),
+        command => command.is_ok_and(|command| store.is_large_deletion(&command)),
+    }
 }
 
 pub(super) struct LargeDeletions {

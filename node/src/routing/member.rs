@@ -41,7 +41,7 @@ use althing_routing::tenants::memory::MemoryUse;
 use althing_routing::watch::Feeds;
 use althing_shard::map::Work;
 use althing_shard::{Done, Event, Refusal};
-use althing_store::ops::{Range, Txn};
+use althing_store::ops::{KeyRange, Range, Txn};
 use althing_store::{ChangeQuery, CommandResult, HashQuery, Locks, RangeAnswer, SledStore, StoreError};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -49,6 +49,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
 /// From here on it is noted what a command has waited for: less makes no request slow.
 const EXPLAINED_MIN: Duration = Duration::from_millis(20);
@@ -94,6 +95,8 @@ struct Inner {
     volume: Arc<VolumeStatus>,
     memory_limit: Arc<MemoryLimit>,
     command_bytes_max: usize,
+    /// Bytes of large requests that are arriving.
+    arriving: Arc<Semaphore>,
     /// Where long tasks run. Most others begin on a thread that serves sockets, and stay there.
     runtime: Handle,
 }
@@ -130,6 +133,7 @@ impl Member {
             volume,
             memory_limit: Arc::clone(&setup.memory_limit),
             command_bytes_max: largest_command(setup.config.wal_segment_bytes),
+            arriving: Arc::new(Semaphore::new(setup.budgets.requests)),
             runtime: Handle::current(),
         }))
     }
@@ -164,9 +168,19 @@ impl Member {
         group: GroupId,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, KeyspaceError> {
+        self.read_in_turn(group, false, read).await
+    }
+
+    /// As `read`. Reads that may be large take turns with one keyspace too, which leaves threads for single keys.
+    async fn read_in_turn<T: Send + 'static>(
+        &self,
+        group: GroupId,
+        may_be_large: bool,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, KeyspaceError> {
         let _reads = wait_for(WaitPlace::Read);
         let shares = self.0.tenants.shares();
-        if shares.are_one() {
+        if shares.are_one() && !may_be_large {
             return elsewhere(read).await;
         }
         let turn = self.0.read_turns.begin(shares.of(group)).await?;
@@ -388,6 +402,7 @@ impl Replicas for Member {
     ) -> Result<Result<RangeAnswer, StoreError>, KeyspaceError> {
         self.read_within(
             (store.group(), MemoryUse::Range),
+            !matches!(range.keys, KeyRange::Single(_)),
             move |fits| store.range_within(&range, locks, fits),
             |memory, answer| {
                 if let Ok((_, found)) = answer {
@@ -406,6 +421,7 @@ impl Replicas for Member {
     ) -> Result<Result<TxnAnswer, StoreError>, KeyspaceError> {
         self.read_within(
             (store.group(), MemoryUse::Response),
+            true,
             move |fits| store.read_txn_within(&txn, locks, fits),
             |memory, answer| {
                 if let Ok((_, result)) = answer {

@@ -2,7 +2,7 @@
 
 use super::loads::{assert_names_limit, deletion, fill, key, page};
 use crate::support::requests::{changes_of, next, open, put};
-use crate::support::{Node, eventually, lay_out};
+use crate::support::{Node, etcd_command, eventually, lay_out};
 use althing_admin::{KeyspaceRequest, Partitioning};
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::request_op::Request;
@@ -18,8 +18,20 @@ const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 async fn a_quota_is_exceeded_only_by_requests_in_flight_and_lets_kubernetes_compact() {
     const QUOTA: usize = 8 << 20;
     const WRITERS: usize = 8;
-    let node = Node::start_with("a-0", &["--quota-bytes", &QUOTA.to_string()]);
-    node.bootstrap().await;
+    let mut node = Node::prepare("a-0", tempfile::tempdir().unwrap(), &[]);
+    let (client, peer) = (node.client_address(), node.peer_addr());
+    node.run_command(etcd_command("etcd").arg("--data-dir").arg(node.data_dir()).args([
+        format!("--listen-client-urls=http://{client}"),
+        format!("--advertise-client-urls=http://{client}"),
+        format!("--listen-peer-urls=http://{peer}"),
+        format!("--initial-advertise-peer-urls=http://{peer}"),
+        format!("--initial-cluster=default=http://{peer}"),
+        format!("--quota-backend-bytes={QUOTA}"),
+    ]));
+    eventually("it serves", || async {
+        node.get("k").await.map_err(|status| status.to_string())
+    })
+    .await;
     let (mut kv, mut writers) = (node.kv().await, JoinSet::new());
     for _ in 0..WRITERS {
         let mut kv = kv.clone();

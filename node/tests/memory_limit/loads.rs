@@ -15,8 +15,10 @@ use althing_api::pb::etcdserverpb::{
 };
 use bytes::Bytes;
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 const VALUE_BYTES: usize = 10_000;
@@ -54,10 +56,10 @@ pub(super) fn deletion(end: usize, prev_kv: bool) -> DeleteRangeRequest {
     }
 }
 
-/// Puts keys, about 20 KB at a time, until the member has no room. Returns their number.
+/// Puts keys, about 100 KB at a time, until the member has no room. Returns their number.
 pub(super) async fn fill(node: &Node, keys: usize, value_bytes: usize, lease: i64) -> usize {
     let (kv, value) = (node.kv().await, Bytes::from(vec![7; value_bytes]));
-    let at_once = (2 * VALUE_BYTES / value_bytes).clamp(1, 125);
+    let at_once = (10 * VALUE_BYTES / value_bytes).clamp(1, 125);
     for first in (0..keys).step_by(at_once) {
         let put = |number| {
             Request::RequestPut(PutRequest {
@@ -80,8 +82,17 @@ pub(super) async fn fill(node: &Node, keys: usize, value_bytes: usize, lease: i6
     keys
 }
 
+/// As `eventually`. An unoptimised build takes minutes for a start with 800,000 keys.
+async fn within_minutes<F: Future<Output = Result<(), String>>>(what: &str, mut look: impl FnMut() -> F) {
+    let end = Instant::now() + Duration::from_secs(600);
+    while let Err(missing) = look().await {
+        assert!(Instant::now() < end, "{what}: {missing}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 async fn has_no_keys(node: &Node) {
-    eventually("the keys are gone", || async {
+    within_minutes("the keys are gone", || async {
         let found = node.kv().await.range(page(1)).await;
         let count = found.map_err(|status| status.to_string())?.into_inner().count;
         (count == 0).then_some(()).ok_or(format!("{count} are left"))
@@ -169,8 +180,39 @@ async fn long_large_reads_wait_or_hear_of_the_limit() {
     large_reads(Scale::Full).await;
 }
 
-/// Watches all keys with `prev_kv`, on a connection of its own.
-async fn watch(node: &Node, start: i64) -> Streaming<WatchResponse> {
+async fn large_puts(scale: Scale) {
+    let mut cluster = LimitedCluster::start(scale, 1).await;
+    let request = PutRequest {
+        key: "k".into(),
+        value: vec![7; 1 << 20].into(),
+        prev_kv: true,
+        ..PutRequest::default()
+    };
+    let mut puts = JoinSet::new();
+    for _ in 0..1_000 {
+        let (mut kv, request) = (KvClient::new(cluster.nodes[0].channel()), request.clone());
+        puts.spawn(async move { kv.put(request).await.map(drop) });
+    }
+    let puts = puts.join_all().await;
+    let taken = puts.iter().flatten().count();
+    cluster.check(&format!("{taken} large puts")).await;
+    assert!(taken > 0);
+    for refusal in puts.into_iter().filter_map(Result::err) {
+        assert!(
+            refusal.code() == Code::ResourceExhausted || refusal.message().ends_with("timed out"),
+            "{refusal}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, for memory cgroups, and takes minutes"]
+async fn long_large_puts_at_once_are_taken_or_refused() {
+    large_puts(Scale::Full).await;
+}
+
+/// Watches all keys with `prev_kv`, on a connection of its own. The stream ends when both parts are dropped.
+async fn watch(node: &Node, start: i64) -> (Streaming<WatchResponse>, mpsc::Sender<WatchRequest>) {
     let create = WatchCreateRequest {
         prev_kv: true,
         ..changes_of("k", "l", start)
@@ -180,10 +222,11 @@ async fn watch(node: &Node, start: i64) -> Streaming<WatchResponse> {
     };
     let channel = node.endpoint().initial_stream_window_size(WINDOW_BYTES).connect_lazy();
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
-    let requests = tokio_stream::once(request).chain(tokio_stream::pending());
+    let (open, more) = mpsc::channel(1);
+    let requests = tokio_stream::once(request).chain(ReceiverStream::new(more));
     let mut responses = client.watch(requests).await.unwrap().into_inner();
     assert!(next(&mut responses).await.created);
-    responses
+    (responses, open)
 }
 
 async fn stalled_watchers(scale: Scale) {
@@ -198,11 +241,15 @@ async fn stalled_watchers(scale: Scale) {
         let load = async {
             let mut stalled = Vec::new();
             for number in 0..clients {
-                let start = if is_behind { 2 + number % (keys / 2) } else { 0 };
+                let start = if is_behind {
+                    2 + number % scale.of(keys / 2, keys / 10)
+                } else {
+                    0
+                };
                 stalled.push(watch(node, i64::try_from(start).unwrap()).await);
             }
             fill(node, keys / 10, value_bytes, 0).await;
-            let (mut reader, mut events) = (watch(node, 2).await, 0);
+            let (mut reader, mut events) = (watch(node, 2).await.0, 0);
             while events < keys {
                 events += next(&mut reader).await.events.len();
             }
@@ -240,7 +287,7 @@ async fn watched_deletion(scale: Scale) {
     let mut watchers = JoinSet::new();
     let start = first.put("before", "v").await.unwrap();
     for node in cluster.nodes.iter().cycle().take(scale.of(2, 10)) {
-        let mut responses = watch(node, start).await;
+        let mut responses = watch(node, start).await.0;
         watchers.spawn(async move {
             let events = next(&mut responses).await.events;
             assert_eq!(events.len(), fitting, "a revision that fits comes whole");
@@ -259,7 +306,7 @@ async fn watched_deletion(scale: Scale) {
         let revision = deleted.into_inner().header.unwrap().revision;
         let mut ends = watchers.join_all().await;
         for node in &cluster.nodes {
-            ends.push(next(&mut watch(node, revision).await).await);
+            ends.push(next(&mut watch(node, revision).await.0).await);
         }
         for end in ends {
             assert_eq!((end.canceled, end.compact_revision), (true, revision + 1));
@@ -386,7 +433,7 @@ async fn long_a_volume_starts_whose_log_ends_with_the_revocation_of_800_000_keys
         revoke(node).await;
         for _ in 0..2 {
             let mut ended = || cluster.nodes[0].has_ended().then_some(()).ok_or("it runs".to_owned());
-            eventually("the old binary dies", || std::future::ready(ended())).await;
+            within_minutes("the old binary dies", || std::future::ready(ended())).await;
             cluster.restart(old);
         }
     } else {

@@ -11,6 +11,9 @@ use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Memory of a lease while all are listed, sorted and encoded.
+const LISTED_LEASE_BYTES: usize = 48;
+
 /// The watches of one client stream.
 struct Watches {
     session: WatchSession<Member>,
@@ -93,6 +96,11 @@ impl Lease for RoutedKeyspace {
     }
 
     async fn leases(&self) -> Result<(Header, Vec<LeaseId>), KeyspaceError> {
+        let home = self.layer.local.store(self.first());
+        let _memory = self
+            .memory
+            .reserve(home.map_or(0, |home| home.lease_count()) * LISTED_LEASE_BYTES)
+            .await?;
         let (revision, leases) = self.router.leases().await?;
         Ok((self.header_at(revision), leases))
     }

@@ -36,12 +36,13 @@ impl Member {
     pub(super) async fn read_within<T: Send + 'static>(
         &self,
         (group, purpose): (GroupId, MemoryUse),
+        may_be_large: bool,
         read: impl Fn(&dyn Fn(u64) -> bool) -> Result<T, StoreError> + Send + Sync + 'static,
         attach: fn(Reservation, &mut T),
     ) -> Result<Result<T, StoreError>, KeyspaceError> {
         let (account, deadline) = (self.0.tenants.account(group, purpose), self.deadline());
-        let (read, mut memory) = (Arc::new(read), Reservation::default());
-        while self.now() < deadline {
+        let (read, mut memory, mut has_waited) = (Arc::new(read), Reservation::default(), false);
+        loop {
             let (read, budget) = (Arc::clone(&read), Arc::clone(self.budget()));
             let attempt = move || {
                 let (memory, needed) = (RefCell::new(memory), Cell::new(0));
@@ -54,12 +55,15 @@ impl Member {
                 }
                 (found, needed.get())
             };
-            memory = match self.read(group, attempt).await? {
+            memory = match self.read_in_turn(group, may_be_large, attempt).await? {
+                (Err(StoreError::WouldWait), _) if has_waited && self.now() >= deadline => {
+                    return Err(KeyspaceError::Timeout);
+                }
                 (Err(StoreError::WouldWait), needed) => self.budget().reserve(self, account, needed).await?,
                 (found, _) => return Ok(found),
             };
+            has_waited = true;
         }
-        Err(KeyspaceError::Timeout)
     }
 
     /// Calls another member, and counts the keys that it returns. Only the response tells their size. So a read that does not fit is
@@ -120,6 +124,16 @@ impl ResponseMemory for KeyspaceMemory {
                 .reserve(&self.member, account, bytes as u64)
                 .await?,
         ))
+    }
+
+    fn receive(&self, bytes: usize) -> Option<MemoryHold> {
+        let room = Arc::clone(&self.member.0.arriving)
+            .try_acquire_many_owned(u32::try_from(bytes).ok()?)
+            .ok()?;
+        Some(Box::new((
+            room,
+            self.member.budget().charge(MemoryAccount::BACKGROUND, bytes as u64),
+        )))
     }
 
     fn is_overdrawn(&self) -> bool {
