@@ -177,6 +177,18 @@ groups:
           description: "This forecast assumes the growth of the last hours. When it is full, puts are refused with `database space exceeded`; reads, deletions and compactions go on."
           runbook_url: RUNBOOKS/AlthingFullSoon.md
           dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # Large responses of one keyspace begin to wait at half of their budget.
+      - alert: AlthingMemoryAlmostFull
+        expr: |
+          max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="key_index"}) > 0.8
+          or max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="responses"}) > 0.4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} uses {{ $value | humanizePercentage }} of its memory budget for {{ $labels.part }}"
+          description: "When the budget is used up, the member refuses puts (key_index) or large reads (responses)."
+          runbook_url: RUNBOOKS/AlthingMemoryAlmostFull.md
+          dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
       - alert: AlthingWritesRefused
         expr: |
           max by (namespace, althing_cluster, keyspace) (althing_writes_refused) > 0

@@ -371,6 +371,30 @@ tests:
               description: "The member rebuilds its state from its peers. Its disk or memory may be failing."
               runbook_url: RUNBOOKS/AlthingDamageFound.md
               dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
+  - name: a memory budget that stays almost full is reported, a burst of lists is not
+    interval: 1m
+    input_series:
+      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-0",part="key_index"}', values: '0.85x10'}
+      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-0",part="responses"}', values: '0x4 1x2 0x3'}
+      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-1",part="key_index"}', values: '0.7x10'}
+      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-1",part="responses"}', values: '0.45x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: AlthingMemoryAlmostFull, exp_alerts: []}
+      - eval_time: 7m
+        alertname: AlthingMemoryAlmostFull
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, althing_cluster: c, pod: c-0, part: key_index}
+            exp_annotations:
+              summary: "n/c-0 uses 85% of its memory budget for key_index"
+              description: "When the budget is used up, the member refuses puts (key_index) or large reads (responses)."
+              runbook_url: RUNBOOKS/AlthingMemoryAlmostFull.md
+              dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
+          - exp_labels: {severity: warning, namespace: n, althing_cluster: c, pod: c-1, part: responses}
+            exp_annotations:
+              summary: "n/c-1 uses 45% of its memory budget for responses"
+              description: "When the budget is used up, the member refuses puts (key_index) or large reads (responses)."
+              runbook_url: RUNBOOKS/AlthingMemoryAlmostFull.md
+              dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-1
   - name: a keyspace that refuses puts at any member is reported after a minute
     interval: 15s
     input_series:

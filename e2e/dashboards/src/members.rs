@@ -165,6 +165,7 @@ fn process() -> Row {
                 "About the bytes that each part takes, of all chosen members together. `other` is what no part counts: threads, and free memory that the process keeps.",
                 &[("sum by (part) (althing_memory_bytes{MEMBERS})", "{{part}}")],
             )
+            .runbook("AlthingMemoryAlmostFull")
 .sized(6, 8),
             graph(
                 "File descriptors",

@@ -36,6 +36,8 @@ const FLOOD: (usize, u32) = (2_000, 12);
 /// The quota that fills, and the bytes of each beat that fill it in 20 hours of the fast clock.
 const QUOTA_BYTES: usize = 20 << 20;
 const GROWTH_BYTES: usize = QUOTA_BYTES / (20 * 3600 / HASTE as usize / BEAT.as_secs() as usize);
+/// The least memory limit, and the keys that fill 85 % of the key index there.
+const MEMORY: (usize, usize) = (128 << 20, 88_000);
 /// The Secret with a provided certificate.
 const PROVIDED: &str = "provided";
 
@@ -85,6 +87,7 @@ impl<'a> Harm<'a> {
                 cluster.declare(spec, &times)?;
                 cluster.lay_out(json!({"quota": QUOTA_BYTES.to_string()}))?;
             }
+            Fault::ManyKeys => cluster.declare(spec, &[("ALTHING_MEMORY_LIMIT_BYTES", MEMORY.0.to_string())])?,
             Fault::TooManyRequests | Fault::QuotaReached => {
                 declare(spec)?;
                 cluster.lay_out(json!({"quota": "2Mi"}))?;
@@ -173,6 +176,7 @@ impl<'a> Harm<'a> {
                 })?;
                 cluster.change(CLUSTER, &json!({"members": members + 2}))?;
             }
+            Fault::ManyKeys => cluster.put(MEMORY.1, 0)?,
             Fault::Paused => cluster.change(CLUSTER, &json!({"paused": true}))?,
             Fault::LeaderStalls | Fault::SteadyGrowth | Fault::QuotaReached => {}
         }
@@ -203,6 +207,7 @@ impl<'a> Harm<'a> {
             | Fault::VersionSkipped
             | Fault::CertificateEnds
             | Fault::ClaimsForbidden
+            | Fault::ManyKeys
             | Fault::Paused => Ok(()),
         }
     }

@@ -30,6 +30,7 @@ pub(super) enum Fault {
     ValuesLost,
     VolumeFills,
     SteadyGrowth,
+    ManyKeys,
     QuotaReached,
     BackupVolumeFull,
     BackupsDamaged,
@@ -63,7 +64,7 @@ const fn run(alert: &'static str, members: u8, fault: Fault, what: &'static str)
 
 /// At least one run for each alert, in the order of the rules.
 #[rustfmt::skip]
-pub const RUNS: [Run; 23] = [
+pub const RUNS: [Run; 24] = [
     run("AlthingMemberDown", 5, Fault::MembersDown(1), "one of five members is killed"),
     run("AlthingNoLeader", 3, Fault::MembersDown(2), "two of three members are killed"),
     run("AlthingNoLeader", 3, Fault::PodsLost, "all pods are deleted, and new ones find no node"),
@@ -79,6 +80,7 @@ pub const RUNS: [Run; 23] = [
     run("AlthingDamageFound", 1, Fault::ValuesLost, "the value log of the only member is emptied"),
     run("AlthingVolumeAlmostFull", 1, Fault::VolumeFills, "a file leaves a tenth of the volume"),
     run("AlthingFullSoon", 1, Fault::SteadyGrowth, "keys fill the quota in 20 hours of a fast clock"),
+    run("AlthingMemoryAlmostFull", 1, Fault::ManyKeys, "keys fill 85 % of the key index"),
     run("AlthingWritesRefused", 1, Fault::QuotaReached, "keys fill the quota"),
     run("AlthingBackupFailing", 1, Fault::BackupVolumeFull, "the volume for backups is full"),
     run("AlthingRestoreTestFailing", 1, Fault::BackupsDamaged, "a byte of the backup is changed"),
