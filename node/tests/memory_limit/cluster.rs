@@ -1,6 +1,6 @@
 //! Members with a memory limit: by a setting, or in a cgroup each.
 
-use crate::support::{Node, balanced, eventually, leader_of};
+use crate::support::{Node, balanced, binary, eventually, leader_of};
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -62,11 +62,6 @@ impl Scale {
     pub(super) fn of<T>(self, quick: T, full: T) -> T {
         if self == Self::Quick { quick } else { full }
     }
-}
-
-/// `ALTHING_TEST_NODE` names another binary to test, such as a release build.
-pub(super) fn binary() -> OsString {
-    std::env::var_os("ALTHING_TEST_NODE").unwrap_or_else(|| env!("CARGO_BIN_EXE_althing-node").into())
 }
 
 pub(super) struct LimitedCluster {

@@ -1,8 +1,8 @@
 //! Loads that ask for far more memory than a member has.
 
-use super::cluster::{LimitedCluster, Scale, binary};
+use super::cluster::{LimitedCluster, Scale};
 use crate::support::requests::{changes_of, next, open};
-use crate::support::{Node, balanced, cut, eventually};
+use crate::support::{Node, balanced, binary, cut, eventually};
 use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
