@@ -121,6 +121,13 @@ mod tests {
     }
 
     #[test]
+    fn a_segment_that_begins_with_record_zero_is_refused() {
+        let mut input = seed(9);
+        input[WATERMARK_BYTES + SEGMENT_BYTES_MIN as usize..][24..32].fill(0);
+        assert!(!log(&input));
+    }
+
+    #[test]
     fn a_mutated_log_is_refused_or_opens_twice_alike() {
         seeded::run("wal", &[seed(1), seed(9)], log);
     }

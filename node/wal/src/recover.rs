@@ -284,7 +284,7 @@ impl Segment<'_> {
         if header.number != self.number {
             return Err(self.corrupt(0, format!("the header says segment {:016x}", header.number)));
         }
-        if header.first_seq > COUNTERS_MAX {
+        if !(1..=COUNTERS_MAX).contains(&header.first_seq) {
             return Err(self.corrupt(0, format!("record {} is beyond every log", header.first_seq)));
         }
         Ok(header)
