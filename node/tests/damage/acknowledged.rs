@@ -59,7 +59,11 @@ async fn compare_keys(channel: &Channel, prefix: &str, revision: i64, keys: &Key
         revision,
         ..RangeRequest::default()
     };
-    let found = KvClient::new(channel.clone()).range(request).await?.into_inner();
+    let found = KvClient::new(channel.clone())
+        .max_decoding_message_size(usize::MAX)
+        .range(request)
+        .await?
+        .into_inner();
     require(found.kvs.iter().eq(expected), "keys")
 }
 
@@ -86,7 +90,8 @@ impl AcknowledgedData {
         let mut client = LeaseClient::new(channel.clone());
         let listed = client.lease_leases(LeaseLeasesRequest {}).await?.into_inner().leases;
         require(self.leases == listed.iter().map(|lease| lease.id).collect(), "leases")?;
-        for &id in &self.leases {
+        let with_keys: BTreeSet<_> = self.keys.values().map(|kv| kv.lease).collect();
+        for &id in self.leases.intersection(&with_keys) {
             let mut keys = client
                 .lease_time_to_live(LeaseTimeToLiveRequest { id, keys: true })
                 .await?

@@ -51,14 +51,7 @@ fn member() -> Node {
     } else {
         tempfile::tempdir()
     };
-    let flags = [
-        "--wal-segment-bytes",
-        "4194304",
-        "--volume-reserve-bytes",
-        "16777216",
-        "--memory-limit-bytes",
-        "201326592",
-    ];
+    let flags = ["--wal-segment-bytes", "4194304", "--volume-reserve-bytes", "16777216"];
     let mut node = Node::prepare("orders-0", dir.unwrap(), &flags);
     if let Some(program) = std::env::var_os("ALTHING_DAMAGE_NODE") {
         node.program = program.into();

@@ -19,6 +19,10 @@ use std::time::Duration;
 const ROUNDS: usize = 16;
 /// A member writes its state after 50 ms, and only small batches stay in sled's file.
 const ROUND_PAUSE: Duration = Duration::from_millis(60);
+/// Such a value gets a row of its own in sled.
+const UNPACKED_BYTES: usize = 2_100;
+/// Their ids are random, so their rows change leaves all over the tree.
+const LEASES_PER_ROUND: usize = 8;
 const KEYS_PER_SHARD: u64 = 1_000;
 
 pub(super) struct RecordedVolume {
@@ -37,6 +41,9 @@ struct VolumeWriter {
 
 /// The volume of a killed member, and the same after more writes and a clean stop.
 pub(super) async fn record(mut node: Node, truncate_wal: bool) -> Vec<RecordedVolume> {
+    // It decides how long a log may grow.
+    let memory = if truncate_wal { 192_u64 << 20 } else { 2 << 30 };
+    node.require(&["--memory-limit-bytes", &memory.to_string()]);
     node.run();
     node.bootstrap().await;
     let mut writer = VolumeWriter {
@@ -93,16 +100,29 @@ impl VolumeWriter {
                 let across_shards = PREFIXES.map(|prefix| (format!("{prefix}/large{lease}"), 30_000));
                 self.put(across_shards.into(), 0).await;
             }
-            for prefix in PREFIXES {
-                if !is_sharded || prefix == PREFIXES[0] {
-                    tokio::time::sleep(ROUND_PAUSE).await;
-                }
+            let one = &PREFIXES[round % PREFIXES.len()..][..1];
+            if !is_sharded {
+                // A batch with many rows of sled's. If its end is lost, no later batch writes its leaves again.
+                let key = |number| {
+                    (
+                        format!("{}/{}/{number}", one[0], self.acknowledged.revision),
+                        UNPACKED_BYTES,
+                    )
+                };
+                self.put((0..128).map(key).collect(), 0).await;
+                tokio::time::sleep(ROUND_PAUSE).await;
+            }
+            for prefix in if is_sharded { &PREFIXES } else { one } {
                 let first = self.random.below(KEYS_PER_SHARD);
                 let keys = (first..).map(|number| format!("{prefix}/{number}"));
                 let lease = if round % 3 == 0 { lease } else { 0 };
                 self.put(keys.zip([0, 20, 300, 2_500, 3_000, 4_000, 4_000]).collect(), lease)
                     .await;
             }
+            for _ in 0..LEASES_PER_ROUND {
+                self.grant().await;
+            }
+            tokio::time::sleep(ROUND_PAUSE).await;
             let keys = &self.acknowledged.keys;
             let key = keys.keys().nth(self.random.index(keys.len())).unwrap().clone();
             self.delete(str::from_utf8(&key).unwrap()).await;
@@ -149,16 +169,24 @@ impl VolumeWriter {
         self.acknowledged.keys.remove(key.as_bytes());
     }
 
-    async fn add_lease_and_user(&mut self) -> i64 {
+    async fn grant(&mut self) -> i64 {
         let channel = self.node.channel();
-        let request = LeaseGrantRequest { id: 0, ttl: 1_000_000 };
-        let id = LeaseClient::new(channel.clone())
+        let request = LeaseGrantRequest {
+            id: (self.random.next() >> 1) as i64,
+            ttl: 1_000_000,
+        };
+        let id = LeaseClient::new(channel)
             .lease_grant(request)
             .await
             .unwrap()
             .into_inner()
             .id;
         self.acknowledged.leases.insert(id);
+        id
+    }
+
+    async fn add_lease_and_user(&mut self) -> i64 {
+        let (id, channel) = (self.grant().await, self.node.channel());
         let name = format!("user{id}");
         let request = AuthUserAddRequest {
             name: name.clone(),
