@@ -2,7 +2,7 @@
 //!
 //! | variable | |
 //! |---|---|
-//! | `ALTHING_DAMAGE_NODE` | another `althing-node`, which writes the volumes too |
+//! | `ALTHING_TEST_NODE` | another `althing-node`, which writes the volumes too |
 //! | `ALTHING_DAMAGE_CASES` | number of volumes in the long search |
 //! | `PROPTEST_RNG_SEED` | chooses the damage |
 //!
@@ -52,11 +52,7 @@ fn member() -> Node {
         tempfile::tempdir()
     };
     let flags = ["--wal-segment-bytes", "4194304", "--volume-reserve-bytes", "16777216"];
-    let mut node = Node::prepare("orders-0", dir.unwrap(), &flags);
-    if let Some(program) = std::env::var_os("ALTHING_DAMAGE_NODE") {
-        node.program = program.into();
-    }
-    node
+    Node::prepare("orders-0", dir.unwrap(), &flags)
 }
 
 async fn is_ready_or_corrupt(node: &Node) -> bool {

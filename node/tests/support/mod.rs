@@ -63,8 +63,6 @@ pub(crate) async fn eventually<T, F: Future<Output = Result<T, String>>>(what: &
 pub(crate) struct Node {
     pub(crate) name: String,
     host: String,
-    /// The binary of the next runs.
-    pub(crate) program: PathBuf,
     dir: tempfile::TempDir,
     extra: Vec<String>,
     env: Vec<(String, PathBuf)>,
@@ -97,7 +95,6 @@ impl Node {
         Self {
             name: name.to_owned(),
             host: loopback(),
-            program: binary().into(),
             dir,
             extra: extra.iter().map(|arg| (*arg).to_owned()).collect(),
             env: Vec::new(),
@@ -183,7 +180,7 @@ impl Node {
     }
 
     pub(crate) fn command(&self) -> Command {
-        let program = &self.program;
+        let program = binary();
         let mut command = match self.ulimit {
             None => Command::new(program),
             Some(arguments) => {
