@@ -1,2 +1,4 @@
 #![no_main]
-libfuzzer_sys::fuzz_target!(|input: &[u8]| _ = althing_backup::fuzz::backup(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    _ = althing_backup::fuzz::backup(input);
+});
