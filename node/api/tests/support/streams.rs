@@ -88,6 +88,7 @@ impl LocalWatches {
                     return Some(WatchUpdate::Ended { id, end, revision });
                 }
                 Err(ChangesEnd::WrongShard) => unreachable!("there is one shard"),
+                Err(ChangesEnd::TooLarge(_)) => unreachable!("it has no limit"),
             }
         }
         let synced = self.watches.iter().all(|watch| watch.after == Some(current));
