@@ -38,8 +38,6 @@ const SECTION_KEYS: &[(&str, &str, &str)] = &[
 ];
 /// Keys of etcd's section for clients that have no flag. They may only be unset.
 const WITHOUT_FLAG: [&str; 2] = ["allowed-cn", "skip-client-san-verification"];
-/// etcd's file has no key for these, so they count at the top level too.
-const REVOCATION_LISTS: [&str; 2] = ["client-crl-file", "peer-crl-file"];
 
 /// A flag's name and value, or what is wrong with a key.
 type FileSetting = Result<(String, String), String>;
@@ -58,7 +56,7 @@ pub(super) fn flags(mut top_level: Map<String, Value>) -> Vec<FileSetting> {
     }
     for (name, value) in top_level {
         let flag = find(&name).map(|flag| flag.name);
-        let Some(&(section, key, flag)) = SECTION_KEYS.iter().find(|(_, _, other)| Some(*other) == flag) else {
+        let Some(&(section, _, flag)) = SECTION_KEYS.iter().find(|(_, _, other)| Some(*other) == flag) else {
             settings.push(typed(&name, value));
             continue;
         };
@@ -69,14 +67,8 @@ pub(super) fn flags(mut top_level: Map<String, Value>) -> Vec<FileSetting> {
         if section_has_it || is_unset(&value) || section == SOCKETS {
             continue;
         }
-        settings.push(if REVOCATION_LISTS.contains(&flag) {
-            typed(flag, value)
-        } else {
-            // Earlier releases obeyed it, so to ignore it as etcd does could open a port in an upgrade.
-            Err(format!(
-                "{name} has no effect at the top level: set it as {key} in {section}, or remove it"
-            ))
-        });
+        // Earlier releases obeyed it, so to ignore it as etcd does could open a port in an upgrade.
+        settings.push(typed(flag, value));
     }
     settings
 }
@@ -102,7 +94,7 @@ fn is_text(flag: &Flag) -> bool {
 fn typed(name: &str, value: Value) -> FileSetting {
     let wrong_type = || format!("{name} must be a word, a number or a list of words");
     let text = match value {
-        Value::Bool(_) | Value::Number(_) if find(name).is_some_and(is_text) => {
+        Value::Bool(_) | Value::Number(_) if !value.is_u64() && find(name).is_some_and(is_text) => {
             return Err(format!(
                 "{name} must be a string, and YAML reads it as {value}: quote it"
             ));
@@ -148,10 +140,6 @@ mod tests {
     fn a_key_in_the_wrong_place_or_of_the_wrong_type_is_refused_by_name() {
         for (file, problem) in [
             (
-                "trusted-ca-file: ca.crt",
-                "set it as trusted-ca-file in client-transport-security",
-            ),
-            (
                 "client-transport-security: {peer-trusted-ca-file: ''}",
                 "peer-trusted-ca-file is not supported in",
             ),
@@ -166,6 +154,9 @@ mod tests {
             let problems = from_file(file).unwrap_err();
             assert!(problems[0].contains(problem), "{problems:?}");
         }
+        assert_eq!(from_file("name: 1").unwrap().get("name"), Some("1"));
+        let outer = from_file("trusted-ca-file: ca.crt\nclient-transport-security: {trusted-ca-file: ''}");
+        assert_eq!(outer.unwrap().get("trusted-ca-file"), Some("ca.crt"));
         assert_eq!(from_file("name: '01'").unwrap().get("name"), Some("01"));
     }
 }
