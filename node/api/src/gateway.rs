@@ -13,6 +13,7 @@ mod messages;
 mod methods;
 
 use crate::admission::{Entered, Metered, enter_method};
+use crate::arrival::ArrivalRoom;
 use crate::errors::deadline_passed;
 use crate::keyspace::Admission;
 use crate::observe::Observed;
@@ -100,7 +101,7 @@ pub(crate) async fn answer(
         }
         request.extensions_mut().insert(Entered);
     }
-    let answered = translate(grpc, method, request, bytes_max).await;
+    let answered = translate(grpc, method, request, bytes_max, ArrivalRoom::new(admission)).await;
     answered.unwrap_or_else(|status| refusal(&status, streams))
 }
 
@@ -109,6 +110,7 @@ async fn translate(
     method: &Method,
     request: Request<Metered<RequestBody>>,
     bytes_max: usize,
+    room: ArrivalRoom,
 ) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     // grpc-gateway calls a malformed deadline an invalid request, and gRPC an internal error.
@@ -117,6 +119,7 @@ async fn translate(
         body: axum::body::Body::new(body).into_data_stream().fuse(),
         documents: Documents::new(bytes_max.saturating_mul(JSON_FACTOR)),
         kind: method.descriptor.input(),
+        room,
     };
     let requests = if method.descriptor.is_client_streaming() {
         requests.all()
@@ -198,6 +201,7 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
 struct Requests {
     body: Fuse<BodyDataStream>,
     documents: Documents,
+    room: ArrivalRoom,
     kind: MessageDescriptor,
 }
 
@@ -207,7 +211,7 @@ impl Requests {
             if let Some(document) = self.documents.next()? {
                 return json::read(self.kind.clone(), &document).map(Some);
             }
-            match self.body.next().await {
+            match self.room.wait(self.documents.held_bytes(), self.body.next()).await? {
                 Some(Ok(data)) => self.documents.add(&data),
                 // The connection broke, so no client hears this.
                 Some(Err(_)) => return Err(Status::cancelled("the request ended early")),
@@ -228,7 +232,8 @@ impl Requests {
     /// The first request; as in etcd, no body is an empty one. What follows it has no effect.
     async fn only(&mut self) -> Result<DynamicMessage, Status> {
         let request = self.next().await;
-        pass_over(&mut self.body).await;
+        self.documents = Documents::new(0);
+        self.room.wait(0, pass_over(&mut self.body)).await?;
         Ok(request?.unwrap_or_else(|| DynamicMessage::new(self.kind.clone())))
     }
 }

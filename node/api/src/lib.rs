@@ -11,6 +11,7 @@
 
 mod access;
 mod admission;
+mod arrival;
 mod authority;
 mod client_certificate;
 mod clients;

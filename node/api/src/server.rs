@@ -2,6 +2,7 @@
 
 use crate::access::Gate;
 use crate::admission::{Entered, Metered, Strangers, enter};
+use crate::arrival::{self, ArrivalRoom};
 use crate::authority::AnyAuthority;
 use crate::client_certificate::CommonName;
 use crate::clients::Clients;
@@ -418,6 +419,8 @@ impl ClientServer {
             } else {
                 unary::compress_in_kind(request.headers_mut());
                 let mut rest = server.0.rest.clone();
+                let room = ArrivalRoom::new(&*admission);
+                let request = request.map(|body| arrival::bounded(axum::body::Body::new(body), room));
                 let mut response = rest.call(request.map(Body::new)).await?;
                 unary::plain_text(response.headers_mut());
                 response

@@ -21,15 +21,15 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 /// Length of a message's prefix: a compression flag and the message's length.
-const PREFIX_BYTES: usize = 5;
+pub(crate) const PREFIX_BYTES: usize = 5;
 /// Messages above this size are encoded on another thread, because encoding takes longer than the switch.
 const LARGE_BYTES: usize = 256 << 10;
 /// Ranges above this size are encoded while they are sent, so that they are in memory only once.
 const PIECEWISE_BYTES: usize = 8 << 20;
 /// Requests above this size need room while they arrive.
-const COUNTED_REQUEST_BYTES: usize = 64 << 10;
+pub(crate) const COUNTED_REQUEST_BYTES: usize = 64 << 10;
 /// How long such a request may keep that room.
-const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of the field `RangeResponse.kvs`.
 const KVS_FIELD: u32 = 2;
 /// Header with the time that the client waits. Every request needs this and the next two: a plain text would be read anew

@@ -211,6 +211,39 @@ async fn long_large_puts_at_once_are_taken_or_refused() {
     large_puts(Scale::Full).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn json_requests_that_arrive_slowly_share_a_bound() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let mut cluster = LimitedCluster::start(Scale::Quick, 1).await;
+    let node = &cluster.nodes[0];
+    let body = format!(r#"{{"key": "aw=="{}}}"#, " ".repeat(1 << 20));
+    let request = crate::support::http1::http_request("POST", "/v3/kv/range", &body);
+    let (most, last) = request.as_bytes().split_at(request.len() - 1);
+    let mut sockets = Vec::new();
+    for _ in 0..48 {
+        let mut socket = tokio::net::TcpStream::connect(node.client_address()).await.unwrap();
+        socket.write_all(most).await.unwrap();
+        sockets.push(socket);
+    }
+    // No request is complete, so this is a refusal.
+    futures::future::select_all(sockets.iter().map(|socket| Box::pin(socket.readable())))
+        .await
+        .0
+        .unwrap();
+    node.fill("small", "v").await;
+    let mut codes = std::collections::BTreeSet::new();
+    for mut socket in sockets {
+        let mut status = [0; 12];
+        // A refused one may be closed already.
+        let _ = socket.write_all(last).await;
+        if socket.read_exact(&mut status).await.is_ok() {
+            codes.insert(String::from_utf8_lossy(&status[9..]).into_owned());
+        }
+    }
+    assert_eq!(Vec::from_iter(codes), ["200", "429"]);
+    cluster.check("slow JSON").await;
+}
+
 /// Watches all keys with `prev_kv`, on a connection of its own. The stream ends when both parts are dropped.
 async fn watch(node: &Node, start: i64) -> (Streaming<WatchResponse>, mpsc::Sender<WatchRequest>) {
     let create = WatchCreateRequest {

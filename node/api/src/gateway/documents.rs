@@ -38,6 +38,10 @@ impl Documents {
         }
     }
 
+    pub(super) fn held_bytes(&self) -> usize {
+        self.held.len()
+    }
+
     pub(super) fn add(&mut self, bytes: &[u8]) {
         self.held.extend_from_slice(bytes);
     }
