@@ -1,9 +1,11 @@
 //! Regular maintenance under load: a new operator, a new version and the old one again, drained nodes, a full volume, and
 //! a deletion by mistake.
 
+use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use althing_harness::command::run;
+use althing_harness::command::{run, wait_until};
 use althing_harness::testbed::layout::Node;
 use serde_json::json;
 
@@ -141,6 +143,51 @@ fn after_all_volumes_were_deleted_one_more_member_saves_the_data_and_the_namespa
     let begun = Instant::now();
     kubectl(&testbed, &["delete", "namespace", &cluster.namespace, "--timeout=120s"]);
     println!("namespace deleted: {:.1} s", begun.elapsed().as_secs_f64());
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn a_damaged_member_heals_in_its_pod_and_damage_to_all_is_an_event() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "damaged", 3);
+    let value = "v".repeat(20_000);
+    cluster.etcdctl(&["put", "large", &value]);
+    // After a split, no log can rebuild the shard.
+    let cluster = cluster.split(2);
+    let states = cluster.three().map(|pod| {
+        let volume = testbed.volume_of(&cluster.namespace, &format!("data-{pod}"));
+        volume.unwrap().join("state")
+    });
+    let damage = |states: &[PathBuf]| {
+        for state in states {
+            fs::write(state.join("sled/values"), "").unwrap();
+        }
+        // Every replica reads the value to apply this. The request itself may meet a damaged one.
+        let _ = run(cluster.client().args(["put", "large", "--ignore-value"]));
+    };
+    let (pods, id) = (pod_uids(&cluster), cluster.member_id("damaged-0"));
+    damage(&states[..1]);
+    wait_until("the member is rebuilt", CHANGE_LIMIT, || {
+        let log = cluster.kubectl(&["logs", "damaged-0"]);
+        log.contains("the state is rebuilt").then_some(()).ok_or(log)
+    })
+    .unwrap();
+    cluster.wait_ready(3, CHANGE_LIMIT);
+    assert_eq!((pod_uids(&cluster), cluster.member_id("damaged-0")), (pods, id));
+    assert!(cluster.etcdctl(&["get", "large"]).contains(&value));
+
+    damage(&states);
+    wait_until("the operator reports it", CHANGE_LIMIT, || {
+        let events = cluster.events();
+        let is_told = events.iter().any(|(reason, _)| reason == "DataCorrupt");
+        let status = cluster.status().to_string();
+        (is_told && status.contains("can send shard"))
+            .then_some(())
+            .ok_or(format!("{events:?} {status}"))
+    })
+    .unwrap();
+    cluster.delete();
 }
 
 /// The images of the members' pods.

@@ -477,6 +477,14 @@ fn progressing(desired: &Desired, observed: &Observed, plan: &Plan) -> Condition
 fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberRow]) -> ConditionState {
     use ConditionStatus::{False, True};
     let kind = ConditionKind::Degraded;
+    // Before a lost quorum, whose cause it may be.
+    if let Some(wait) = plan
+        .blocked
+        .iter()
+        .find(|wait| wait.reason == crate::planner::DATA_CORRUPT)
+    {
+        return state(kind, True, wait.reason, wait.message.clone());
+    }
     let lost = quorum_lost(observed);
     if let (Some(lost), Some(_)) = (&lost, &observed.consensus) {
         return state(kind, True, QUORUM_LOST, lost.clone());

@@ -69,13 +69,16 @@ fn tell_held(draft: &mut Draft<'_>) {
     }
 }
 
+/// The reason of a block: a member has the alarm CORRUPT.
+pub(crate) const DATA_CORRUPT: &str = "DataCorrupt";
+
 /// Such a member rebuilds itself if a peer has the data, and its disk needs a person either way.
 fn corrupt_members(draft: &mut Draft<'_>) {
     for (ordinal, slot) in &draft.observed.slots {
         let reason = slot.report.as_ref().map(|report| &report.not_ready_reason);
         if let Some(why) = reason.and_then(|reason| reason.strip_prefix(althing_admin::CORRUPT_PREFIX)) {
             let name = draft.name(*ordinal);
-            draft.block(&name, "DataCorrupt", format!("{name} reports corrupt data: {why}"));
+            draft.block(&name, DATA_CORRUPT, format!("{name} reports corrupt data: {why}"));
         }
     }
 }
