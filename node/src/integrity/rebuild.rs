@@ -4,6 +4,7 @@ use super::IntegrityService;
 use super::calls::{ReplicaCall, ReplicaResponse};
 use crate::storage::damage_record::DamageRecord;
 use crate::storage::damage_status::StateCondition;
+use crate::storage::inspect::tree_bytes;
 use crate::storage::states::STATE_DIR;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_store::SledStore;
@@ -15,6 +16,9 @@ const ASK_INTERVAL: Duration = Duration::from_millis(250);
 const SEARCH_ELECTION_TIMEOUTS: u32 = 5;
 /// Election timeouts after which a member gives up whose leader is of a release that cannot help.
 const OTHER_RELEASE_ELECTION_TIMEOUTS: u32 = 15;
+
+/// Damaged files stay if so many times the size of the state is free: for the new state, and for its growth.
+const ROOM_FACTOR: u64 = 4;
 
 /// What the search for one group's state has found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -100,13 +104,11 @@ impl IntegrityService {
     /// The damaged files stay for inspection, unless peers have the data and the volume needs the room.
     fn make_room(&self) {
         tokio::task::block_in_place(|| {
-            let is_crowded = self
-                .member
-                .volume
-                .disk_space
-                .measure()
-                .is_ok_and(|volume| volume.free < volume.size / 2);
-            if is_crowded && let Err(error) = SledStore::remove_quarantined(&self.config.data_dir.join(STATE_DIR)) {
+            let dir = self.config.data_dir.join(STATE_DIR);
+            let needed = tree_bytes(&dir) * ROOM_FACTOR + self.config.volume_reserve_bytes;
+            if self.member.volume.disk_space.free() < needed
+                && let Err(error) = SledStore::remove_quarantined(&dir)
+            {
                 tracing::warn!(%error, "the damaged files cannot be deleted");
             }
         });

@@ -378,7 +378,7 @@ fn live_dir(dir: &Path) -> Option<PathBuf> {
     SledStore::current_dir(dir).ok().flatten()
 }
 
-fn tree_bytes(dir: &Path) -> u64 {
+pub(crate) fn tree_bytes(dir: &Path) -> u64 {
     let items = fs::read_dir(dir).into_iter().flatten().flatten();
     let sizes = items.map(|item| match item.metadata() {
         Ok(data) if data.is_dir() => tree_bytes(&item.path()),
