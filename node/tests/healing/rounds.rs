@@ -51,9 +51,10 @@ async fn heal(rounds: u64) {
             let lost = third.status().await.member_id;
             third.kill();
             third.wipe();
-            third.run();
             damage(victim, round).await;
             healthy.remove(&lost).await;
+            // Not before: at the address of a lost leader, its empty list of members would pass for the removal.
+            third.run();
             healthy.add(third).await;
             wait_for_all_votes(third).await;
         } else {
