@@ -6,6 +6,9 @@
 use crate::config::memory::Budgets;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+/// Memory of a client connection whose buffers have been full, with its streams.
+const BUSY_CONNECTION_BYTES: u64 = 96 << 10;
+
 /// Share of their budget that the indexes must free before refused writes are taken again, as a divisor. Without it, a full
 /// member would take and refuse writes in turns.
 const AGAIN_SHARE: u64 = 16;
@@ -17,6 +20,7 @@ pub(crate) struct MemoryLimit {
     budgets: Budgets,
     /// Bytes of all key indexes.
     indexes: AtomicU64,
+    connections: AtomicU64,
     is_reached: AtomicBool,
 }
 
@@ -26,6 +30,7 @@ impl MemoryLimit {
     pub(crate) fn new(budgets: Budgets) -> Self {
         Self {
             budgets,
+            connections: AtomicU64::new(0),
             indexes: AtomicU64::new(0),
             is_reached: AtomicBool::new(false),
         }
@@ -75,7 +80,14 @@ impl MemoryLimit {
     /// Bytes that the key indexes leave for responses.
     #[must_use]
     pub(crate) fn response_bytes_max(&self) -> u64 {
-        self.budgets.responses(self.indexes.load(Ordering::Relaxed))
+        let connections = self.connections.load(Ordering::Relaxed) * BUSY_CONNECTION_BYTES;
+        self.budgets
+            .responses(self.indexes.load(Ordering::Relaxed) + connections)
+    }
+
+    /// Notes the number of client connections. Returns whether it has changed.
+    pub(crate) fn set_connections(&self, count: u64) -> bool {
+        self.connections.swap(count, Ordering::Relaxed) != count
     }
 
     /// What the member may take in all.

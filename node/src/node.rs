@@ -369,6 +369,7 @@ impl Node {
         // Everything that goes on by itself. The order does not matter here: none of these waits for another.
         let mut tasks = Tasks::default();
         tasks.spawn(tls.follow());
+        tasks.spawn(Arc::clone(&member).count_connections(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
         let initial_peers = setup.config.initial_peers.clone();
         tasks.spawn(listener::run(

@@ -28,6 +28,7 @@ mod one_look;
 mod origins;
 mod overlap;
 pub mod parse;
+mod read_turns;
 pub mod render;
 mod request_body;
 mod root_user;

@@ -17,6 +17,7 @@ use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{auth_server, cluster_server, kv_server, lease_server, maintenance_server};
 use crate::pb::v3electionpb::election_server::ElectionServer;
 use crate::pb::v3lockpb::lock_server::LockServer;
+use crate::read_turns::YieldingSocket;
 use crate::request_body::RequestBody;
 use crate::services::{
     AuthService, Closing, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
@@ -323,7 +324,10 @@ where
         };
         http.http2()
             .max_concurrent_streams(port_service.max_concurrent_streams());
-        let socket = WriteCoalescer::new(TokioIo::new(AnyAuthority::new(socket)), pongs.clone());
+        let socket = WriteCoalescer::new(
+            TokioIo::new(AnyAuthority::new(YieldingSocket::new(socket))),
+            pongs.clone(),
+        );
         let connection = http.serve_connection(socket, service).into_owned();
         let mut ending = ending.clone();
         let task = tokio::spawn(async move {
@@ -503,7 +507,7 @@ async fn read_check<In: prost::Message + Default>(
     admission: &dyn Admission,
     is_check: fn(&In) -> bool,
 ) -> Option<(tonic::Request<In>, usize)> {
-    let (request, bytes) = unary::read(request, CHECK_BYTES_MAX, admission).await.ok()?;
+    let (request, bytes) = unary::read(request, CHECK_BYTES_MAX, admission, &mut None).await.ok()?;
     let enters = is_check(request.get_ref()) && admission.admit_health().is_ok();
     enters.then_some((request, bytes))
 }
@@ -524,8 +528,9 @@ where
     let timeout = unary::timeout(request.headers());
     let work = pin!(async {
         let admission = &*services.admission;
+        let mut room = None;
         let (request, bytes) = match (enter(admission).await, is_check) {
-            (Ok(()), _) => unary::read(request, services.decoding_bytes_max, admission).await?,
+            (Ok(()), _) => unary::read(request, services.decoding_bytes_max, admission, &mut room).await?,
             (Err(refused), Some(is_check)) => {
                 // Boxed, because it is rare: otherwise the futures of all requests would have room for it.
                 let checked = Box::pin(read_check(request, admission, is_check)).await;

@@ -6,7 +6,7 @@
 
 use crate::admission::PIECE_BYTES;
 use crate::errors::{RequestError, deadline_passed, message_too_large, status_of};
-use crate::keyspace::{Admission, KeyspaceError};
+use crate::keyspace::{Admission, KeyspaceError, MemoryHold};
 use crate::pb::etcdserverpb::RangeResponse;
 use crate::pb::mvccpb::KeyValue;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -151,11 +151,12 @@ fn hex(digit: u8) -> Option<u8> {
     u8::try_from(value).ok()
 }
 
-/// Reads the message of a request. Says its bytes too.
+/// Reads the message of a request. Says its bytes too. A large one takes `room`, which the caller keeps while it has the message.
 pub(crate) async fn read<B, M>(
     request: Request<B>,
     bytes_max: usize,
     admission: &dyn Admission,
+    room: &mut Option<MemoryHold>,
 ) -> Result<(tonic::Request<M>, usize), Status>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -171,9 +172,10 @@ where
             if let Some(bytes) = message.announced().filter(|bytes| *bytes > COUNTED_REQUEST_BYTES)
                 && let Some(memory) = admission.memory()
             {
-                let _room = memory
+                let taken = memory
                     .receive(bytes)
                     .ok_or_else(|| status_of(&KeyspaceError::TooManyRequests))?;
+                *room = Some(taken);
                 Box::pin(read_rest(&mut body, &mut message, bytes)).await?;
                 break;
             }
@@ -482,7 +484,9 @@ mod tests {
         let common_name = certificate.common_name().unwrap().clone();
         request.extensions_mut().insert(common_name.clone());
         let (message, _): (tonic::Request<RangeRequest>, _) =
-            read(request, 10, &crate::admission::Strangers).await.unwrap();
+            read(request, 10, &crate::admission::Strangers, &mut None)
+                .await
+                .unwrap();
         assert_eq!(message.extensions().get::<CommonName>(), Some(&common_name));
     }
 

@@ -17,10 +17,13 @@ use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;
 use althing_routing::group_status::GroupStatus;
+use althing_routing::tenants::Tenants;
 use althing_shard::lessor::shortest_ttl;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+
+const CONNECTION_COUNT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What etcd's maintenance and cluster services and the admin API show of this member, and do with it.
 pub(crate) struct LocalMember {
@@ -56,6 +59,16 @@ pub(crate) struct LocalMember {
 }
 
 impl LocalMember {
+    /// Takes what client connections need out of the budget for responses, until the task is aborted.
+    pub(crate) async fn count_connections(self: Arc<Self>, tenants: Arc<Tenants>) {
+        loop {
+            if self.memory_limit.set_connections(self.client_slots.taken() as u64) {
+                tenants.memory().set_limit(self.memory_limit.response_bytes_max());
+            }
+            tokio::time::sleep(CONNECTION_COUNT_INTERVAL).await;
+        }
+    }
+
     /// The member that has these replicas.
     #[must_use]
     pub(crate) fn new(

@@ -19,12 +19,16 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 const VALUE_BYTES: usize = 10_000;
 const LEASE: i64 = 7;
 /// The flow-control window of gRPC for Go.
 const WINDOW_BYTES: u32 = 64 << 10;
+
+/// A member with 512 MiB accepts 2,048, and further clients wait.
+const CONNECTIONS_MAX: usize = 2_000;
 
 /// 51 bytes.
 pub(super) fn key(number: usize) -> String {
@@ -246,6 +250,14 @@ async fn json_requests_that_arrive_slowly_share_a_bound() {
 
 /// Watches all keys with `prev_kv`, on a connection of its own. The stream ends when both parts are dropped.
 async fn watch(node: &Node, start: i64) -> (Streaming<WatchResponse>, mpsc::Sender<WatchRequest>) {
+    watch_on(connection(node), start).await
+}
+
+fn connection(node: &Node) -> Channel {
+    node.endpoint().initial_stream_window_size(WINDOW_BYTES).connect_lazy()
+}
+
+async fn watch_on(channel: Channel, start: i64) -> (Streaming<WatchResponse>, mpsc::Sender<WatchRequest>) {
     let create = WatchCreateRequest {
         prev_kv: true,
         ..changes_of("k", "l", start)
@@ -253,7 +265,6 @@ async fn watch(node: &Node, start: i64) -> (Streaming<WatchResponse>, mpsc::Send
     let request = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(create)),
     };
-    let channel = node.endpoint().initial_stream_window_size(WINDOW_BYTES).connect_lazy();
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
     let (open, more) = mpsc::channel(1);
     let requests = tokio_stream::once(request).chain(ReceiverStream::new(more));
@@ -267,19 +278,23 @@ async fn stalled_watchers(scale: Scale) {
     let (keys, value_bytes) = scale.of((10, 1 << 20), (20_000, VALUE_BYTES));
     fill(&cluster.nodes[0], keys, value_bytes, 0).await;
     for &(clients, is_behind) in scale.of(
-        &[(80, true)][..],
+        &[(80_usize, true)][..],
         &[(300, true), (300, false), (3_000, true), (3_000, false)][..],
     ) {
         let node = &cluster.nodes[0];
         let load = async {
             let mut stalled = Vec::new();
+            let mut channel = connection(node);
             for number in 0..clients {
+                if number % clients.div_ceil(CONNECTIONS_MAX) == 0 {
+                    channel = connection(node);
+                }
                 let start = if is_behind {
                     2 + number % scale.of(keys / 2, keys / 10)
                 } else {
                     0
                 };
-                stalled.push(watch(node, i64::try_from(start).unwrap()).await);
+                stalled.push(watch_on(channel.clone(), i64::try_from(start).unwrap()).await);
             }
             fill(node, keys / 10, value_bytes, 0).await;
             let (mut reader, mut events) = (watch(node, 2).await.0, 0);
