@@ -567,6 +567,7 @@ tests:
       - {eval_time: 25m, alertname: AlthingApplyLag, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingDataCorrupt, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingDamageFound, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingMemoryAlmostFull, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingVolumeAlmostFull, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingFullSoon, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingWritesRefused, exp_alerts: []}
@@ -589,6 +590,7 @@ tests:
       - {eval_time: 60m, alertname: AlthingApplyLag, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingDataCorrupt, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingDamageFound, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingMemoryAlmostFull, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingVolumeAlmostFull, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingFullSoon, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingWritesRefused, exp_alerts: []}

@@ -28,7 +28,7 @@ pub enum Kind {
 pub type Metric = (&'static str, Kind);
 
 /// The metrics that a member exports.
-pub const MEMBER_METRICS: [Metric; 77] = [
+pub const MEMBER_METRICS: [Metric; 80] = [
     ("althing_member_info", Kind::Gauge),
     ("althing_raft_leader", Kind::Gauge),
     ("althing_raft_has_leader", Kind::Gauge),
@@ -101,6 +101,9 @@ pub const MEMBER_METRICS: [Metric; 77] = [
     ("althing_client_received_bytes", Kind::Counter),
     ("althing_client_sent_bytes", Kind::Counter),
     ("althing_memory_bytes", Kind::Gauge),
+    ("althing_memory_limit_bytes", Kind::Gauge),
+    ("althing_memory_budget_used_ratio", Kind::Gauge),
+    ("althing_memory_refusals", Kind::Counter),
     ("process_resident_memory_bytes", Kind::Gauge),
     ("process_open_fds", Kind::Gauge),
     ("process_max_fds", Kind::Gauge),

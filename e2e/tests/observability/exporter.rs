@@ -81,6 +81,9 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
     let lines = |&(name, kind): &Metric| -> String {
         let labels = match name {
             "up" => Vec::new(),
+            "althing_memory_budget_used_ratio" => ["key_index", "responses"]
+                .map(|part| (format!("part=\"{part}\""), Some(0)))
+                .into(),
             "althing_cluster_condition" => conditions(),
             "althing_cluster_members_declared"
             | "althing_cluster_paused"
