@@ -70,13 +70,7 @@ impl Cluster {
         self.wait_until_ready(member);
     }
 
-    /// Starts a stopped member or the next new one, and waits for its admin API.
-    pub(crate) fn start(&mut self, member: usize, build: &Build) {
-        let addresses = if member < self.members.len() {
-            self.members.remove(member).0
-        } else {
-            Addresses::standard(reserve_host().unwrap())
-        };
+    fn launch(&self, member: usize, addresses: Addresses, build: &Build) -> Process {
         let name = &name(member);
         let data_dir = &self.directory().join(name);
         let mut command = MemberSpec {
@@ -85,7 +79,17 @@ impl Cluster {
             addresses,
         }
         .command(&build.binary(NODE));
-        let mut process = Process::start(command.args(SMALL_VOLUME), &data_dir.with_extension("log")).unwrap();
+        Process::start(command.args(SMALL_VOLUME), &data_dir.with_extension("log")).unwrap()
+    }
+
+    /// Starts a stopped member or the next new one, and waits for its admin API.
+    pub(crate) fn start(&mut self, member: usize, build: &Build) {
+        let addresses = if member < self.members.len() {
+            self.members.remove(member).0
+        } else {
+            Addresses::standard(reserve_host().unwrap())
+        };
+        let mut process = self.launch(member, addresses, build);
         process
             .wait_until(TIMEOUT, || http::call("GET", addresses.admin, "/v1/status", ""))
             .unwrap();
@@ -94,15 +98,7 @@ impl Cluster {
 
     /// The exit code of a build that must refuse a stopped member's volume.
     pub(crate) fn refusal(&self, member: usize, build: &Build) -> Option<i32> {
-        let (name, addresses) = (&name(member), self.members[member].0);
-        let data_dir = &self.directory().join(name);
-        let mut command = MemberSpec {
-            name,
-            data_dir,
-            addresses,
-        }
-        .command(&build.binary(NODE));
-        let mut process = Process::start(command.args(SMALL_VOLUME), &data_dir.with_extension("log")).unwrap();
+        let mut process = self.launch(member, self.members[member].0, build);
         let ended = wait_until("it exits", TIMEOUT, || {
             process.ended().unwrap().ok_or("it runs".to_owned())
         });
