@@ -1,7 +1,7 @@
 //! The reference of conditions and reasons.
 //!
-//! The operator has them as plain strings, so [`CATALOG`] supplies their meanings. It must name exactly the CamelCase
-//! string literals of the operator's sources: a reason cannot be added, renamed or removed without it.
+//! [`CATALOG`] supplies their meanings. It must name exactly the variants of the enum `Reason` and the CamelCase string
+//! literals of the operator's sources, which are steps and Events: none can be added, renamed or removed without it.
 
 use std::collections::BTreeSet;
 
@@ -12,6 +12,7 @@ use crate::checkout;
 use crate::table::table;
 
 const CATALOG: &str = "e2e/manual/reasons.yaml";
+const ENUM: &str = "operator/plan/src/reason.rs";
 const SOURCES: [&str; 4] = [
     "operator/src",
     "operator/plan/src",
@@ -45,13 +46,22 @@ pub(crate) fn reference() -> Result<String> {
         rows.sort();
         text += &format!("## {title}\n\n{}", table(&["name", "meaning"], &rows));
     }
-    let used = literals()?;
+    let used = &variants()? | &literals()?;
     let (new, gone) = (&used - &listed, &listed - &used);
     ensure!(
         used == listed,
         "{CATALOG} differs from the operator's sources: add {new:?}, remove {gone:?}"
     );
     Ok(text)
+}
+
+fn variants() -> Result<BTreeSet<String>> {
+    let source = checkout::read_without_tests(ENUM)?;
+    let list = Regex::new(r"(?s)\nreasons! \{.*?\}")?.find(&source);
+    let list = list.with_context(|| format!("{ENUM} lists no reasons"))?;
+    let variant = Regex::new(r"(\w+),")?;
+    let names = variant.captures_iter(list.as_str());
+    Ok(names.map(|name| name[1].to_owned()).collect())
 }
 
 fn literals() -> Result<BTreeSet<String>> {

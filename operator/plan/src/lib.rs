@@ -20,6 +20,7 @@ pub mod layout;
 mod membership;
 pub mod model;
 mod planner;
+mod reason;
 pub mod recovery;
 pub mod release;
 mod repair;
@@ -35,4 +36,5 @@ pub use assess::{Assessment, ConditionKind, ConditionState, ConditionStatus, Mem
 pub use explain::explain;
 pub use guard::{spare, voters};
 pub use planner::plan;
+pub use reason::Reason;
 pub use space::told_hours;

@@ -1,0 +1,73 @@
+//! The reasons of conditions. Scripts and health checks match on their names, so none is ever renamed.
+
+use std::fmt;
+
+macro_rules! reasons {
+    ($($name:ident,)+) => {
+        /// Why a condition has its status. `docs/reference/conditions.md` has the meanings.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[non_exhaustive]
+        pub enum Reason {
+            $(#[doc = concat!("`", stringify!($name), "`")] $name,)+
+        }
+
+        impl Reason {
+            /// The word in a status.
+            #[must_use]
+            pub const fn word(self) -> &'static str {
+                match self {
+                    $(Self::$name => stringify!($name),)+
+                }
+            }
+        }
+    };
+}
+
+reasons! {
+    // Reasons of several kinds
+    AsDeclared, NoDamage, NotAsDeclared, Invalid, Paused, Hibernating, NotBootstrapped, NoLeader, NotObserved,
+    ClusterNotFound, ClusterDeleting, NotSupported, Refused, Conflict, StepFailed, StepRefused, NameTaken, Creating,
+    Dropping,
+    // RaftCluster
+    Serving, QuorumHolds, SpaceLasts, NoSpareVoter, QuorumLost, DataLost, DataCorrupt, LastVoter, NoMemberReady,
+    FirstMember, MemberStarting, MemberTerminating, MemberPending, MemberFailing, MemberSilent, MemberNotReady,
+    MembersMissing, NodeLost, LearnerBehind, LearnerSilent, Draining, NoHome, FinishingGrowth, NoSuccessor,
+    RestartPending, WouldLoseQuorum, ShardAtRisk, UnknownMember, OtherCluster, RetainedVolume, VolumeGrowing,
+    VolumeTerminating, VolumesDeleted, VersionRefused, VersionPending, PodSpecRefused, WritesRefused, FullSoon,
+    NoMemberAnswers, NodeEach, NodeShared, OneVoter, OneNodeHoldsQuorum, NoVoterSeen, VotersUnknown, Deleting,
+    // Certificates
+    Valid, NotSigned, CertificatePending, EndsSoon, Ended, AuthorityChanges, ClientsMove, CertificateRefused,
+    SecretUnavailable, TlsHeld,
+    // ShardLayout
+    Sequencing, Splitting, Merging, Moving, Resharding, Loading, QuotaExceeded, TooFewMembers, KeyspaceTaken,
+    PortTaken, PartitioningDiffers, ClientCARefused, PortNotServed,
+    // Backups and restores
+    Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
+    NoBackup, Idle, BackupFailed, FollowFailed, TestFailed,
+}
+
+impl Reason {
+    /// Whether a word from a status or a plan is one of these reasons.
+    #[must_use]
+    pub fn includes(reasons: &[Self], word: &str) -> bool {
+        reasons.iter().any(|reason| word == *reason)
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.word())
+    }
+}
+
+impl PartialEq<Reason> for &str {
+    fn eq(&self, reason: &Reason) -> bool {
+        *self == reason.word()
+    }
+}
+
+impl PartialEq<Reason> for String {
+    fn eq(&self, reason: &Reason) -> bool {
+        self == reason.word()
+    }
+}
