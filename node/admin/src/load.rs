@@ -51,3 +51,17 @@ pub struct LoadedRequest {
     /// watches can go on from a later one. A restore names `revision`, so that every watch and cache notices.
     pub compacted: i64,
 }
+
+/// `POST`: as [`crate::paths::BOOTSTRAP`], but the keyspace `default` refuses clients until it is loaded. It is a path and
+/// not a field, because an earlier release would ignore a field and serve the empty keyspace.
+pub const BOOTSTRAP_LOADING_PATH: &str = "/v1/bootstrap/loading";
+/// `POST`: a [`RootToken`], with which a backup reads a keyspace without a tenant's password. Only served with TLS.
+pub const TOKEN_PATH: &str = "/v1/keyspaces/{name}/token";
+
+/// A login as the user `root` of a keyspace. Without `Debug`: it is a secret.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct RootToken {
+    /// As from etcd's `Authenticate`; absent while authentication is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+}

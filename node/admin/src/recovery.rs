@@ -60,3 +60,23 @@ pub enum RecoveryAnswer {
     /// It ends, and never starts again from its volume: another member goes on.
     GivesWay,
 }
+
+/// `POST` a [`ShardRecoveryRequest`] to the meta group's leader: removes the lost members although they hold replicas.
+pub const FENCE_PATH: &str = "/v1/recovery/fence";
+/// `POST` a [`ShardRecoveryRequest`] to a member: it restarts, as the only voter of the shards.
+pub const SHARDS_PATH: &str = "/v1/recovery/shards";
+
+/// Recovers shards that have lost their majority while the meta group has kept its own. The cluster keeps its id.
+///
+/// Fence the lost members first. Then, for each shard, ask the member with the newest log, and no other.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ShardRecoveryRequest {
+    /// Id of the cluster, sixteen hex digits.
+    pub cluster_id: String,
+    /// Ids of the members that are gone for good, with their data.
+    pub lost: Vec<String>,
+    /// The shards that go on from this member's replicas. Fencing ignores them.
+    #[serde(default)]
+    pub shards: Vec<u64>,
+}
