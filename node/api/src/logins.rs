@@ -88,8 +88,11 @@ impl Default for LoginSettings {
 }
 
 impl LoginSettings {
-    /// A token for a user that has given the right password.
-    fn token(&self, user: String, since: u64, auth: &AuthState) -> Result<String, Status> {
+    /// A token for a user that has given the right password, or for an administrator of the cluster.
+    ///
+    /// # Errors
+    /// If this member only verifies tokens.
+    pub fn token(&self, user: String, since: u64, auth: &AuthState) -> Result<String, Status> {
         match &self.tokens {
             Tokens::Simple { .. } => {
                 let claims = Claims {

@@ -309,7 +309,8 @@ fn assign_entry(shard_range: ShardRange, source: RevisionSource) -> Payload {
 }
 
 /// A command that no client waits for, as an entry of a log.
-pub(crate) fn command_entry(command: &Command) -> Payload {
+#[must_use]
+pub fn command_entry(command: &Command) -> Payload {
     let envelope = Envelope {
         proposer: MemberId(0),
         nonce: BootNonce(0),
