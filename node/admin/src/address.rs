@@ -100,15 +100,16 @@ pub fn check_url(text: &str) -> Result<(), AddressError> {
     host_port(text).map(|_| ())
 }
 
-/// Checks the URL of a collector of traces and metrics, which members send to without TLS.
+/// Checks the URL of a collector of traces and metrics. It may have a path, and needs a port unless it is `https://`.
 ///
 /// # Errors
 /// Says what is wrong with the text.
 pub fn check_collector(text: &str) -> Result<(), AddressError> {
-    if text.starts_with("http://") {
-        check_url(text)
-    } else {
-        Err(AddressError::PlainOnly)
+    let path = text.match_indices('/').nth(2).map_or(text.len(), |(at, _)| at);
+    let origin = &text[..path];
+    match check_url(origin) {
+        Err(AddressError::NoPort) if origin.starts_with("https://") => check_url(&format!("{origin}:443")),
+        checked => checked,
     }
 }
 
@@ -173,7 +174,8 @@ mod tests {
             assert_eq!(check_url(text), Err(error), "{text}");
         }
         assert_eq!(check_host_port("http://a:1"), Err(AddressError::HasScheme));
-        assert_eq!(check_collector("https://a:1"), Err(AddressError::PlainOnly));
+        assert_eq!(check_collector("https://a/otlp"), Ok(()));
+        assert_eq!(check_collector("http://a/otlp"), Err(AddressError::NoPort));
         assert_eq!(check_collector("http://a:1"), Ok(()));
     }
 }

@@ -69,9 +69,7 @@ impl AdminClient {
     /// If the HTTP client cannot be made.
     pub fn new(url: &str) -> Result<Self, AdminError> {
         let base = url.trim_end_matches('/').to_owned();
-        // No proxy: nodes are reached directly, whatever proxy the environment names.
-        let http = reqwest::Client::builder()
-            .no_proxy()
+        let http = crate::http::direct()
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(CALL_TIMEOUT)
             .build();

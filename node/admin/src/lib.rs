@@ -9,6 +9,8 @@ pub mod address;
 #[cfg(feature = "client")]
 pub mod client;
 pub mod history;
+#[cfg(feature = "client")]
+pub mod http;
 mod layout;
 pub mod load;
 pub mod memory;

@@ -48,7 +48,7 @@ fn all_problems_are_told_at_once() {
           - advertise_peer "http://x:1" must be HOST:PORT: it has a scheme
           - advertise_admin must be set, because others cannot connect to admin_addr 0.0.0.0:2381
           - heartbeat_interval "1" must be a time with a unit, as 100ms
-          - otlp_endpoint "collector:4317" must be a URL such as http://HOST:PORT: it must begin with http://: members send to it without TLS
+          - otlp_endpoint "collector:4317" must be a URL such as http://HOST:PORT: it must begin with http:// or https://
           - trace_sample_ratio "5" must be a number from 0 to 1
           - log_format "xml" must be text or json"#]]
         .assert_eq(&error.to_string());

@@ -175,10 +175,9 @@ pub(crate) enum Refusal {
 impl Client {
     /// Creates a client for the supervisor of this folder.
     pub(crate) fn new(socket: &Path) -> Result<Client, Error> {
-        let http = reqwest::Client::builder()
+        let http = althing_admin::http::direct()
             .unix_socket(socket)
             .timeout(PATIENCE)
-            .no_proxy()
             .build();
         let http = http.map_err(|error| Error::Supervisor(format!("cannot make an HTTP client: {error}")))?;
         Ok(Client { http })

@@ -1,0 +1,107 @@
+//! What the HTTP clients of all binaries share.
+//!
+//! Every client starts from [`builder`] or [`direct`]. With the feature `tls`, reqwest's own constructors panic until a
+//! provider of cryptography is installed, and fail on a machine without CA certificates, such as the images.
+
+#[cfg(feature = "tls")]
+mod fixed_name;
+
+#[cfg(feature = "tls")]
+pub use fixed_name::FixedNameVerifier;
+
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::redirect::Policy;
+use reqwest::{ClientBuilder, Response};
+#[cfg(feature = "tls")]
+use rustls::pki_types::CertificateDer;
+use std::error::Error;
+
+/// Starts a client that follows redirects and uses the environment's proxy. It trusts no CA yet.
+pub fn builder() -> ClientBuilder {
+    let builder = ClientBuilder::new();
+    #[cfg(feature = "tls")]
+    let builder = {
+        install_crypto_provider();
+        builder.tls_certs_only([])
+    };
+    builder
+}
+
+/// Starts a client for members. They are reached without a proxy, as by gRPC, and never redirect.
+pub fn direct() -> ClientBuilder {
+    builder().no_proxy().redirect(Policy::none())
+}
+
+/// Whether kubectl would call an API server without the `proxy` that kube has chosen: it is that of `HTTPS_PROXY`, and the
+/// server is on loopback, has no TLS, or is in `NO_PROXY`. kube 5.0 compares `NO_PROXY` with the proxy's own URL.
+#[must_use]
+pub fn bypasses_proxy(server: &str, proxy: &str) -> bool {
+    let variable = |names: [&str; 2]| {
+        let mut values = names.into_iter().filter_map(|name| std::env::var(name).ok());
+        values.find(|value| !value.is_empty()).unwrap_or_default()
+    };
+    if variable(["HTTPS_PROXY", "https_proxy"]).trim_end_matches('/') != proxy.trim_end_matches('/') {
+        return false;
+    }
+    // Go also takes `*.example.com`.
+    let excluded = variable(["NO_PROXY", "no_proxy"]).replace("*.", ".");
+    let rules = Matcher::builder()
+        .https(proxy)
+        .no(format!("localhost,127.0.0.0/8,::1,{excluded}"))
+        .build();
+    excluded == "*" || server.parse().is_ok_and(|server| rules.intercept(&server).is_none())
+}
+
+/// Makes ring the process's provider of cryptography, unless it has one. For libraries that build their own clients.
+#[cfg(feature = "tls")]
+pub fn install_crypto_provider() {
+    // The only error is that there is one already.
+    drop(rustls::crypto::ring::default_provider().install_default());
+}
+
+/// The machine's CA certificates, or Mozilla's if it has none, as in the images.
+#[cfg(feature = "tls")]
+#[must_use]
+pub fn system_cas() -> Vec<CertificateDer<'static>> {
+    let mut found = rustls_native_certs::load_native_certs().certs;
+    found.retain(|certificate| rustls::RootCertStore::empty().add(certificate.clone()).is_ok());
+    if found.is_empty() {
+        return webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec();
+    }
+    found
+}
+
+/// Reads the body of a response.
+///
+/// # Errors
+/// If it breaks off, or is longer than `bytes_max`.
+pub async fn read_body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(describe)? {
+        if body.len() + chunk.len() > bytes_max {
+            return Err(format!("the response is longer than {bytes_max} bytes"));
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}
+
+/// Why a request failed, without its URL. reqwest's own message says only `error sending request`.
+#[must_use]
+pub fn describe(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    with_causes(error.source().unwrap_or(&error))
+}
+
+/// An error and those of its causes that it does not quote itself, on one line.
+#[must_use]
+pub fn with_causes(error: &dyn Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.map(ToString::to_string).fold(error.to_string(), |text, cause| {
+        if text.contains(&cause) {
+            text
+        } else {
+            format!("{text}: {cause}")
+        }
+    })
+}
