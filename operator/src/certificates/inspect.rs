@@ -1,4 +1,4 @@
-//! Reads what certificates say, with the same library by which members judge them. Pure.
+//! Reads what certificates say, with the same libraries by which members judge them. Pure.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use x509_parser::time::ASN1Time;
 
 /// Where a certificate begins and ends in PEM (RFC 7468).
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
@@ -95,27 +96,16 @@ pub(super) fn to_pem(bundle: &Bundle) -> Vec<u8> {
 /// The name of an authority: the SHA-256 of its certificate, in hex.
 pub(super) fn id(authority: &CertificateDer<'_>) -> AuthorityId {
     let digest = digest(&SHA256, authority.as_ref());
-    AuthorityId(digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+    AuthorityId(data_encoding::HEXLOWER.encode(digest.as_ref()))
 }
 
-/// When a certificate is valid; `None` if it cannot be read. webpki says it only when it refuses one.
+/// When a certificate is valid; `None` if it cannot be read.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
-    let certificate = EndEntityCert::try_from(certificate).ok()?;
-    let refusal = |at: Duration| {
-        let (at, usage) = (UnixTime::since_unix_epoch(at), KeyUsage::client_auth());
-        let judged = certificate.verify_for_usage(&[], &[], &[], at, usage, None, None);
-        judged.err()
-    };
-    let begins = match refusal(Duration::ZERO) {
-        Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
-        Some(_) | None => 0,
-    };
-    let Some(webpki::Error::CertExpired { not_after, .. }) = refusal(Duration::MAX) else {
-        return None;
-    };
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let since_1970 = |time: ASN1Time| Duration::from_secs(time.timestamp().try_into().unwrap_or(0));
     Some(Validity {
-        begins: Duration::from_secs(begins),
-        ends: Duration::from_secs(not_after.as_secs()),
+        begins: since_1970(certificate.validity().not_before),
+        ends: since_1970(certificate.validity().not_after),
     })
 }
 

@@ -1,10 +1,7 @@
 //! The common name in a certificate. rustls and webpki have no use for it, and etcd's users are known by it.
 
 use rustls::pki_types::CertificateDer;
-use webpki::EndEntityCert;
-
-/// The attribute's type: 2.5.4.3 (RFC 5280, appendix A.1).
-const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
+use x509_parser::asn1_rs::{Any, BmpString, Class, DerParser, FromDer, SequenceIterator, Tag};
 
 /// A certificate whose subject cannot be read. Go, and so etcd, refuses it. It must not pass for one without a common name, which is for no
 /// keyspace in particular and opens others than the name says.
@@ -16,73 +13,40 @@ pub(super) struct Unreadable;
 /// # Errors
 /// If it has one that cannot be read.
 pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Result<Option<String>, Unreadable> {
-    let certificate = EndEntityCert::try_from(certificate).map_err(|_| Unreadable)?;
-    in_subject(certificate.subject())
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(|_| Unreadable)?;
+    let subject = certificate.subject();
+    // The parser ends a list at the first item that it cannot read, and says nothing.
+    if count_attributes(subject.as_raw()) != Some(subject.iter_attributes().count()) {
+        return Err(Unreadable);
+    }
+    let mut names = subject.iter_common_name();
+    names.try_fold(None, |_, name| text(name.attr_value()).map(Some).ok_or(Unreadable))
 }
 
-/// `subject` is a list of sets, which have pairs of a type and a value.
-fn in_subject(subject: &[u8]) -> Result<Option<String>, Unreadable> {
-    let mut name = None;
-    for (_, set) in elements(subject)? {
-        for (_, pair) in elements(set)? {
-            let [(_, kind), (tag, value)] = elements(pair)?[..] else {
-                return Err(Unreadable);
-            };
-            if kind == COMMON_NAME {
-                name = Some(text(tag, value).ok_or(Unreadable)?);
-            }
-        }
+/// A subject is a sequence of sets of attributes.
+fn count_attributes(subject: &[u8]) -> Option<usize> {
+    let items = SequenceIterator::<Any<'_>, DerParser>::new;
+    let mut count = 0;
+    for set in items(Any::from_der(subject).ok()?.1.data) {
+        count += items(set.ok()?.data).collect::<Result<Vec<_>, _>>().ok()?.len();
     }
-    Ok(name)
+    Some(count)
 }
 
 /// A string of a kind that Go knows.
-fn text(tag: u8, value: &[u8]) -> Option<String> {
-    match tag {
-        // `UTF8String`, and `NumericString`, `PrintableString` and `IA5String`, which are a part of it.
-        0x0c | 0x12 | 0x13 | 0x16 => str::from_utf8(value).ok().map(str::to_owned),
-        // `T61String`. Programs that write it mean Latin-1.
-        0x14 => Some(value.iter().copied().map(char::from).collect()),
-        // `BMPString`.
-        0x1e => {
-            let (units, rest) = value.as_chunks::<2>();
-            let decoded = char::decode_utf16(units.iter().copied().map(u16::from_be_bytes));
-            let decoded: Result<String, _> = decoded.collect();
-            decoded.ok().filter(|_| rest.is_empty())
+fn text(value: &Any<'_>) -> Option<String> {
+    if value.class() != Class::Universal || value.header.is_constructed() {
+        return None;
+    }
+    match value.tag() {
+        Tag::Utf8String | Tag::NumericString | Tag::PrintableString | Tag::Ia5String => {
+            str::from_utf8(value.data).ok().map(str::to_owned)
         }
+        // Programs that write it mean Latin-1.
+        Tag::TeletexString => Some(value.data.iter().copied().map(char::from).collect()),
+        Tag::BmpString if value.data.len().is_multiple_of(2) => Some(BmpString::try_from(value.clone()).ok()?.string()),
         _ => None,
     }
-}
-
-/// Elements in DER, one behind the other: the tag of each, and its content.
-fn elements(mut der: &[u8]) -> Result<Vec<(u8, &[u8])>, Unreadable> {
-    let mut found = Vec::new();
-    while !der.is_empty() {
-        let (tag, content, behind) = element(der).ok_or(Unreadable)?;
-        found.push((tag, content));
-        der = behind;
-    }
-    Ok(found)
-}
-
-/// The first element: its tag, its content, and what is behind it.
-fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
-    let (&[tag, len], rest) = der.split_first_chunk::<2>()?;
-    let (len, rest) = match len {
-        0..=0x7f => (usize::from(len), rest),
-        // A certificate has at most 64 KiB.
-        0x81 => {
-            let (len, rest) = rest.split_first()?;
-            (usize::from(*len), rest)
-        }
-        0x82 => {
-            let (len, rest) = rest.split_first_chunk::<2>()?;
-            (usize::from(u16::from_be_bytes(*len)), rest)
-        }
-        _ => return None,
-    };
-    let (content, behind) = rest.split_at_checked(len)?;
-    Some((tag, content, behind))
 }
 
 #[cfg(test)]
@@ -131,14 +95,15 @@ mod tests {
 
     #[test]
     fn a_name_that_cannot_be_read_is_not_taken_for_none() {
-        let subject = [
-            0x31, 0x0d, 0x30, 0x0b, 0x06, 0x03, 0x55, 0x04, 0x03, 0x0c, 0x04, b'r', b'o', b'o', b't',
-        ];
-        assert_eq!(in_subject(&subject), Ok(Some("root".to_owned())));
-        for len in 1..subject.len() {
-            assert_eq!(in_subject(&subject[..len]), Err(Unreadable), "{len} bytes");
+        let whole = certificate(&[(DnType::CommonName, "root".into())]).to_vec();
+        let subject = b"\x31\x0d\x30\x0b\x06\x03\x55\x04\x03\x0c\x04root";
+        let start = whole.windows(subject.len()).rposition(|part| part == subject).unwrap();
+        // Each tag and each length.
+        for offset in [0, 1, 2, 3, 4, 5, 9, 10] {
+            let mut damaged = whole.clone();
+            damaged[start + offset] = 0x7e;
+            assert_eq!(common_name(&damaged.into()), Err(Unreadable), "byte {offset}");
         }
-        assert_eq!(in_subject(&[0x31, 0xff, 0x00]), Err(Unreadable));
         let universal = DnValue::UniversalString("root@blue".try_into().unwrap());
         let names = [(DnType::CommonName, universal)];
         assert_eq!(common_name(&certificate(&names)), Err(Unreadable));
