@@ -24,6 +24,7 @@ mod loads;
 mod lost_quorum;
 mod memory_limit;
 mod one;
+mod otlp;
 mod peers;
 mod power_cut;
 mod retention;

@@ -486,9 +486,9 @@ impl ClientServer {
             let (response, code) = if span.is_none() {
                 work.await
             } else {
-                work.instrument(span).await
+                work.instrument(span.clone()).await
             };
-            services.observer.observe(method, code, started.elapsed());
+            span.in_scope(|| services.observer.observe(method, code, started.elapsed()));
             Ok(response.map(|answer| Metered::new(answer, Arc::clone(&services.admission))))
         })
     }

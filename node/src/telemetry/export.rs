@@ -8,18 +8,18 @@ use crate::config::{Config, LogFormat};
 use crate::log_output;
 use crate::telemetry::etcd_lines::EtcdLines;
 use crate::telemetry::metrics::{Method, Metrics, Outcome, Proposal, Request, Shard};
+use crate::telemetry::otlp;
+use crate::telemetry::otlp_settings::{CollectorSettings, OtelVariables};
 use crate::telemetry::recent::RequestKind;
 use crate::telemetry::timeline::Timeline;
 use althing_api::Observer;
 use althing_routing::group_status::GroupCounts;
 use althing_shard::WriteToken;
 use http::HeaderMap;
+use opentelemetry::Context;
 use opentelemetry::metrics::MeterProvider;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
 use opentelemetry::trace::{Span as _, TraceContextExt, Tracer as _, TracerProvider};
-use opentelemetry::{Context, KeyValue};
-use opentelemetry_otlp::WithExportConfig;
-use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::metrics::SdkMeterProvider;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
@@ -31,6 +31,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 use tonic::Code;
+use tracing::field::Empty;
 use tracing::subscriber::Interest;
 use tracing::{Metadata, Span};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
@@ -38,6 +39,27 @@ use tracing_subscriber::filter::{FilterExt, LevelFilter, Targets, dynamic_filter
 use tracing_subscriber::layer::{Filter, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry};
+
+/// gRPC's status codes, by number.
+const CODE_NAMES: [&str; 17] = [
+    "OK",
+    "CANCELLED",
+    "UNKNOWN",
+    "INVALID_ARGUMENT",
+    "DEADLINE_EXCEEDED",
+    "NOT_FOUND",
+    "ALREADY_EXISTS",
+    "PERMISSION_DENIED",
+    "RESOURCE_EXHAUSTED",
+    "FAILED_PRECONDITION",
+    "ABORTED",
+    "OUT_OF_RANGE",
+    "UNIMPLEMENTED",
+    "INTERNAL",
+    "UNAVAILABLE",
+    "DATA_LOSS",
+    "UNAUTHENTICATED",
+];
 
 /// Why telemetry cannot be set up.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +97,7 @@ impl Telemetry {
     /// Sets up the process's log, and the exporters if there is an endpoint. Once per process, inside a tokio runtime.
     ///
     /// # Errors
-    /// If the endpoint cannot be used, or a log is there already.
+    /// If a log is there already. An exporter that cannot be set up is only a warning.
     pub fn start(config: &Config) -> Result<Self, TelemetryError> {
         // The filter was parsed with the settings; `info` stands in if that ever changes.
         let filter: Targets = config
@@ -90,63 +112,57 @@ impl Telemetry {
             LogFormat::Json => log.json().flatten_event(true).with_filter(filter).boxed(),
             LogFormat::Etcd => log.event_format(EtcdLines).with_filter(filter).boxed(),
         };
-        let Some(endpoint) = &config.otlp_endpoint else {
-            tracing_subscriber::registry().with(log).try_init()?;
-            return Ok(Self {
-                tracer: Tracer::default(),
-                traces: None,
-                meters: None,
-            });
+        let mut variables = OtelVariables {
+            lookup: &|name| std::env::var(name).ok(),
+            warnings: Vec::new(),
         };
-        let failed = |source| TelemetryError::Exporter {
-            endpoint: endpoint.clone(),
-            source,
-        };
-        let resource = Resource::builder()
-            .with_service_name("althing-node")
-            .with_attribute(KeyValue::new("service.instance.id", config.name.clone()))
-            .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
-            .build();
-        let exporter = opentelemetry_otlp::SpanExporter::builder()
-            .with_tonic()
-            .with_endpoint(endpoint)
-            .build()
-            .map_err(failed)?;
-        // Sampling is decided before a span is made, by `Tracer::samples`.
-        let traces = SdkTracerProvider::builder()
-            .with_batch_exporter(exporter)
-            .with_sampler(Sampler::AlwaysOn)
-            .with_resource(resource.clone())
-            .build();
-        let exporter = opentelemetry_otlp::MetricExporter::builder()
-            .with_tonic()
-            .with_endpoint(endpoint)
-            .build()
-            .map_err(failed)?;
-        let meters = SdkMeterProvider::builder()
-            .with_periodic_exporter(exporter)
-            .with_resource(resource)
-            .build();
-        let tracer = traces.tracer("althing-node");
-        // What happens to a request is logged by both crates, and belongs to its trace.
-        let ours = ["althing_node", "althing_routing"].map(|target| (target, LevelFilter::INFO));
-        let spans = tracing_opentelemetry::layer()
-            .with_tracer(tracer.clone())
-            .with_filter(Targets::new().with_targets(ours));
-        tracing_subscriber::registry().with(log).with(spans).try_init()?;
-        // A share of 2^64: the accumulator wraps once per sampled request.
-        let step = (config.trace_sample_ratio * u64::MAX as f64) as u64;
-        let inner = Sampling {
-            tracer,
-            propagator: TraceContextPropagator::new(),
-            step,
-            // Full, so that the first request is in the share.
-            sum: AtomicU64::new(u64::MAX),
-        };
+        let resource = otlp::resource(config, &variables);
+        let traces = exporter(config, &mut variables, "TRACES", otlp::span_exporter).map(|exporter| {
+            // Sampling is decided before a span is made, by `Tracer::span`.
+            SdkTracerProvider::builder()
+                .with_batch_exporter(exporter)
+                .with_sampler(Sampler::AlwaysOn)
+                .with_resource(resource.clone())
+                .build()
+        });
+        let meters = exporter(config, &mut variables, "METRICS", otlp::metric_exporter).map(|exporter| {
+            SdkMeterProvider::builder()
+                .with_periodic_exporter(exporter)
+                .with_resource(resource)
+                .build()
+        });
+        let sampling = traces.as_ref().map(|traces| {
+            let sampler = variables.sampler(config.trace_sample_ratio);
+            let joins = variables.lists("OTEL_PROPAGATORS", "tracecontext").unwrap_or(true);
+            Arc::new(Sampling {
+                tracer: traces.tracer("althing-node"),
+                propagator: joins.then(TraceContextPropagator::new),
+                follows_parent: sampler.follows_parent,
+                // A share of 2^64: the accumulator wraps once per sampled request.
+                step: (sampler.ratio * u64::MAX as f64) as u64,
+                // Full, so that the first request is in the share.
+                sum: AtomicU64::new(u64::MAX),
+            })
+        });
+        let registry = tracing_subscriber::registry().with(log);
+        if let Some(sampling) = &sampling {
+            // What happens to a request is logged by both crates, and belongs to its trace.
+            let ours = ["althing_node", "althing_routing"].map(|target| (target, LevelFilter::INFO));
+            let spans = tracing_opentelemetry::layer()
+                .with_tracer(sampling.tracer.clone())
+                .with_filter(Targets::new().with_targets(ours));
+            registry.with(spans).try_init()?;
+        } else {
+            registry.try_init()?;
+        }
+        variables.warnings.dedup();
+        for warning in variables.warnings {
+            tracing::warn!("{warning}");
+        }
         Ok(Self {
-            tracer: Tracer(Some(Arc::new(inner))),
-            traces: Some(traces),
-            meters: Some(meters),
+            tracer: Tracer(sampling),
+            traces,
+            meters,
         })
     }
 
@@ -215,6 +231,23 @@ impl Telemetry {
     }
 }
 
+/// The exporter of a signal, if it has a collector and usable settings.
+fn exporter<E>(
+    config: &Config,
+    variables: &mut OtelVariables<'_>,
+    signal: &str,
+    build: fn(&CollectorSettings) -> Result<E, opentelemetry_otlp::ExporterBuildError>,
+) -> Option<E> {
+    let collector = variables.collector(signal, config.otlp_endpoint.as_deref())?;
+    let built = build(&collector).map_err(|source| TelemetryError::Exporter {
+        endpoint: collector.url,
+        source,
+    });
+    built
+        .inspect_err(|error| variables.warnings.push(error.to_string()))
+        .ok()
+}
+
 /// A collector that is away makes the exporters complain with every batch; once a minute is enough to notice.
 struct Sparing;
 
@@ -252,7 +285,9 @@ impl Sparing {
 
 struct Sampling {
     tracer: SdkTracer,
-    propagator: TraceContextPropagator,
+    /// `None`: callers' traces are not joined.
+    propagator: Option<TraceContextPropagator>,
+    follows_parent: bool,
     step: u64,
     sum: AtomicU64,
 }
@@ -286,15 +321,17 @@ impl Sampling {
 impl Tracer {
     fn span(&self, method: &'static str, headers: &HeaderMap) -> Span {
         let Some(sampling) = &self.0 else { return Span::none() };
-        let parent = sampling
-            .propagator
-            .extract_with_context(&Context::new(), &Headers(headers));
+        let parent = sampling.propagator.as_ref().map_or_else(Context::new, |propagator| {
+            propagator.extract_with_context(&Context::new(), &Headers(headers))
+        });
         let caller = parent.span().span_context().clone();
-        // A caller that traces wants to see what happens here.
-        let wanted = if caller.is_valid() {
+        let wanted = if !caller.is_valid() {
+            sampling.samples()
+        } else if sampling.follows_parent {
             caller.is_sampled()
         } else {
-            sampling.samples()
+            // By the id's lower half, as the SDKs do, so that services with the same ratio keep the same traces.
+            (u128::from_be_bytes(caller.trace_id().to_bytes()) as u64) < sampling.step
         };
         if !wanted {
             return Span::none();
@@ -304,7 +341,11 @@ impl Tracer {
             otel.name = method,
             otel.kind = "server",
             rpc.system = "grpc",
-            rpc.method = method
+            rpc.system.name = "grpc",
+            rpc.method = method,
+            rpc.response.status_code = Empty,
+            otel.status_code = Empty,
+            "error.type" = Empty
         );
         if caller.is_valid()
             && let Err(error) = span.set_parent(parent)
@@ -312,6 +353,18 @@ impl Tracer {
             tracing::debug!(%error, "a trace is not joined to its caller's");
         }
         span
+    }
+
+    /// Notes how the request that runs now has ended. By the conventions for gRPC servers, a caller's mistake is no error.
+    fn record_status(&self, code: Code) {
+        if self.0.is_none() {
+            return;
+        }
+        let (span, name) = (Span::current(), CODE_NAMES[code as usize]);
+        span.record("rpc.response.status_code", name);
+        if is_failure(code) || code == Code::Unimplemented {
+            span.record("error.type", name).record("otel.status_code", "error");
+        }
     }
 
     /// Adds what happened to a command to the trace of the request that runs now, if it is traced.
@@ -412,6 +465,7 @@ fn is_failure(code: Code) -> bool {
 
 impl Observer for RequestObserver {
     fn observe(&self, method: &'static str, code: Code, duration: Duration) {
+        self.tracer.record_status(code);
         if code != Code::Ok {
             if is_failure(code) {
                 self.metrics.recent.failed.add(duration);

@@ -4,6 +4,8 @@ mod etcd_lines;
 pub(crate) mod etcd_names;
 mod export;
 pub(crate) mod metrics;
+mod otlp;
+mod otlp_settings;
 pub(crate) mod process;
 pub(crate) mod recent;
 mod shard_labels;

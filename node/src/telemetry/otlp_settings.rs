@@ -1,0 +1,239 @@
+//! What the flags and OpenTelemetry's environment variables say of the export. Pure.
+//!
+//! As the specification asks, an empty variable is not set, and an invalid one is a warning: a member starts all the same.
+//! The SDK itself reads the variables for headers, compression, batches, intervals, limits and the resource.
+
+use http::Uri;
+use std::time::Duration;
+
+/// The specification's default for one export.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Where one signal goes, and how.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct CollectorSettings {
+    /// For HTTP, with the signal's path.
+    pub(super) url: String,
+    /// Otherwise protobuf over HTTP.
+    pub(super) is_grpc: bool,
+    pub(super) timeout: Duration,
+    pub(super) ca_file: Option<String>,
+    pub(super) certificate_file: Option<String>,
+    pub(super) key_file: Option<String>,
+}
+
+/// Which requests are traced.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) struct SamplerSettings {
+    pub(super) ratio: f64,
+    /// Whether a caller's decision comes before the ratio.
+    pub(super) follows_parent: bool,
+}
+
+/// Reads the variables, and notes what is wrong with them.
+pub(super) struct OtelVariables<'a> {
+    pub(super) lookup: &'a dyn Fn(&str) -> Option<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl OtelVariables<'_> {
+    pub(super) fn get(&self, name: &str) -> Option<String> {
+        let value = (self.lookup)(name)?;
+        Some(value.trim().to_owned()).filter(|value| !value.is_empty())
+    }
+
+    /// `parse` gets the value in lower case.
+    fn parsed<T>(&mut self, name: &str, expected: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+        let value = self.get(name)?;
+        let parsed = parse(&value.to_ascii_lowercase());
+        let warning = format!("{name}={value:?} is ignored: it must be {expected}");
+        if parsed.is_none() && !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+        parsed
+    }
+
+    fn is_true(&mut self, name: &str) -> bool {
+        self.parsed(name, "true or false", |value| value.parse().ok()) == Some(true)
+    }
+
+    /// Whether a variable with a list has an item; `None` if it is not set.
+    pub(super) fn lists(&self, name: &str, item: &str) -> Option<bool> {
+        Some(
+            self.get(name)?
+                .split(',')
+                .any(|listed| listed.trim().eq_ignore_ascii_case(item)),
+        )
+    }
+
+    /// The name of the variable for an exporter's option: the signal's own if that is set.
+    fn option(&self, signal: &str, option: &str) -> String {
+        let own = format!("OTEL_EXPORTER_OTLP_{signal}_{option}");
+        self.get(&own).map_or(format!("OTEL_EXPORTER_OTLP_{option}"), |_| own)
+    }
+
+    /// Where `TRACES` or `METRICS` go; `None`: nowhere. `flag` takes the place of `OTEL_EXPORTER_OTLP_ENDPOINT`.
+    pub(super) fn collector(&mut self, signal: &str, flag: Option<&str>) -> Option<CollectorSettings> {
+        let exporter = format!("OTEL_{signal}_EXPORTER");
+        let is_asked_for = self.lists(&exporter, "otlp") == Some(true);
+        let is_none = |value: &str| (value == "none").then_some(());
+        if self.is_true("OTEL_SDK_DISABLED")
+            || (!is_asked_for && self.parsed(&exporter, "otlp or none", is_none).is_some())
+        {
+            return None;
+        }
+        let protocol = self.option(signal, "PROTOCOL");
+        let is_grpc = self.parsed(&protocol, "grpc or http/protobuf", |value| {
+            matches!(value, "grpc" | "http/protobuf").then_some(value == "grpc")
+        });
+        let is_grpc = is_grpc.unwrap_or(flag.is_some());
+        let own = self.get(&format!("OTEL_EXPORTER_OTLP_{signal}_ENDPOINT"));
+        let local = is_asked_for.then(|| format!("http://localhost:{}", if is_grpc { 4317 } else { 4318 }));
+        let base = flag
+            .map(str::to_owned)
+            .or(self.get("OTEL_EXPORTER_OTLP_ENDPOINT"))
+            .or(local);
+        let name = signal.to_ascii_lowercase();
+        let mut url = match own {
+            Some(url) => url,
+            None if is_grpc => base?,
+            None => format!("{}/v1/{name}", base?.trim_end_matches('/')),
+        };
+        if is_grpc && !url.contains("://") {
+            let is_insecure = self.is_true(&self.option(signal, "INSECURE"));
+            url.insert_str(0, if is_insecure { "http://" } else { "https://" });
+        }
+        let is_usable =
+            |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")) && (!is_grpc || uri.path() == "/");
+        if !url.parse().is_ok_and(is_usable) {
+            self.warnings.push(format!(
+                "{name} are not exported: {url:?} must be a URL such as https://HOST:PORT, with a path only for http/protobuf"
+            ));
+            return None;
+        }
+        let timeout = self.parsed(&self.option(signal, "TIMEOUT"), "milliseconds above 0", |value| {
+            value.parse::<u32>().ok().filter(|millis| *millis > 0)
+        });
+        Some(CollectorSettings {
+            url,
+            is_grpc,
+            timeout: timeout.map_or(TIMEOUT, |millis| Duration::from_millis(millis.into())),
+            ca_file: self.get(&self.option(signal, "CERTIFICATE")),
+            certificate_file: self.get(&self.option(signal, "CLIENT_CERTIFICATE")),
+            key_file: self.get(&self.option(signal, "CLIENT_KEY")),
+        })
+    }
+
+    /// The sampler that the variables name, or else a parent-based one with the member's own ratio.
+    pub(super) fn sampler(&mut self, own_ratio: f64) -> SamplerSettings {
+        let expected = "always_on, always_off or traceidratio, with or without parentbased_";
+        let named = self.parsed("OTEL_TRACES_SAMPLER", expected, |value| {
+            let root = value.strip_prefix("parentbased_");
+            let ratio = match root.unwrap_or(value) {
+                "always_on" => Some(1.0),
+                "always_off" => Some(0.0),
+                "traceidratio" => None,
+                _ => return None,
+            };
+            Some((ratio, root.is_some()))
+        });
+        let (ratio, follows_parent) = named.unwrap_or((Some(own_ratio), true));
+        let ratio = ratio.or_else(|| {
+            self.parsed("OTEL_TRACES_SAMPLER_ARG", "a number from 0 to 1", |value| {
+                value.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio))
+            })
+        });
+        SamplerSettings {
+            ratio: ratio.unwrap_or(1.0),
+            follows_parent,
+        }
+    }
+}
+
+/// The resource attributes in the address of a member in Kubernetes, `POD.CLUSTER-peers.NAMESPACE.svc`. A variable from the
+/// operator or the chart would be lost when users set their own `OTEL_RESOURCE_ATTRIBUTES`.
+pub(super) fn kubernetes_attributes(address: &str) -> Vec<(&'static str, &str)> {
+    let labels: Vec<&str> = address.split(['.', ':']).collect();
+    let [pod, service, namespace, "svc", ..] = labels[..] else {
+        return Vec::new();
+    };
+    // The standalone chart has the second name.
+    let cluster = service.strip_suffix("-peers").or(service.strip_suffix("-headless"));
+    vec![
+        ("k8s.pod.name", pod),
+        ("k8s.namespace.name", namespace),
+        ("althing.cluster.name", cluster.unwrap_or(service)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `*` stands for `OTEL_EXPORTER_OTLP_`. Also returns the number of warnings.
+    fn read<T>(variables: &str, read: impl FnOnce(&mut OtelVariables<'_>) -> T) -> (T, usize) {
+        let variables = variables.replace('*', "OTEL_EXPORTER_OTLP_");
+        let lookup = |name: &str| {
+            let mut all = variables.split(' ');
+            all.find_map(|one| Some(one.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+        };
+        let mut variables = OtelVariables {
+            lookup: &lookup,
+            warnings: Vec::new(),
+        };
+        (read(&mut variables), variables.warnings.len())
+    }
+
+    #[test]
+    fn the_collector_is_found_as_the_specification_says() {
+        let flag = Some("http://flag:1");
+        for (variables, flag, url, warnings) in [
+            ("*ENDPOINT=", None, "", 0),
+            ("*ENDPOINT=http://a", flag, "http://flag:1", 0),
+            ("*PROTOCOL=http/protobuf", flag, "http://flag:1/v1/traces", 0),
+            ("*ENDPOINT=https://a/otlp/", None, "https://a/otlp/v1/traces", 0),
+            ("*ENDPOINT=http://a *TRACES_ENDPOINT=http://b/t", None, "http://b/t", 0),
+            ("*METRICS_ENDPOINT=http://b", None, "", 0),
+            ("*ENDPOINT=a:1 *TRACES_PROTOCOL=GRPC", None, "https://a:1", 0),
+            ("*ENDPOINT=a:1 *PROTOCOL=grpc *INSECURE=true", None, "http://a:1", 0),
+            ("OTEL_TRACES_EXPORTER=otlp", None, "http://localhost:4318/v1/traces", 0),
+            ("OTEL_TRACES_EXPORTER=none", flag, "", 0),
+            ("OTEL_SDK_DISABLED=TRUE", flag, "", 0),
+            ("OTEL_SDK_DISABLED=1 *PROTOCOL=x *TIMEOUT=5s", flag, "http://flag:1", 3),
+            ("*ENDPOINT=a:1", None, "", 1),
+            ("*ENDPOINT=http://a/otlp *PROTOCOL=grpc", None, "", 1),
+        ] {
+            let found = read(variables, |variables| variables.collector("TRACES", flag));
+            let found_url = found.0.map(|collector| collector.url).unwrap_or_default();
+            assert_eq!((found_url.as_str(), found.1), (url, warnings), "{variables}");
+        }
+    }
+
+    #[test]
+    fn a_named_sampler_replaces_the_members_own() {
+        for (sampler, argument, ratio, follows_parent, warnings) in [
+            ("", "0.5", 0.05, true, 0),
+            ("always_off", "", 0.0, false, 0),
+            ("parentbased_always_on", "", 1.0, true, 0),
+            ("traceidratio", "0.5", 0.5, false, 0),
+            ("parentbased_traceidratio", "NaN", 1.0, true, 1),
+            ("xray", "", 0.05, true, 1),
+        ] {
+            let variables = format!("OTEL_TRACES_SAMPLER={sampler} OTEL_TRACES_SAMPLER_ARG={argument}");
+            let expected = (SamplerSettings { ratio, follows_parent }, warnings);
+            assert_eq!(read(&variables, |variables| variables.sampler(0.05)), expected);
+        }
+    }
+
+    #[test]
+    fn only_an_address_in_kubernetes_names_a_cluster() {
+        for address in [
+            "a-0.a-peers.shop.svc:2380",
+            "a-0.a-headless.shop.svc.cluster.local:2380",
+        ] {
+            let values = kubernetes_attributes(address).into_iter().map(|(_, value)| value);
+            assert_eq!(values.collect::<Vec<_>>(), ["a-0", "shop", "a"]);
+        }
+        assert_eq!(kubernetes_attributes("10.0.0.1:2380"), []);
+    }
+}

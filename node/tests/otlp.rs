@@ -1,0 +1,159 @@
+//! A real process exports as OpenTelemetry's variables say.
+
+use crate::support::{Node, eventually};
+use althing_api::pb::etcdserverpb::RangeRequest;
+use axum::Router;
+use bytes::Bytes;
+use http::{HeaderMap, Uri};
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use prost::Message;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use tokio::net::TcpListener;
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
+
+/// What gRPC puts before a message.
+const FRAME_HEADER: [u8; 5] = [0; 5];
+
+/// Paths and messages.
+type Exports = Arc<Mutex<Vec<(String, Bytes)>>>;
+
+/// Starts a collector for both protocols that wants mutual TLS and a token. Both ends use `tls.crt` and `tls.key`.
+async fn start_collector(directory: &Path) -> (String, Exports) {
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
+    std::fs::write(directory.join("tls.crt"), &certificate).unwrap();
+    std::fs::write(directory.join("tls.key"), &key).unwrap();
+    let tls = ServerTlsConfig::new()
+        .identity(Identity::from_pem(&certificate, key))
+        .client_ca_root(Certificate::from_pem(certificate));
+    let exports = Exports::default();
+    let received = Arc::clone(&exports);
+    let routes = Router::new().fallback(move |uri: Uri, headers: HeaderMap, body: Bytes| async move {
+        assert_eq!(headers["authorization"], "Bearer dummy");
+        let is_grpc = headers["content-type"] == "application/grpc";
+        let frame: &[u8] = if is_grpc { &FRAME_HEADER } else { &[] };
+        received
+            .lock()
+            .unwrap()
+            .push((uri.path().to_owned(), body.slice(frame.len()..)));
+        ([("grpc-status", "0")], frame)
+    });
+    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("https://{}", socket.local_addr().unwrap());
+    let server = Server::builder().tls_config(tls).unwrap().add_routes(routes.into());
+    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(socket)));
+    (url, exports)
+}
+
+fn attribute<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a str> {
+    let value = attributes.iter().find(|one| one.key == key)?.value.as_ref()?;
+    let Some(Value::StringValue(text)) = &value.value else {
+        return None;
+    };
+    Some(text)
+}
+
+async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics_path: &str) {
+    let files = tempfile::tempdir().unwrap();
+    let (url, exports) = start_collector(files.path()).await;
+    let mut node = Node::prepare("a-0", tempfile::tempdir().unwrap(), &[]);
+    node.run_command(
+        node.command()
+            .env("OTEL_EXPORTER_OTLP_ENDPOINT", url)
+            .env("OTEL_EXPORTER_OTLP_PROTOCOL", protocol)
+            .env("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Bearer%20dummy")
+            .env("OTEL_EXPORTER_OTLP_CERTIFICATE", files.path().join("tls.crt"))
+            .env("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", files.path().join("tls.crt"))
+            .env("OTEL_EXPORTER_OTLP_CLIENT_KEY", files.path().join("tls.key"))
+            .env("OTEL_SERVICE_NAME", "orders")
+            .env("OTEL_RESOURCE_ATTRIBUTES", "service.name=other,team=shop")
+            .env("OTEL_TRACES_SAMPLER", "always_on")
+            .env("OTEL_BSP_SCHEDULE_DELAY", "100")
+            .env("OTEL_METRIC_EXPORT_INTERVAL", "200"),
+    );
+    node.bootstrap().await;
+    node.put("k", "v").await.unwrap();
+    let future = RangeRequest {
+        key: "k".into(),
+        revision: 9999,
+        ..RangeRequest::default()
+    };
+    node.kv().await.range(future).await.unwrap_err();
+    let mut client = tonic::client::Grpc::new(node.channel());
+    client.ready().await.unwrap();
+    let (path, codec) = ("/etcdserverpb.KV/Nothing", tonic_prost::ProstCodec::<(), ()>::default());
+    client
+        .unary(tonic::Request::new(()), path.parse().unwrap(), codec)
+        .await
+        .unwrap_err();
+
+    for (code, status) in [
+        ("OK", StatusCode::Unset),
+        ("OUT_OF_RANGE", StatusCode::Unset),
+        ("UNIMPLEMENTED", StatusCode::Error),
+    ] {
+        let (resource, span) = eventually("the span arrives", || async {
+            let traces = exports
+                .lock()
+                .unwrap()
+                .clone()
+                .into_iter()
+                .filter(|(path, _)| path.ends_with(traces_path));
+            let mut batches =
+                traces.flat_map(|(_, body)| ExportTraceServiceRequest::decode(body).unwrap().resource_spans);
+            let found = batches.find_map(|batch| {
+                let mut spans = batch.scope_spans.into_iter().flat_map(|scope| scope.spans);
+                let span = spans.find(|span| attribute(&span.attributes, "rpc.response.status_code") == Some(code));
+                batch.resource.zip(span)
+            });
+            found.ok_or(format!("none has {code}"))
+        })
+        .await;
+        assert_eq!(span.status.unwrap_or_default().code(), status, "{code}");
+        assert_eq!(attribute(&span.attributes, "rpc.system.name"), Some("grpc"));
+        let names = ["service.name", "service.instance.id", "team"].map(|key| attribute(&resource.attributes, key));
+        assert_eq!(names, ["orders", "a-0", "shop"].map(Some));
+    }
+    eventually("metrics arrive", || async {
+        let found = exports
+            .lock()
+            .unwrap()
+            .iter()
+            .position(|(path, _)| path.ends_with(metrics_path));
+        found.ok_or("none yet".to_owned())
+    })
+    .await;
+    assert!(node.terminate().success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_exports_over_grpc() {
+    exports_with_tls_and_headers("grpc", "TraceService/Export", "MetricsService/Export").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_exports_over_http() {
+    exports_with_tls_and_headers("http/protobuf", "/v1/traces", "/v1/metrics").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_unusable_variables_warns_and_serves() {
+    let files = tempfile::tempdir().unwrap();
+    let (url, _) = start_collector(files.path()).await;
+    let mut node = Node::prepare("a-0", tempfile::tempdir().unwrap(), &["--otlp-endpoint", &url]);
+    node.with_env(vec![(
+        "OTEL_EXPORTER_OTLP_CERTIFICATE".to_owned(),
+        files.path().join("tls.key"),
+    )]);
+    node.run();
+    node.bootstrap().await;
+    node.put("k", "v").await.unwrap();
+    assert!(node.terminate().success());
+    let log = std::fs::read_to_string(node.log_path()).unwrap();
+    assert!(log.contains("tls.key has no certificate"), "{log}");
+}
