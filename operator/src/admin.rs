@@ -1,25 +1,19 @@
 //! Client of the members' HTTP admin API, in plain text or with TLS, as their URLs say.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use althing_admin::http::{FixedNameVerifier, describe, direct, read_body};
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, KeyspaceRequest, LabelsRequest, LayoutStatus, MemberList,
     NodeStatus, Problem, ProblemReason, TransferLeaderRequest, paths,
 };
-use axum::body::{Body, Bytes, to_bytes};
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{Method, Request, StatusCode};
-use hyper_rustls::builderstates::WantsProtocols2;
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use reqwest::{ClientBuilder, Method, RequestBuilder};
+use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
+use rustls::{ClientConfig, RootCertStore};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -97,20 +91,13 @@ pub(crate) struct Identity {
 /// A client for members. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminClient {
-    http: Client<HttpsConnector<HttpConnector>, Body>,
+    http: reqwest::Client,
 }
 
 impl AdminClient {
     /// Creates a client for members without TLS.
     pub(crate) fn plain() -> Result<Self, rustls::Error> {
-        let no_roots = RootCertStore::empty();
-        let tls = tls_settings()?.with_root_certificates(no_roots).with_no_client_auth();
-        Ok(Self::new(
-            HttpsConnectorBuilder::new()
-                .with_tls_config(tls)
-                .https_or_http()
-                .enable_http1(),
-        ))
+        Self::new(direct())
     }
 
     /// Creates a client for the members of a cluster with TLS. Members without it can be called too.
@@ -121,25 +108,21 @@ impl AdminClient {
         }
         let host = ServerName::try_from(identity.host.clone())
             .map_err(|_| rustls::Error::General(format!("{:?} is no host name", identity.host)))?;
-        let tls = tls_settings()?
-            .with_root_certificates(authorities)
+        let provider = Arc::new(ring::default_provider());
+        let inner = WebPkiServerVerifier::builder_with_provider(authorities.into(), Arc::clone(&provider)).build();
+        let inner = inner.map_err(|error| rustls::Error::General(error.to_string()))?;
+        let tls = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(FixedNameVerifier { name: host, inner }))
             .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())?;
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
-        let connector = connector.with_server_name_resolver(FixedServerNameResolver::new(host));
-        Ok(Self::new(connector.enable_http1()))
+        Self::new(direct().tls_backend_preconfigured(tls))
     }
 
-    /// Connects directly, without the proxy that the environment may name.
-    fn new(connector: HttpsConnectorBuilder<WantsProtocols2>) -> Self {
-        let mut tcp = HttpConnector::new();
-        // The layer above it speaks HTTPS.
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(OBSERVE_TIMEOUT));
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder.pool_timer(TokioTimer::new());
-        Self {
-            http: builder.build(connector.wrap_connector(tcp)),
-        }
+    fn new(builder: ClientBuilder) -> Result<Self, rustls::Error> {
+        let http = builder.connect_timeout(OBSERVE_TIMEOUT).build();
+        let http = http.map_err(|error| rustls::Error::General(describe(error)))?;
+        Ok(Self { http })
     }
 
     /// Reads a member's status.
@@ -236,7 +219,7 @@ impl AdminClient {
 
     async fn get<T: DeserializeOwned>(&self, base: &str, path: &str) -> Result<T, AdminError> {
         let url = format!("{base}{path}");
-        let request = Request::get(&url).body(Body::empty());
+        let request = self.http.get(&url);
         let answer = self.send(&url, request, OBSERVE_TIMEOUT).await?;
         serde_json::from_slice(&answer).map_err(|error| AdminError::Silent {
             url,
@@ -256,32 +239,23 @@ impl AdminClient {
         body: Option<&impl Serialize>,
     ) -> Result<(), AdminError> {
         let url = format!("{base}{path}");
-        let request = Request::builder().method(method).uri(&url);
+        let request = self.http.request(method, &url);
         let request = match body {
-            Some(body) => {
-                let json = serde_json::to_vec(body).expect("invariant: requests of the admin API are JSON");
-                request.header(CONTENT_TYPE, "application/json").body(Body::from(json))
-            }
-            None => request.body(Body::empty()),
+            Some(body) => request.json(body),
+            None => request,
         };
         self.send(&url, request, CHANGE_TIMEOUT).await.map(drop)
     }
 
     /// Sends a request, and returns the body of a successful answer.
-    async fn send(
-        &self,
-        url: &str,
-        request: Result<Request<Body>, axum::http::Error>,
-        limit: Duration,
-    ) -> Result<Bytes, AdminError> {
+    async fn send(&self, url: &str, request: RequestBuilder, limit: Duration) -> Result<Vec<u8>, AdminError> {
         let silent = |reason: String| AdminError::Silent {
             url: url.to_owned(),
             reason,
         };
-        let request = request.map_err(|error| silent(error.to_string()))?;
-        let answer = tokio::time::timeout(limit, self.exchange(request)).await;
-        let answer = answer.map_err(|_| silent(format!("it takes longer than {limit:?}")))?;
-        let (status, body) = answer.map_err(|error| silent(with_causes(&*error)))?;
+        let response = request.timeout(limit).send().await.map_err(describe).map_err(silent)?;
+        let status = response.status();
+        let body = read_body(response, MAX_ANSWER).await.map_err(silent)?;
         if status.is_success() {
             return Ok(body);
         }
@@ -294,22 +268,4 @@ impl AdminClient {
             }),
         }
     }
-
-    async fn exchange(&self, request: Request<Body>) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
-        let answer = self.http.request(request).await?;
-        let status = answer.status();
-        let body = to_bytes(Body::new(answer.into_body()), MAX_ANSWER).await?;
-        Ok((status, body))
-    }
-}
-
-fn tls_settings() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, rustls::Error> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider())).with_safe_default_protocol_versions()
-}
-
-/// The HTTP client's own messages say little: `client error (Connect)`.
-fn with_causes(error: &(dyn Error + 'static)) -> String {
-    let causes = std::iter::successors(Some(error), |error: &&(dyn Error + 'static)| (*error).source());
-    let causes: Vec<String> = causes.map(ToString::to_string).collect();
-    causes.join(": ")
 }

@@ -5,11 +5,12 @@
 
 #[cfg(feature = "tls")]
 mod fixed_name;
+mod proxy;
 
 #[cfg(feature = "tls")]
 pub use fixed_name::FixedNameVerifier;
+pub use proxy::kubernetes_proxy;
 
-use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::redirect::Policy;
 use reqwest::{ClientBuilder, Response};
 #[cfg(feature = "tls")]
@@ -30,26 +31,6 @@ pub fn builder() -> ClientBuilder {
 /// Starts a client for members. They are reached without a proxy, as by gRPC, and never redirect.
 pub fn direct() -> ClientBuilder {
     builder().no_proxy().redirect(Policy::none())
-}
-
-/// Whether kubectl would call an API server without the `proxy` that kube has chosen: it is that of `HTTPS_PROXY`, and the
-/// server is on loopback, has no TLS, or is in `NO_PROXY`. kube 5.0 compares `NO_PROXY` with the proxy's own URL.
-#[must_use]
-pub fn bypasses_proxy(server: &str, proxy: &str) -> bool {
-    let variable = |names: [&str; 2]| {
-        let mut values = names.into_iter().filter_map(|name| std::env::var(name).ok());
-        values.find(|value| !value.is_empty()).unwrap_or_default()
-    };
-    if variable(["HTTPS_PROXY", "https_proxy"]).trim_end_matches('/') != proxy.trim_end_matches('/') {
-        return false;
-    }
-    // Go also takes `*.example.com`.
-    let excluded = variable(["NO_PROXY", "no_proxy"]).replace("*.", ".");
-    let rules = Matcher::builder()
-        .https(proxy)
-        .no(format!("localhost,127.0.0.0/8,::1,{excluded}"))
-        .build();
-    excluded == "*" || server.parse().is_ok_and(|server| rules.intercept(&server).is_none())
 }
 
 /// Makes ring the process's provider of cryptography, unless it has one. For libraries that build their own clients.

@@ -1,14 +1,19 @@
-//! Where backups are kept: a folder, a bucket of S3, or memory in tests.
+//! Where backups are kept: a folder, a bucket, or memory in tests.
 //!
-//! Objects are written and read whole: they are small ([`OBJECT_BYTES`](crate::OBJECT_BYTES)). Requests to S3 are tried
+//! Objects are written and read whole: they are small ([`OBJECT_BYTES`](crate::OBJECT_BYTES)). Requests to a bucket are tried
 //! again for up to three minutes, as `object_store` does by default.
 
-mod s3;
+mod cloud;
+mod unreadable;
+
+pub use unreadable::UnreadableBackup;
 
 use crate::BackupError;
+use crate::catalog::{Point, plan_restore};
 use crate::manifest::{MANIFEST, Manifest};
 use bytes::Bytes;
-use futures::future::try_join_all;
+use cloud::Variables;
+use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -18,9 +23,13 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Manifests that are read at a time. Each costs a round trip, and a day of segments has thousands.
 const READS_MAX: usize = 64;
+/// A failure that takes longer is the whole storage's, and each further manifest would take as long.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(60);
 /// The largest object that is read. An object of a backup has some eight megabytes, a manifest of a terabyte thirty.
 const READ_BYTES_MAX: u64 = 128 << 20;
 /// The mode of a keyspace's local folder. Backups have all values and the hashes of passwords, so other users stay out.
@@ -50,20 +59,51 @@ pub struct Listing {
 }
 
 impl Storage {
-    /// Opens `s3://BUCKET/FOLDER` or the path of a local folder, which is made if it is not there. Credentials and the
-    /// endpoint of S3 come from the variables that `aws` reads too.
+    /// Opens `s3://BUCKET/FOLDER`, `gs://BUCKET/FOLDER`, `az://CONTAINER/FOLDER` or the path of a local folder, which is made
+    /// if it is not there. Credentials and endpoints come from the environment.
     ///
     /// # Errors
-    /// If the URL is none of these, or something is missing.
+    /// If the URL is none of these, or a variable is missing or invalid.
+    pub async fn connect(url: &str) -> Result<Self, BackupError> {
+        let storage = Self::open_with(url, &Variables::of_process())?;
+        storage.or_encoded_root(url).await
+    }
+
+    /// As [`Storage::connect`], without any request. So in S3 it always percent-encodes a folder such as `größe~1`.
+    ///
+    /// # Errors
+    /// As [`Storage::connect`].
     pub fn open(url: &str) -> Result<Self, BackupError> {
+        let mut storage = Self::open_with(url, &Variables::of_process())?;
+        storage.root = encoded_root(url).unwrap_or(storage.root);
+        Ok(storage)
+    }
+
+    fn open_with(url: &str, variables: &Variables) -> Result<Self, BackupError> {
         match url.split_once("://") {
-            Some(("s3", place)) => s3::open(url, place),
+            Some(("s3", _)) => cloud::open(url, cloud::s3, variables),
+            Some(("gs", _)) => cloud::open(url, cloud::gcs, variables),
+            Some(("az", _)) => cloud::open(url, cloud::azure, variables),
             Some(("file", folder)) => Self::folder(folder),
             Some((scheme, _)) => Err(BackupError::Storage {
                 object: url.to_owned(),
-                why: format!("{scheme} is not supported; use s3://BUCKET/FOLDER or the path of a folder"),
+                why: format!("{scheme} is not supported; use s3://, gs://, az:// or the path of a folder"),
             }),
             None => Self::folder(url),
+        }
+    }
+
+    /// Stays with the percent-encoded folder if that has backups.
+    async fn or_encoded_root(self, url: &str) -> Result<Self, BackupError> {
+        let Some(root) = encoded_root(url).filter(|root| *root != self.root) else {
+            return Ok(self);
+        };
+        match self.store.list_with_delimiter(Some(&root)).await {
+            Ok(found) if found.common_prefixes.is_empty() => Ok(self),
+            Ok(_) => Ok(Self { root, ..self }),
+            // A policy may allow only the folder that is named. The errors of a listing have no kinds.
+            Err(error) if error.to_string().contains("AccessDenied") => Ok(self),
+            Err(error) => Err(failed(url, &error)),
         }
     }
 
@@ -116,20 +156,50 @@ impl Storage {
         Ok(self.list(keyspace).await?.manifests)
     }
 
+    /// As [`Storage::manifests`], without those that cannot be read and are older than all that a point needs.
+    ///
+    /// # Errors
+    /// If another one cannot be read.
+    pub async fn manifests_for(&self, keyspace: &str, point: Point) -> Result<Vec<Manifest>, BackupError> {
+        let (listing, mut unreadable) = self.list_readable(keyspace).await?;
+        if let Ok(plan) = plan_restore(&listing.manifests, point) {
+            unreadable.retain(|backup| !backup.is_before(plan.full.content.through()));
+        }
+        unreadable
+            .pop()
+            .map_or(Ok(listing.manifests), |backup| Err(backup.error))
+    }
+
     /// Everything that there is of a keyspace. It reads each manifest, so ask once and keep the answer.
     ///
     /// # Errors
     /// As [`Storage::manifests`].
     pub async fn list(&self, keyspace: &str) -> Result<Listing, BackupError> {
-        let mut listing = Listing::default();
-        for (folder, manifest) in self.scan(keyspace).await? {
-            match manifest {
-                Some(manifest) => listing.manifests.push(manifest),
-                None => listing.unfinished.push(folder),
+        let (listing, mut unreadable) = self.list_readable(keyspace).await?;
+        unreadable.pop().map_or(Ok(listing), |backup| Err(backup.error))
+    }
+
+    /// As [`Storage::list`], with the backups whose manifests cannot be read set apart.
+    ///
+    /// # Errors
+    /// If the storage does not respond, or cannot be listed.
+    pub async fn list_readable(&self, keyspace: &str) -> Result<(Listing, Vec<UnreadableBackup>), BackupError> {
+        let (mut listing, mut unreadable) = (Listing::default(), Vec::new());
+        for some in self.backup_folders(keyspace).await?.chunks(READS_MAX) {
+            let started = Instant::now();
+            let reads: Vec<_> = some.iter().map(|folder| self.manifest(folder)).collect();
+            let manifests = join_all(reads).await;
+            for (folder, manifest) in some.iter().zip(manifests) {
+                match manifest {
+                    Ok(Some(manifest)) => listing.manifests.push(manifest),
+                    Ok(None) => listing.unfinished.push(folder.clone()),
+                    Err(error) if started.elapsed() > REFUSAL_TIME_MAX => return Err(error),
+                    Err(error) => unreadable.push(UnreadableBackup::new(folder, error)),
+                }
             }
         }
         listing.manifests.sort_by_key(|manifest| manifest.content.through());
-        Ok(listing)
+        Ok((listing, unreadable))
     }
 
     /// Whether a folder has a manifest, and so a whole backup.
@@ -208,8 +278,7 @@ impl Storage {
         Ok(())
     }
 
-    /// The folders of a keyspace's backups, with their manifests.
-    async fn scan(&self, keyspace: &str) -> Result<Vec<(String, Option<Manifest>)>, BackupError> {
+    async fn backup_folders(&self, keyspace: &str) -> Result<Vec<String>, BackupError> {
         let mut folders = Vec::new();
         for kind in ["full", "changes"] {
             let parent = format!("{keyspace}/{kind}");
@@ -218,13 +287,7 @@ impl Storage {
             let names = listed.common_prefixes.iter().filter_map(Path::filename);
             folders.extend(names.map(|name| format!("{parent}/{name}")));
         }
-        let mut found = Vec::with_capacity(folders.len());
-        for some in folders.chunks(READS_MAX) {
-            let reads: Vec<_> = some.iter().map(|folder| self.manifest(folder)).collect();
-            let manifests = try_join_all(reads).await?;
-            found.extend(some.iter().cloned().zip(manifests));
-        }
-        Ok(found)
+        Ok(folders)
     }
 
     /// The manifest in a folder, if there is one. It names its folder, so that a copy at another place is not taken for
@@ -236,7 +299,7 @@ impl Storage {
         };
         let damaged = |what: String| BackupError::Damaged {
             object: path.clone(),
-            what: format!("{what}, and no backup beside it is used until its folder is moved away"),
+            what: format!("{what}, and only later full backups are used until its folder is moved away"),
         };
         let manifest = match Manifest::decode(&path, &json) {
             Err(BackupError::Damaged { what, .. }) => return Err(damaged(what)),
@@ -272,10 +335,23 @@ impl Storage {
     }
 }
 
+/// The folder of a URL of S3, as release 0.1 names it in the bucket.
+fn encoded_root(url: &str) -> Option<Path> {
+    Some(Path::from(url.strip_prefix("s3://")?.split_once('/')?.1))
+}
+
 /// The store's error, with what to do if that is known.
 fn failed(object: &str, error: &Error) -> BackupError {
     let denied = matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. });
-    let next = if denied {
+    let said = althing_admin::http::with_causes(error);
+    let next = if said.contains("InvalidObjectState") || said.contains("BlobArchived") {
+        "; it is archived, so bring it back from the archive first"
+    } else if !denied && said.contains("x-amz-checksum-sha256") {
+        &format!(
+            "; if the server knows no checksums, set {}=when_required",
+            cloud::CHECKSUMS
+        )
+    } else if denied {
         "; check the credentials, and what they may do there"
     } else if matches!(error, Error::NotFound { .. }) {
         "; check that the bucket or folder exists"
@@ -284,6 +360,6 @@ fn failed(object: &str, error: &Error) -> BackupError {
     };
     BackupError::Storage {
         object: object.to_owned(),
-        why: format!("{error}{next}"),
+        why: format!("{said}{next}"),
     }
 }

@@ -1,8 +1,10 @@
 //! Certificates for calls to servers with TLS.
 
 use crate::BackupError;
+use althing_admin::http::{FixedNameVerifier, describe};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
+use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -46,16 +48,32 @@ impl Tls {
     ///
     /// # Errors
     /// `Key` if a certificate, the private key or the host name cannot be used.
-    pub fn connector(&self, connect: Duration) -> Result<HttpsConnector<HttpConnector>, BackupError> {
+    pub fn http_client(&self, builder: reqwest::ClientBuilder) -> Result<reqwest::Client, BackupError> {
+        let client = builder.tls_backend_preconfigured(self.client_config()?).build();
+        client.map_err(|error| unusable(describe(error)))
+    }
+
+    fn client_config(&self) -> Result<ClientConfig, BackupError> {
         let mut roots = RootCertStore::empty();
         for authority in CertificateDer::pem_slice_iter(&self.authorities) {
             roots.add(authority.map_err(unusable)?).map_err(unusable)?;
         }
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let provider = Arc::new(ring::default_provider());
+        let tls = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
-            .map_err(unusable)?
-            .with_root_certificates(roots);
-        let tls = match &self.identity {
+            .map_err(unusable)?;
+        let tls = match &self.host {
+            Some(host) if !roots.is_empty() => {
+                let inner = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
+                tls.dangerous()
+                    .with_custom_certificate_verifier(Arc::new(FixedNameVerifier {
+                        name: ServerName::try_from(host.clone()).map_err(unusable)?,
+                        inner: inner.map_err(unusable)?,
+                    }))
+            }
+            Some(_) | None => tls.with_root_certificates(roots),
+        };
+        Ok(match &self.identity {
             None => tls.with_no_client_auth(),
             Some((certificate, key)) => {
                 let chain: Result<Vec<CertificateDer<'static>>, _> =
@@ -64,7 +82,15 @@ impl Tls {
                 tls.with_client_auth_cert(chain.map_err(unusable)?, key)
                     .map_err(unusable)?
             }
-        };
+        })
+    }
+
+    /// As [`Tls::http_client`], for a program that uses hyper itself.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn connector(&self, connect: Duration) -> Result<HttpsConnector<HttpConnector>, BackupError> {
+        let tls = self.client_config()?;
         let mut tcp = HttpConnector::new();
         // The layer above it speaks HTTPS.
         tcp.enforce_http(false);

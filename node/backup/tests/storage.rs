@@ -135,9 +135,9 @@ async fn a_new_folder_of_a_keyspace_is_closed_to_other_users_and_one_that_exists
 
 #[test]
 fn a_place_of_an_unknown_kind_is_refused() {
-    let error = Storage::open("gs://bucket/folder").unwrap_err().to_string();
+    let error = Storage::open("ftp://bucket/folder").unwrap_err().to_string();
     assert!(
-        error.contains("use s3://BUCKET/FOLDER or the path of a folder"),
+        error.contains("use s3://, gs://, az:// or the path of a folder"),
         "{error}"
     );
 }

@@ -35,7 +35,7 @@ pub(crate) struct Kubernetes {
 impl Kubernetes {
     /// Connects by the kubeconfig, or from within a pod.
     pub(crate) async fn connect(context: Option<&str>, namespace: Option<&str>) -> Result<Kubernetes, Error> {
-        let config = match context {
+        let mut config = match context {
             Some(context) => {
                 let options = KubeConfigOptions {
                     context: Some(context.to_owned()),
@@ -52,6 +52,7 @@ impl Kubernetes {
         let namespace = namespace.unwrap_or(&config.default_namespace).to_owned();
         let current = || Kubeconfig::read().ok()?.current_context;
         let place = place(context.map(str::to_owned).or_else(current).as_deref());
+        config.proxy_url = althing_admin::http::kubernetes_proxy(&config.cluster_url, config.proxy_url);
         let client = Client::try_from(config);
         let client = client.map_err(|error| failed(&place, "cannot make a Kubernetes client", error))?;
         Ok(Kubernetes {

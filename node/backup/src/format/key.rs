@@ -60,13 +60,8 @@ impl Key {
 
 /// The bytes of a key in hex digits. Nothing: the text is something else.
 fn from_hex(text: &str) -> Option<Vec<u8>> {
-    if text.len() != 2 * KEY_BYTES || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
-    }
-    let starts = (0..text.len()).step_by(2);
-    starts
-        .map(|start| u8::from_str_radix(&text[start..start + 2], 16).ok())
-        .collect()
+    let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok();
+    bytes.filter(|bytes| bytes.len() == KEY_BYTES)
 }
 
 #[cfg(test)]

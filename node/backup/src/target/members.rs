@@ -1,21 +1,13 @@
 //! Calls the admin API of any member of a cluster, with TLS if its URL says so.
-//!
-//! Not `althing_admin`'s client, which is made with reqwest: with TLS, that needs a provider of cryptography in every program
-//! of the workspace.
 
 use crate::BackupError;
 use crate::tls::Tls;
+use althing_admin::http::{describe, direct, read_body};
 use althing_admin::{Problem, ProblemReason};
 use bytes::Bytes;
 use futures::future::join_all;
+use http::Method;
 use http::header::CONTENT_TYPE;
-use http::{Method, Request};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
-use std::error::Error;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -29,7 +21,7 @@ const ANSWER_MAX: usize = 64 << 20;
 
 /// The members of a cluster. Without `Debug`: they are called with a private key.
 pub struct Members {
-    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    http: reqwest::Client,
     urls: Vec<String>,
     /// The member that did the last call.
     last: AtomicUsize,
@@ -49,7 +41,7 @@ pub(super) enum Refusal {
     Silent {
         /// The URL that was called.
         url: String,
-        /// The innermost error.
+        /// The error with its causes.
         why: String,
     },
 }
@@ -78,25 +70,14 @@ impl Refusal {
     }
 }
 
-/// The innermost cause: the outer ones only say that there is one.
-fn cause(error: &(dyn Error + 'static)) -> String {
-    let mut cause = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
-}
-
 impl Members {
     /// The members at these URLs, such as `http://127.0.0.1:2381`.
     ///
     /// # Errors
     /// If the certificates cannot be used.
     pub fn new(urls: Vec<String>, tls: &Tls) -> Result<Self, BackupError> {
-        let mut client = Client::builder(TokioExecutor::new());
-        client.pool_timer(TokioTimer::new());
         Ok(Self {
-            http: client.build(tls.connector(CONNECT_TIMEOUT)?),
+            http: tls.http_client(direct().connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))?,
             urls: urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect(),
             last: AtomicUsize::new(0),
         })
@@ -143,24 +124,17 @@ impl Members {
         } else {
             "application/octet-stream"
         };
-        let request = Request::builder()
-            .method(method)
-            .uri(&url)
-            .header(CONTENT_TYPE, content)
-            .body(Full::new(body.clone()))
-            .map_err(|error| silent(error.to_string()))?;
-        let exchange = async {
-            let answer = self.http.request(request).await.map_err(|error| cause(&error))?;
-            let status = answer.status();
-            let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
-            let body = body.map_err(|error| cause(&*error))?;
-            Ok::<_, String>((status, body.to_bytes()))
-        };
-        let answer = tokio::time::timeout(CALL_TIMEOUT, exchange).await;
-        let answer = answer.map_err(|_| silent(format!("it takes longer than {CALL_TIMEOUT:?}")))?;
-        let (status, body) = answer.map_err(silent)?;
+        let request = self.http.request(method.clone(), &url).header(CONTENT_TYPE, content);
+        let response = request
+            .body(body.clone())
+            .send()
+            .await
+            .map_err(describe)
+            .map_err(silent)?;
+        let status = response.status();
+        let body = read_body(response, ANSWER_MAX).await.map_err(silent)?;
         if status.is_success() {
-            return Ok(body);
+            return Ok(body.into());
         }
         match serde_json::from_slice::<Problem>(&body) {
             Ok(Problem { reason, message, .. }) => Err(Refusal::Problem { reason, message }),

@@ -1,6 +1,7 @@
 //! Writes backups: all keys, and then what changes.
 
 mod merge;
+mod unreadable;
 
 use super::restore::REVISION_JUMP;
 use super::{BEHIND_MAX, Leases, Progress, Report, newer};
@@ -8,7 +9,7 @@ use crate::catalog::{self, Point, Retention};
 use crate::format::{Key, Seal, decode_users, encode_object, encode_users};
 use crate::manifest::{Content, Encryption, FORMAT, MANIFEST, Manifest, Mark};
 use crate::source::{ChangeStream, Head};
-use crate::storage::Storage;
+use crate::storage::{Storage, UnreadableBackup};
 use crate::{BackupError, LoadBatch, OBJECT_BYTES, Revision, Source, Users};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeSet;
@@ -64,6 +65,7 @@ pub struct Stored {
     others: Vec<Manifest>,
     /// Folders of backups that were being written, or had been interrupted.
     unfinished: Vec<String>,
+    unreadable: Vec<UnreadableBackup>,
 }
 
 impl Stored {
@@ -95,17 +97,20 @@ impl Backups<'_> {
     /// Lists what the storage has of the keyspace.
     ///
     /// # Errors
-    /// If the keyspace or a manifest cannot be read.
+    /// If the keyspace cannot be read, or a manifest that may be another keyspace's newest one.
     pub async fn stored(&self) -> Result<Stored, BackupError> {
         let head = self.source.head().await?;
-        let listing = self.storage.list(self.keyspace).await?;
+        let (listing, unreadable) = self.storage.list_readable(self.keyspace).await?;
         let manifests = listing.manifests.into_iter();
         let (own, others) = manifests.partition(|manifest| manifest.cluster == head.cluster);
-        Ok(Stored {
+        let stored = Stored {
             own,
             others,
             unfinished: listing.unfinished,
-        })
+            unreadable,
+        };
+        stored.check_obstacles(&head)?;
+        Ok(stored)
     }
 
     /// Writes all keys as they are now. If nothing has changed since the last time, that backup is the answer, or is
@@ -145,7 +150,7 @@ impl Backups<'_> {
     /// As [`Backups::full`].
     pub async fn changes(&self, stored: &mut Stored) -> Result<Revision, BackupError> {
         let head = self.source.head().await?;
-        let Some(mut after) = self.end(&stored.own, &head) else {
+        let Some(mut after) = self.end(stored, &head) else {
             return Ok(self.full(stored).await?.content.through());
         };
         let mut stream = self.source.changes(after).await?;
@@ -176,8 +181,16 @@ impl Backups<'_> {
     /// # Errors
     /// As [`Backups::full`].
     pub async fn follow(&self, rhythm: Rhythm) -> Result<(), BackupError> {
+        self.follow_with_warnings(rhythm, &|_| {}).await
+    }
+
+    /// As [`Backups::follow`]. `warn` is told of old backups that cannot be read or deleted, which stop no new one.
+    ///
+    /// # Errors
+    /// As [`Backups::full`].
+    pub async fn follow_with_warnings(&self, rhythm: Rhythm, warn: &(dyn Fn(&str) + Sync)) -> Result<(), BackupError> {
         loop {
-            match self.follow_changes(rhythm).await {
+            match self.follow_changes(rhythm, warn).await {
                 // All keys are written again, and what was before them cannot be restored to each revision.
                 Err(BackupError::Compacted { .. }) => drop(self.full(&mut self.stored().await?).await?),
                 ended => return ended,
@@ -185,10 +198,11 @@ impl Backups<'_> {
         }
     }
 
-    async fn follow_changes(&self, rhythm: Rhythm) -> Result<(), BackupError> {
+    async fn follow_changes(&self, rhythm: Rhythm, warn: &(dyn Fn(&str) + Sync)) -> Result<(), BackupError> {
         let mut stored = self.stored().await?;
+        stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
         let head = self.source.head().await?;
-        let mut after = match self.end(&stored.own, &head) {
+        let mut after = match self.end(&stored, &head) {
             Some(after) => after,
             None => self.full(&mut stored).await?.content.through(),
         };
@@ -205,8 +219,10 @@ impl Backups<'_> {
                 all_through = self.full(&mut stored).await?.content.through();
                 saved = self.saved_users(&stored.own).await?;
                 last_full = (self.now)();
-                if let Some(retention) = rhythm.retention {
-                    self.expire(stored, retention).await?;
+                if let Some(retention) = rhythm.retention
+                    && let Err(error) = self.expire(stored, retention).await
+                {
+                    warn(&format!("older backups are not deleted: {error}"));
                 }
             }
             let end = End::Time(Instant::now() + rhythm.segment);
@@ -222,9 +238,14 @@ impl Backups<'_> {
     /// # Errors
     /// If the storage refuses.
     pub async fn expire(&self, stored: Stored, retention: Retention) -> Result<Vec<String>, BackupError> {
+        let unjudged = stored.unjudged();
         let mut manifests = stored.own;
         manifests.extend(stored.others);
-        let expired = catalog::expired(&manifests, retention, (self.now)());
+        let mut expired = catalog::expired(&manifests, retention, (self.now)());
+        expired.retain(|backup| {
+            matches!(backup.content, Content::Full { .. })
+                || !unjudged.iter().any(|range| range.contains(&backup.content.through().0))
+        });
         let folders: Vec<String> = expired.into_iter().map(Manifest::folder).collect();
         for folder in &folders {
             self.storage.delete(folder).await?;
@@ -256,7 +277,11 @@ impl Backups<'_> {
 
     /// The newest revision that a cluster's backups restore with this key; `None`: there is nothing that changes could
     /// follow.
-    fn end(&self, own: &[Manifest], head: &Head) -> Option<Revision> {
+    fn end(&self, stored: &Stored, head: &Head) -> Option<Revision> {
+        if stored.obstacles().next().is_some() {
+            return None;
+        }
+        let own = &stored.own;
         let end = catalog::end_with_key(own, self.encryption().as_ref());
         end.filter(|through| *through <= head.revision && is_saved_last(own, head))
     }

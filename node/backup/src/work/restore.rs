@@ -66,10 +66,13 @@ impl Restore<'_> {
     /// If no backup has the point, it needs another key, changes before the newest backup are missing, the interrupted
     /// restore was of another point, an object is damaged, or the keyspace cannot be loaded.
     pub async fn run(&self, point: Point, place: Option<Place>, target: &dyn Target) -> Result<Restored, BackupError> {
-        let mut manifests = self.storage.manifests(self.keyspace).await?;
+        let needed = place
+            .as_ref()
+            .map_or(point, |place| Point::Revision(Revision(place.through)));
+        let mut manifests = self.storage.manifests_for(self.keyspace, needed).await?;
         if point == Point::Latest && place.is_none() && check_no_gap(&manifests).is_err() {
             // A listing takes time, so it may have a segment and lack the backup that was finished just before that.
-            manifests = self.storage.manifests(self.keyspace).await?;
+            manifests = self.storage.manifests_for(self.keyspace, needed).await?;
             check_no_gap(&manifests)?;
         }
         let newest = manifests.iter().map(|manifest| manifest.content.through()).max();

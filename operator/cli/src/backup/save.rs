@@ -54,11 +54,16 @@ fn time(seconds: u64) -> String {
 }
 
 pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
-    let storage = Storage::open(&args.place.url)?;
+    let storage = Storage::connect(&args.place.url).await?;
     let named = args.place.name.clone().or_else(|| args.members.keyspace.clone());
     let name = named.unwrap_or_else(|| althing_crds::names::DEFAULT_KEYSPACE.to_owned());
     if args.list {
-        return list(&args, &name, &storage.manifests(&name).await?);
+        let (listing, unreadable) = storage.list_readable(&name).await?;
+        if let Some(backup) = unreadable.first().filter(|_| listing.manifests.is_empty()) {
+            return Err(Error::Data(backup.to_string()));
+        }
+        unreadable.iter().for_each(|backup| eprintln!("warning: {backup}"));
+        return list(&args, &name, &listing.manifests);
     }
     let key = key(args.place.key_file.as_deref())?;
     if args.check {
@@ -84,6 +89,7 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
     if lacks_users {
         meter.say(WITHOUT_USERS);
     }
+    let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
     if args.follow {
         meter.say(&format!(
             "writes what changes in {} to {url}, until Ctrl-C",
@@ -95,13 +101,14 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
             retention,
         };
         return tokio::select! {
-            ended = backups.follow(rhythm) => Ok(ended?),
+            ended = backups.follow_with_warnings(rhythm, &warn) => Ok(ended?),
             // What was not written yet is read again by the next run.
             changed = key_change(args.place.key_file.as_deref(), key.as_ref(), KEY_POLL) => Err(changed),
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
     }
     let mut stored = backups.stored().await?;
+    stored.unreadable().iter().for_each(|backup| warn(&backup.to_string()));
     let mut fields = if args.changes {
         json!({"revision": backups.changes(&mut stored).await?.0})
     } else {
@@ -110,7 +117,11 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
         json!({"revision": written.content.through().0, "changes": changes, "bytes": bytes})
     };
     let deleted = match retention {
-        Some(retention) => backups.expire(stored, retention).await?,
+        Some(retention) => backups.expire(stored, retention).await.unwrap_or_else(|error| {
+            warn(&format!("the backup is saved, but older ones are not deleted: {error}"));
+            fields["deleteFailed"] = true.into();
+            Vec::new()
+        }),
         None => Vec::new(),
     };
     drop(meter);

@@ -26,7 +26,7 @@ fn set(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.to_owned(), text.into()),
         Err(_) => {
-            let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            let digits = data_encoding::HEXLOWER.encode(bytes);
             object.insert(format!("{name}Hex"), digits.into())
         }
     };

@@ -89,3 +89,40 @@ async fn a_restore_that_a_damaged_segment_has_stopped_names_a_way_to_an_earlier_
     }
     assert_eq!(restored(&etcd, &storage, earlier).await, Ok(Revision(5)));
 }
+
+async fn damage_manifest(storage: &Storage, backup: &Manifest) {
+    let path = format!("{}/manifest.json", backup.folder());
+    storage.write(&path, Bytes::from_static(b"damaged")).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unreadable_manifest_stops_only_the_restores_that_may_need_it() {
+    let (etcd, storage, manifests) = saved_one_by_one().await;
+    damage_manifest(&storage, &manifests[3]).await;
+    let refused = restored(&etcd, &storage, Point::Latest).await;
+    assert!(matches!(refused, Err(BackupError::Damaged { .. })), "{refused:?}");
+    etcd.change(|history| history.put("seven", 0));
+    let backups = backups(&etcd, &storage);
+    save_changes(&backups).await.unwrap();
+    assert_eq!(restored(&etcd, &storage, Point::Latest).await, Ok(Revision(7)));
+
+    damage_manifest(&storage, &manifests[0]).await;
+    assert_eq!(restored(&etcd, &storage, Point::Latest).await, Ok(Revision(7)));
+    let refused = restored(&etcd, &storage, Point::Revision(Revision(4))).await;
+    assert!(matches!(refused, Err(BackupError::Damaged { .. })), "{refused:?}");
+    let stored = backups.stored().await.unwrap();
+    assert_eq!(stored.unreadable().len(), 2);
+    let retention = Retention {
+        fulls: 2,
+        seconds: None,
+    };
+    assert_eq!(backups.expire(stored, retention).await, Ok(Vec::new()));
+}
+
+#[tokio::test]
+async fn nothing_is_saved_beside_backups_of_an_unknown_keyspace() {
+    let (etcd, storage) = (Etcd::new(2), in_memory(""));
+    let backups = backups(&etcd, &storage);
+    damage_manifest(&storage, &save_all(&backups).await.unwrap()).await;
+    assert!(matches!(backups.stored().await, Err(BackupError::Damaged { .. })));
+}
