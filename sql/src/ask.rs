@@ -2,9 +2,9 @@
 
 use crate::args::{Cli, Output};
 use crate::error::Error;
-use crate::language;
 use crate::session::{self, Session};
 use crate::store::{Store, View};
+use crate::{escape, language};
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::csv::WriterBuilder;
 use datafusion::arrow::error::ArrowError;
@@ -20,7 +20,7 @@ use datafusion::prelude::SessionContext;
 use datafusion::sql::parser::Statement;
 use futures::{TryStreamExt, stream};
 use std::fs::{self, Permissions};
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const TABLE_ROWS_MAX: usize = 10_000;
 pub(crate) async fn answer(cli: &Cli, question: &str) -> Result<(), Error> {
     let printed = async {
         let (rows, view) = rows(cli, question).await?;
-        print(rows, cli.output).await?;
+        print(rows, cli.output, &mut io::stdout(), io::stdout().is_terminal()).await?;
         if cli.stats {
             let counts = view.counts().clone();
             let members: String = counts.members.iter().flat_map(|address| [" ", address]).collect();
@@ -63,6 +63,9 @@ pub(crate) async fn rows(cli: &Cli, question: &str) -> Result<(SendableRecordBat
             return Err(Error::ReadOnly);
         };
         copy.input = Arc::new(session::checked(Arc::unwrap_or_clone(copy.input))?);
+        if copy.file_type.get_ext() == "csv" {
+            copy.input = Arc::new(escape::plan_for_spreadsheet(Arc::unwrap_or_clone(copy.input))?);
+        }
         return Ok((export(&context, copy, cli.show_secrets).await?, view));
     }
     let plan = session::plan(&context, statement).await?;
@@ -103,25 +106,39 @@ async fn export(
     Ok(Box::pin(RecordBatchStreamAdapter::new(schema, rows)))
 }
 
-async fn print(mut rows: SendableRecordBatchStream, output: Output) -> Result<(), Error> {
+async fn print(
+    mut rows: SendableRecordBatchStream,
+    output: Output,
+    to: &mut impl Write,
+    is_terminal: bool,
+) -> Result<(), Error> {
+    let mut write = |text: Result<Vec<u8>, ArrowError>| -> Result<(), Error> {
+        let mut text = text.map_err(DataFusionError::from)?;
+        if is_terminal {
+            text = escape::for_terminal(&String::from_utf8_lossy(&text)).into_bytes();
+        }
+        Ok(to.write_all(&text)?)
+    };
     let (mut table, mut count) = (Vec::new(), 0);
     while let Some(batch) = rows.try_next().await? {
         let is_first = count == 0;
         count += batch.num_rows();
         match output {
             Output::Table if count > TABLE_ROWS_MAX => return Err(Error::LongTable(TABLE_ROWS_MAX)),
-            Output::Table => table.push(batch),
+            // Also into a pipe, which for a table ends at a terminal.
+            Output::Table => table.push(escape::for_table(&batch).map_err(DataFusionError::from)?),
             Output::Json | Output::Csv if batch.num_rows() == 0 => {}
-            Output::Json | Output::Csv => {
-                io::stdout().write_all(&lines(&batch, output, is_first).map_err(DataFusionError::from)?)?;
-            }
+            Output::Json | Output::Csv => write(lines(&batch, output, is_first))?,
         }
     }
-    if output == Output::Table {
-        let table = pretty_format_batches_with_schema(rows.schema(), &table);
-        writeln!(io::stdout(), "{}", table.map_err(DataFusionError::from)?)?;
+    match output {
+        Output::Table => {
+            let table = pretty_format_batches_with_schema(rows.schema(), &table);
+            write(table.map(|table| format!("{table}\n").into_bytes()))
+        }
+        Output::Csv if count == 0 => write(lines(&RecordBatch::new_empty(rows.schema()), output, true)),
+        Output::Json | Output::Csv => Ok(()),
     }
-    Ok(())
 }
 
 /// Rows for a program, one in each line.
@@ -131,8 +148,43 @@ pub(crate) fn lines(batch: &RecordBatch, output: Output, with_header: bool) -> R
         Output::Csv => WriterBuilder::new()
             .with_header(with_header)
             .build(&mut text)
-            .write(batch)?,
+            .write(&escape::for_spreadsheet(batch)?)?,
         Output::Json | Output::Table => LineDelimitedWriter::new(&mut text).write(batch)?,
     }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn printed(query: &str, output: Output, is_terminal: bool) -> String {
+        let frame = SessionContext::new().sql(query).await.unwrap();
+        let (rows, mut text) = (frame.execute_stream().await.unwrap(), Vec::new());
+        print(rows, output, &mut text, is_terminal).await.unwrap();
+        String::from_utf8(text).unwrap()
+    }
+
+    #[tokio::test]
+    async fn control_characters_reach_a_program_but_no_terminal() {
+        let query = "SELECT '\x1b[2J\u{9b}\u{202e}ö' AS v";
+        for (output, is_terminal) in [(Output::Table, false), (Output::Csv, true), (Output::Json, true)] {
+            let text = printed(query, output, is_terminal).await;
+            assert!(text.contains("\\u001b[2J\\u009b\\u202eö"), "{text:?}");
+        }
+        assert_eq!(printed(query, Output::Csv, false).await, "v\n\x1b[2J\u{9b}\u{202e}ö\n");
+        let table = printed("SELECT ['\x07'] AS v", Output::Table, true).await;
+        assert!(table.ends_with("| [\\u0007] |\n+----------+\n"), "{table:?}");
+    }
+
+    #[tokio::test]
+    async fn csv_has_no_formulas_and_always_a_header() {
+        let query = "SELECT * FROM (VALUES ('=1+1', -1), (' @a', 2), ('''b', 3), ('a=b', 4), (NULL, 5)) AS t(v, n)";
+        let expected = "v,n\n'=1+1,-1\n' @a,2\n''b,3\na=b,4\n,5\n";
+        assert_eq!(printed(query, Output::Csv, false).await, expected);
+        assert_eq!(
+            printed(&format!("{query} WHERE n > 5"), Output::Csv, false).await,
+            "v,n\n"
+        );
+    }
 }

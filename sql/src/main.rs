@@ -12,6 +12,7 @@ mod args;
 mod ask;
 mod decode;
 mod error;
+mod escape;
 mod filter;
 mod language;
 mod limits;
@@ -56,7 +57,7 @@ fn main() -> ExitCode {
         // The reader of the pipe has closed it, as in `althing sql "..." | head -1`.
         Err(Error::Print(error)) if error.kind() == ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {error}");
+            eprintln!("error: {}", escape::for_terminal(&error.to_string()));
             ExitCode::FAILURE
         }
     }

@@ -374,6 +374,11 @@ async fn an_export_that_fails_leaves_the_earlier_file_as_it_was() {
     assert!(rows(&cli, &export("keys_at(2)")).await.is_err());
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "value\n3\n");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+    let formulas = "SELECT * FROM (VALUES ('a', -1), ('=b', -2)) AS t(v, n) ORDER BY n";
+    rows(&cli, &format!("COPY ({formulas}) TO '{}'", file.display()))
+        .await
+        .unwrap();
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "v,n\n'=b,-2\na,-1\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

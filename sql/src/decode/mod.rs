@@ -13,7 +13,6 @@ pub(crate) use differences::differences;
 pub(crate) use kinds::is_built_in;
 use message::{Fields, Sent};
 use serde_json::{Map, Value};
-use std::fmt::Write;
 
 /// What begins an object in protobuf.
 const MARK: &[u8] = b"k8s\0";
@@ -50,10 +49,7 @@ pub(crate) fn text(value: &[u8]) -> String {
     {
         return text.to_owned();
     }
-    value.iter().fold(String::from("\\x"), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("invariant: a String takes all that is written");
-        text
-    })
+    format!("\\x{}", data_encoding::HEXLOWER.encode(value))
 }
 
 /// When an object was last written, as it says itself: in seconds since 1970.

@@ -29,7 +29,7 @@ const PAGE_KEYS: usize = 1000;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Backups")]
 pub(crate) struct Backups {
-    /// Query backups instead of a cluster: a directory, or s3://BUCKET/PREFIX. --keyspace is their name there
+    /// Query backups instead of a cluster: a directory, or a URL with s3://, gs:// or az://. --keyspace is their name there
     #[arg(long, value_name = "LOCATION")]
     backup: Option<String>,
     /// File with the key that encrypts them
@@ -52,10 +52,10 @@ impl Backups {
         }
         let key = self.key_file.as_deref().map(read_file).transpose()?;
         let key = key.map(|text| format::Key::parse(&String::from_utf8_lossy(&text)));
-        let storage = Storage::open(place)?;
+        let storage = Storage::connect(place).await?;
         Ok(Some(Backup {
             key: key.transpose()?,
-            manifests: storage.manifests(keyspace).await?,
+            manifests: storage.manifests_for(keyspace, Point::Latest).await?,
             storage,
             memory: Arc::clone(&budget.runtime.memory_pool),
         }))

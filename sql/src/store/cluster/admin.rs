@@ -3,22 +3,16 @@
 use super::connect::{CONNECT_TIMEOUT, Members, url};
 use super::in_turn;
 use super::routes::Shard;
-use crate::error::{Error, cause};
+use crate::error::Error;
 use crate::store::marks::Marks;
+use althing_admin::http::{describe, read_body};
 use althing_admin::retention::{RevisionAnswer, RevisionQuery};
 use althing_admin::text::read_key;
 use althing_admin::{KeyspaceList, Partitioning, Problem, RevisionSource, ShardInfo, paths};
 use althing_backup::tls::Tls;
 use bytes::Bytes;
 use futures::StreamExt;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use std::time::Duration;
-use tokio::time::timeout;
-use tonic::transport::Uri;
 
 /// Time limit for an answer, which members have in memory.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,7 +21,7 @@ const ANSWER_MAX: usize = 16 << 20;
 
 /// The admin ports of members.
 pub(super) struct Admins {
-    http: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
+    http: reqwest::Client,
     urls: Vec<String>,
     keyspace: String,
 }
@@ -35,16 +29,18 @@ pub(super) struct Admins {
 impl Admins {
     /// Those that the command line names.
     pub(super) fn of(members: &Members) -> Result<Self, Error> {
-        let mut client = Client::builder(TokioExecutor::new());
-        // The port has few places.
-        client.pool_max_idle_per_host(0);
         // Admin ports refuse the certificate of a client, and reading needs none by default.
         let tls = Tls {
             identity: None,
             ..members.tls()?
         };
+        let client = althing_admin::http::direct()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(ANSWER_TIMEOUT)
+            // The port has few places.
+            .pool_max_idle_per_host(0);
         Ok(Self {
-            http: client.build(tls.connector(CONNECT_TIMEOUT)?),
+            http: tls.http_client(client)?,
             urls: members.admin.iter().map(|address| url(address)).collect(),
             keyspace: members.keyspace().to_owned(),
         })
@@ -89,14 +85,8 @@ impl Admins {
     }
 
     async fn get(&self, url: &str) -> Result<Bytes, String> {
-        let url: Uri = url.parse().map_err(|_| "that is no URL".to_owned())?;
-        let exchange = async {
-            let answer = self.http.get(url).await.map_err(|error| cause(&error))?;
-            let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
-            Ok::<_, String>(body.map_err(|error| cause(&*error))?.to_bytes())
-        };
-        let answer = timeout(ANSWER_TIMEOUT, exchange).await;
-        answer.unwrap_or_else(|_| Err(format!("no answer within {ANSWER_TIMEOUT:?}")))
+        let response = self.http.get(url).send().await.map_err(describe)?;
+        read_body(response, ANSWER_MAX).await.map(Bytes::from)
     }
 }
 
