@@ -265,6 +265,7 @@ impl Node {
         // revisions, and both of these use the replicas. What comes in before the event loop runs waits in its mailbox.
         let replicas = Replicas::new(&setup, net.handles().count());
         integrity::begin(&setup.config, volume.damage.as_ref(), &replicas.stores);
+        let triage = integrity::FatalErrorTriage::install(&replicas.stores, &volume.engine);
         let steps = replicas.steps(volume.engine.clone(), volume.retired);
         let connector = Connector::new(tls.calls());
         let transport = Transport::new(
@@ -363,6 +364,7 @@ impl Node {
             engine: volume.engine,
             damage: volume.damage,
             work: Default::default(),
+            _triage: triage,
         });
         peer_service.check_by(Arc::clone(&integrity));
 

@@ -5,6 +5,7 @@
 
 mod calls;
 mod compare;
+mod fatal_errors;
 mod history_hashes;
 mod pace;
 mod rebuild;
@@ -12,6 +13,7 @@ mod schedule;
 mod verdict;
 
 pub(crate) use calls::IntegrityRequest;
+pub(crate) use fatal_errors::FatalErrorTriage;
 
 use crate::config::Config;
 use crate::routing::local_member::LocalMember;
@@ -21,8 +23,7 @@ use crate::storage::damage_status::StateCondition;
 use crate::storage::groups::{Groups, SnapshotImports};
 use crate::transport::Transport;
 use althing_raft::ids::GroupId;
-use althing_routing::apply::SplitOffTwice;
-use althing_store::{SledStore, StateStore, StoreError};
+use althing_store::SledStore;
 use history_hashes::HistoryHashes;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -45,6 +46,7 @@ pub(crate) struct IntegrityService {
     /// What the start has found.
     pub(crate) damage: Option<DamageRecord>,
     pub(crate) work: IntegrityWork,
+    pub(crate) _triage: Arc<FatalErrorTriage>,
 }
 
 /// What peers have asked of the service, and what it has given up.
@@ -137,20 +139,5 @@ impl IntegrityService {
         if self.loss().is_some() {
             tracing::info!("the state is rebuilt, and the member serves again");
         }
-    }
-
-    /// Asks for a restart if that repairs the cause of a fatal error. Returns whether it does.
-    ///
-    /// Rebuilt groups get their snapshots at different moments, so a split or a merge may find the other group too early or too late.
-    pub(crate) fn repairs(&self, error: &(dyn std::error::Error + 'static)) -> bool {
-        let rebuilds = self.loss().is_some();
-        let next = match error.downcast_ref() {
-            Some(StoreError::Neighbour { group, .. }) if rebuilds => RepairStep::Discard(group.0),
-            Some(error) => return self.stores().damage.note(error),
-            None if rebuilds && error.is::<SplitOffTwice>() && self.engine.checkpoint().is_ok() => RepairStep::Rebuild,
-            None => return false,
-        };
-        self.stores().damage.report(DamageRecord::new(error.to_string(), next));
-        true
     }
 }

@@ -5,12 +5,10 @@
 
 use super::Node;
 use crate::log_output;
-use crate::runtime::FATAL_ERROR_HANDLER;
 use althing_admin::volume::EXIT_VOLUME_UNUSABLE;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The event loop itself may be the thread that has failed.
@@ -57,9 +55,6 @@ impl Node {
     /// Waits for damage, hands leadership over, and executes this process's command line again. That closes all connections, so
     /// watches move to other members. Without this call a damaged member only refuses its clients.
     pub async fn restart_on_damage(&self) -> RepairError {
-        let service = Arc::downgrade(&self.integrity);
-        FATAL_ERROR_HANDLER
-            .get_or_init(|| Box::new(move |error| service.upgrade().is_some_and(|service| service.repairs(error))));
         let record = tokio::select! {
             record = self.member.stores.damage.reported() => record,
             () = self.integrity.work.unrepairable.notified() => return RepairError::OtherRelease,

@@ -4,6 +4,7 @@ mod divergence;
 mod load;
 mod rounds;
 
+use crate::bad_volumes::copy_all;
 use crate::support::requests::{changes_of, next, open};
 use crate::support::{Node, cut, eventually, http1, leader, leader_of};
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -30,6 +31,12 @@ fn all(nodes: &[Node]) -> Vec<&Node> {
 
 /// After a split, no log can rebuild a shard.
 async fn cluster(members: usize, flags: &[&str]) -> Vec<Node> {
+    let nodes = unsplit_cluster(members, flags).await;
+    cut(&all(&nodes), &["m"]).await;
+    nodes
+}
+
+async fn unsplit_cluster(members: usize, flags: &[&str]) -> Vec<Node> {
     let nodes: Vec<_> = (0..members)
         .map(|number| Node::start_with(&format!("orders-{number}"), flags))
         .collect();
@@ -38,7 +45,6 @@ async fn cluster(members: usize, flags: &[&str]) -> Vec<Node> {
     for next in 1..members {
         leader_of(&all(&nodes[..next]), 0).await.add(&nodes[next]).await;
     }
-    cut(&all(&nodes), &["m"]).await;
     nodes
 }
 
@@ -222,4 +228,24 @@ async fn members_with_damage_in_different_shards_rebuild_each_other() {
     }
     assert_equal_hashes(&all(&nodes)).await;
     assert!(nodes[1].get("z").await.unwrap() == Some(other_value));
+}
+
+/// sled may fall back to an older checkpoint, whose log is applied while the member is still starting.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_from_before_a_split_is_brought_up_to_date() {
+    let mut nodes = unsplit_cluster(3, &[]).await;
+    let (state, old) = (nodes[0].data_dir().join("state"), tempfile::tempdir().unwrap());
+    let old = old.path().join("state");
+    assert!(nodes[0].terminate().success());
+    copy_all(&state, &old);
+    nodes[0].run();
+    cut(&all(&nodes), &["g", "m"]).await;
+    assert_equal_hashes(&all(&nodes)).await;
+
+    nodes[0].kill();
+    fs::remove_dir_all(&state).unwrap();
+    copy_all(&old, &state);
+    nodes[0].run();
+    wait_for_rebuild(&nodes[0], 0).await;
+    assert_equal_hashes(&all(&nodes)).await;
 }
