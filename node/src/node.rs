@@ -160,17 +160,17 @@ impl Ports {
         let mut clients = Vec::new();
         for addr in &config.client_addrs {
             let tls = tls.client_port().filter(|_| config.tls.protects(addr));
-            clients.push(listen(addr.clone(), Caller::Client, tls, "clients").await?);
+            clients.push(listen(addr.clone(), &config.client_addrs, Caller::Client, tls, "clients").await?);
         }
-        let peers = listen(config.peer_addr.into(), Caller::Peer, tls.peer_port(), "peers").await?;
+        let peers = listen(config.peer_addr.into(), &[], Caller::Peer, tls.peer_port(), "peers").await?;
         let admin = match config.admin_addr {
-            Some(addr) => Some(listen(addr.into(), Caller::Admin, tls.admin_port(), "admin API").await?),
+            Some(addr) => Some(listen(addr.into(), &[], Caller::Admin, tls.admin_port(), "admin API").await?),
             None => None,
         };
         let mut metrics = Vec::new();
         for addr in &config.metrics_addrs {
             let tls = tls.metrics_port().filter(|_| config.tls.protects(addr));
-            metrics.push(listen(addr.clone(), Caller::Admin, tls, "metrics").await?);
+            metrics.push(listen(addr.clone(), &config.metrics_addrs, Caller::Admin, tls, "metrics").await?);
         }
         Ok(Self {
             clients,
@@ -207,11 +207,12 @@ impl Ports {
 
 async fn listen(
     addr: ListenAddress,
+    list: &[ListenAddress],
     caller: Caller,
     tls: Option<PortTls>,
     what: &'static str,
 ) -> Result<Acceptor, NodeError> {
-    let bound = Acceptor::bind(addr.clone(), caller, tls).await;
+    let bound = Acceptor::bind_among(addr.clone(), list, caller, tls).await;
     bound.map_err(|source| NodeError::Listen { addr, what, source })
 }
 

@@ -17,7 +17,6 @@ use kube::runtime::watcher;
 use kube::{Api, Client, Resource, ResourceExt};
 use prometheus_client::registry::Registry;
 use serde::de::DeserializeOwned;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -71,7 +70,7 @@ pub(crate) async fn run(settings: Settings) -> Result<(), RunError> {
     let (stop, stopped) = watch::channel(false);
     let mut registry = Registry::default();
     let metrics = Metrics::new(&mut registry);
-    let listener = TcpListener::bind(settings.listen)
+    let listener = serve::listen(settings.listen)
         .await
         .map_err(|source| RunError::Listen {
             address: settings.listen,

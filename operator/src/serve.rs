@@ -1,5 +1,6 @@
 //! Serves /healthz, /readyz and /metrics on every replica.
 
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -15,6 +16,16 @@ use crate::health::Health;
 
 /// The content type of OpenMetrics text.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// `0.0.0.0` means both IP families where the system has them: the kubelet probes a pod's first address, which may be of either.
+pub(crate) async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+    if address.ip() == Ipv4Addr::UNSPECIFIED
+        && let Ok(listener) = TcpListener::bind((Ipv6Addr::UNSPECIFIED, address.port())).await
+    {
+        return Ok(listener);
+    }
+    TcpListener::bind(address).await
+}
 
 /// Serves until `shutdown` ends. A replica that waits for the lease counts as ready, because it can take over.
 pub(crate) async fn serve(

@@ -6,6 +6,7 @@
 
 use crate::config::listen_address::ListenAddress;
 use crate::net::connection::Connection;
+use crate::net::dual_stack;
 use crate::net::port_log::PortLog;
 use crate::net::socket::Socket;
 use crate::net::socket_options::{Caller, tune_accepted};
@@ -33,7 +34,7 @@ impl Listener {
         match self {
             Self::Tcp(listener) => {
                 let (socket, from) = listener.accept().await?;
-                Ok((Socket::Tcp(socket), from))
+                Ok((Socket::Tcp(socket), dual_stack::canonical(from)))
             }
             Self::Unix(port) => Ok((Socket::Unix(port.accept().await?), HERE)),
         }
@@ -57,10 +58,28 @@ impl Acceptor {
     /// # Errors
     /// If the port is taken, or not allowed.
     pub(crate) async fn bind(addr: ListenAddress, caller: Caller, tls: Option<PortTls>) -> io::Result<Self> {
+        Self::bind_among(addr, &[], caller, tls).await
+    }
+
+    /// As [`Self::bind`], for an address of a list. If the list has IPv6 addresses, `0.0.0.0` leaves that family to them.
+    pub(crate) async fn bind_among(
+        addr: ListenAddress,
+        list: &[ListenAddress],
+        caller: Caller,
+        tls: Option<PortTls>,
+    ) -> io::Result<Self> {
         let (listener, addr) = match addr {
-            ListenAddress::Network(addr) => {
-                let listener = TcpListener::bind(addr).await?;
-                let addr = listener.local_addr()?;
+            ListenAddress::Network(mut addr) => {
+                let listener = if list
+                    .iter()
+                    .filter_map(ListenAddress::network)
+                    .any(|other| other.is_ipv6())
+                {
+                    TcpListener::bind(addr).await?
+                } else {
+                    dual_stack::bind(addr).await?
+                };
+                addr.set_port(listener.local_addr()?.port());
                 (Listener::Tcp(listener), ListenAddress::Network(addr))
             }
             ListenAddress::Unix(file) => {
@@ -128,6 +147,26 @@ mod tests {
     use super::*;
     use socket2::SockRef;
     use tokio::net::TcpStream;
+
+    #[tokio::test]
+    #[ignore = "needs IPv6"]
+    async fn the_wildcard_address_takes_both_families_unless_ipv6_has_its_own() {
+        let at = |ip: &str, port| SocketAddr::new(ip.parse().unwrap(), port);
+        let list = [at("0.0.0.0", 0).into(), ListenAddress::from(at("::1", 0))];
+        let mut both = Acceptor::bind(list[0].clone(), Caller::Client, None).await.unwrap();
+        for ip in ["127.0.0.1", "::1"] {
+            let called = TcpStream::connect(at(ip, both.addr().network().unwrap().port()))
+                .await
+                .unwrap();
+            assert_eq!(both.accept().await.1, called.local_addr().unwrap());
+        }
+        let one = Acceptor::bind_among(list[0].clone(), &list, Caller::Client, None)
+            .await
+            .unwrap();
+        TcpListener::bind(at("::1", one.addr().network().unwrap().port()))
+            .await
+            .unwrap();
+    }
 
     #[tokio::test]
     async fn a_caller_whose_machine_is_lost_does_not_keep_its_connection_for_ever() {

@@ -4,6 +4,7 @@ pub(crate) mod accept;
 pub(crate) mod connect;
 pub(crate) mod connection;
 pub(crate) mod connection_limits;
+mod dual_stack;
 pub(crate) mod places;
 mod port_log;
 pub(crate) mod resolver;

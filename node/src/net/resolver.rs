@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -72,7 +72,7 @@ impl Default for Resolver {
     fn default() -> Self {
         Self {
             known: Mutex::default(),
-            resolve: |name| name.to_socket_addrs().map(Iterator::collect),
+            resolve: althing_admin::dns::resolve,
         }
     }
 }

@@ -41,7 +41,7 @@ impl Socket {
     /// The address of the other end, if it has one.
     pub(super) fn peer_addr(&self) -> Option<SocketAddr> {
         match self {
-            Self::Tcp(socket) => socket.peer_addr().ok(),
+            Self::Tcp(socket) => socket.peer_addr().ok().map(super::dual_stack::canonical),
             Self::Unix(_) => None,
         }
     }
