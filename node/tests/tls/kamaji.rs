@@ -21,8 +21,6 @@ const NAME: &str = "tenants_orders";
 const PREFIX: &str = "/tenants_orders/";
 /// The first key behind those.
 const BEHIND_PREFIX: &str = "/tenants_orders0";
-/// Where Kamaji has a permission end: a backslash and a zero, not a zero byte. That is behind all keys that begin with a slash.
-const RANGE_END: &str = r"\0";
 
 async fn add_user(auth: &mut AuthClient<Channel>, name: &str) {
     let request = AuthUserAddRequest {
@@ -93,7 +91,7 @@ async fn kamaji_makes_a_place_for_a_control_plane_and_takes_it_away_again() {
     let permission = Permission {
         perm_type: Type::Readwrite.into(),
         key: PREFIX.into(),
-        range_end: RANGE_END.into(),
+        range_end: BEHIND_PREFIX.into(),
     };
     let grant = AuthRoleGrantPermissionRequest {
         name: NAME.to_owned(),
@@ -124,4 +122,23 @@ async fn kamaji_makes_a_place_for_a_control_plane_and_takes_it_away_again() {
     auth.user_delete(AuthUserDeleteRequest { name }).await.unwrap();
     let refused = put(&mut tenant, "/tenants_orders/registry/pods/a").await;
     assert_eq!(refused, Err(Code::PermissionDenied));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_peer_names_a_tenants_certificate_for_clients_and_servers_does_not_open_the_admin_api() {
+    const WARNING: &str = "clients and members share a CA";
+    let ours = Authority::new("ours");
+    let mut member = alone(&ours).await;
+    member.says(WARNING).await;
+    let tenant = Client::new(&[&ours], Some(&ours.member("tenant")));
+    let response = tenant.ask_admin(&member.host, "GET", "/v1/status").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+
+    member.terminate();
+    member.flags = vec!["--peer-cert-allowed-hostname", member.host.clone().leak()].leak();
+    member.run(&format!("{}={}", member.name, member.peer_url()));
+    member.serves().await;
+    tenant.write(&member.host).await.unwrap();
+    assert_eq!(tenant.ask_admin(&member.host, "PUT", "/v1/keyspaces/x").await, "");
+    assert_eq!(member.log().matches(WARNING).count(), 1);
 }

@@ -124,6 +124,12 @@ impl Tls {
         for caution in cautions(settings) {
             tracing::warn!("{caution}");
         }
+        if shares_a_ca(settings) {
+            tracing::warn!(
+                "clients and members share a CA, so a client's certificate that is also valid for servers opens the peer port and the admin \
+                 API: name the members with --peer-allowed-hosts, or etcd's --peer-cert-allowed-hostname"
+            );
+        }
         let clients = settings.clients.clone().map(|clients| {
             let (settings, paths) = (settings.clone(), client_paths(&clients));
             follow("clients", paths, move |read| for_clients(&settings, &clients, read))
@@ -192,6 +198,19 @@ fn cautions(settings: &TlsSettings) -> Vec<&'static str> {
         );
     }
     cautions
+}
+
+/// Whether a CA of the clients also vouches for members, whatever their names.
+fn shares_a_ca(settings: &TlsSettings) -> bool {
+    let clients = settings.clients.as_ref().and_then(|clients| clients.trusted.as_ref());
+    let peers = settings.peers.as_ref().map(|peers| &peers.trusted);
+    let Some((clients, peers)) = clients.zip(peers.filter(|peers| peers.names == AllowedNames::default())) else {
+        return false;
+    };
+    let paths = [&clients.authorities, &peers.authorities];
+    let contents = files::Contents::read(paths);
+    let [clients, peers] = paths.map(|path| contents.authorities(path).unwrap_or_default());
+    clients.iter().any(|ca| peers.contains(ca))
 }
 
 fn client_paths(clients: &ClientTls) -> Vec<PathBuf> {
