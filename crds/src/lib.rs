@@ -7,9 +7,11 @@
 //!
 //! Not here: decisions about a resource (`althing-plan`), requests to Kubernetes (`althing-operator`).
 
+mod auto_compaction;
 mod backup_storage;
 pub mod generate;
 pub mod names;
+mod object_templates;
 mod pod_overlay;
 mod pod_template;
 mod quantity;
@@ -23,7 +25,11 @@ mod shard_layout;
 mod status;
 mod validated;
 
+pub use auto_compaction::AutoCompaction;
 pub use backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, S3Storage, VolumeStorage};
+pub use object_templates::{
+    CertificateSubject, CertificateTemplate, ExtraMetadata, IpFamilyPolicy, KeyType, ServiceTemplate, ServiceType,
+};
 pub use pod_template::PodTemplate;
 pub use quantity::{Bytes, QuantityError};
 pub use raft_backup::{RaftBackup, RaftBackupSpec};

@@ -9,6 +9,8 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::auto_compaction::AutoCompaction;
+use crate::object_templates::{CertificateTemplate, ExtraMetadata, ServiceTemplate};
 use crate::pod_template::PodTemplate;
 use crate::status::RaftClusterStatus;
 
@@ -83,6 +85,19 @@ pub struct RaftClusterSpec {
     /// Request limits; etcd's defaults if not given.
     #[serde(default, skip_serializing_if = "Limits::is_default")]
     pub limits: Limits,
+    /// Compacts the history of every keyspace, for clients that do not. A change causes a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_compaction: Option<AutoCompaction>,
+    /// Labels and annotations for all objects that the operator creates for the cluster. No member restarts. A key that is
+    /// removed here may stay on existing objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_metadata: Option<ExtraMetadata>,
+    /// The clients' Service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceTemplate>,
+    /// Labels and annotations of the members' ServiceAccount.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service_account: Option<ExtraMetadata>,
     /// Placement and size of the members' pods.
     #[serde(default)]
     pub pod_template: PodTemplate,
@@ -168,6 +183,8 @@ pub struct Storage {
 #[x_kube(
     validation = Rule::new("has(self.issuerRef) == (self.mode == 'CertManager')")
         .message("spec.tls.issuerRef names the issuer of cert-manager: write it with mode CertManager, and only then"),
+    validation = Rule::new("!has(self.certificate) || self.mode == 'CertManager'")
+        .message("spec.tls.certificate is for cert-manager: write it only with mode CertManager"),
     validation = Rule::new("has(self.secretName) == (self.mode == 'Provided')")
         .message("spec.tls.secretName names the Secret with the members' certificate: write it with mode Provided, and only then")
 )]
@@ -178,6 +195,9 @@ pub struct Tls {
     /// The issuer of cert-manager that signs certificates, in mode CertManager.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
+    /// Subject, key type and names of the Certificates, in mode CertManager.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<CertificateTemplate>,
     /// The Secret with the certificate for all members, in mode Provided: tls.crt, tls.key, and the CA bundle in
     /// ca.crt.
     #[serde(default, skip_serializing_if = "Option::is_none")]

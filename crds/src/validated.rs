@@ -8,6 +8,8 @@ use althing_admin::text::read_key;
 use k8s_openapi::api::core::v1::PodSpec;
 use kube::{Resource, ResourceExt};
 
+use crate::auto_compaction::AutoCompaction;
+use crate::object_templates::{CertificateTemplate, ExtraMetadata, ServiceTemplate};
 use crate::pod_overlay;
 use crate::pod_template::PodTemplate;
 use crate::quantity::Bytes;
@@ -151,6 +153,16 @@ pub struct ValidatedCluster {
     pub telemetry: Telemetry,
     /// The largest requests of clients.
     pub limits: Limits,
+    /// `None` if clients compact.
+    pub auto_compaction: Option<AutoCompaction>,
+    /// For all objects of the cluster.
+    pub inherited_metadata: ExtraMetadata,
+    /// The clients' Service.
+    pub service: ServiceTemplate,
+    /// For the members' ServiceAccount.
+    pub service_account: ExtraMetadata,
+    /// For the Certificates of cert-manager.
+    pub certificate: CertificateTemplate,
     /// Placement and size of the pods.
     pub pod_template: PodTemplate,
     /// The part of a pod's spec that is merged into the pod after `pod_template`.
@@ -195,6 +207,15 @@ impl TryFrom<&RaftCluster> for ValidatedCluster {
                 "spec.members must be 1, 3, 5, 7 or 9, or 0 to stop all members",
             );
         }
+        for (path, metadata) in [
+            ("spec.inheritedMetadata", spec.inherited_metadata.as_ref()),
+            ("spec.service", spec.service.as_ref().map(|service| &service.metadata)),
+            ("spec.serviceAccount", spec.service_account.as_ref()),
+        ] {
+            if let Some(message) = metadata.and_then(ExtraMetadata::problem) {
+                note(&mut problems, path, &message);
+            }
+        }
         let bytes = spec.storage.size.parse::<Bytes>();
         if let Err(error) = &bytes {
             note(&mut problems, "spec.storage.size", &error.to_string());
@@ -229,6 +250,11 @@ impl TryFrom<&RaftCluster> for ValidatedCluster {
                 tls: TlsPolicy::new(&spec.tls),
                 telemetry: spec.telemetry.clone(),
                 limits: spec.limits.clone(),
+                auto_compaction: spec.auto_compaction.clone(),
+                inherited_metadata: spec.inherited_metadata.clone().unwrap_or_default(),
+                service: spec.service.clone().unwrap_or_default(),
+                service_account: spec.service_account.clone().unwrap_or_default(),
+                certificate: spec.tls.certificate.clone().unwrap_or_default(),
                 pod_template: spec.pod_template.clone(),
                 pod_overlay: overlay.unwrap_or_default(),
                 restarted_at: spec.restarted_at.clone(),

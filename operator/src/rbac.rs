@@ -9,14 +9,15 @@ pub(crate) struct Rule {
     pub(crate) verbs: &'static [&'static str],
 }
 
-/// Rights in the namespaces that are watched.
+/// Rights in the namespaces that are watched. All that the operator may adopt has `delete`: the admission plugin
+/// OwnerReferencesPermissionEnforcement, as on OpenShift, demands it for a change of owners.
 pub(crate) const RULES: [Rule; 17] = [
     // Read by name before they are applied (create, patch), because another application may have the name; watched for
     // changes.
     Rule {
         group: "",
         resources: &["configmaps", "serviceaccounts", "services"],
-        verbs: &["create", "get", "list", "patch", "watch"],
+        verbs: &["create", "delete", "get", "list", "patch", "watch"],
     },
     // Created, observed and deleted by plan. Unlisted objects are read by name, missing labels are restored, and claims
     // grow.
@@ -29,13 +30,13 @@ pub(crate) const RULES: [Rule; 17] = [
     Rule {
         group: "",
         resources: &["secrets"],
-        verbs: &["create", "get", "patch"],
+        verbs: &["create", "delete", "get", "patch"],
     },
     // Asked of cert-manager, for clusters that want it.
     Rule {
         group: "cert-manager.io",
         resources: &["certificates"],
-        verbs: &["create", "get", "patch"],
+        verbs: &["create", "delete", "get", "patch"],
     },
     // Asked for anew, as `cmctl renew` does it, when their authority has changed or ends.
     Rule {

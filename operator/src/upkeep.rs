@@ -90,8 +90,8 @@ pub(crate) async fn pods(
             continue;
         }
         let mut wanted = build::member_metadata(cluster, *ordinal);
-        let certificates = certificates.map(str::to_owned);
-        wanted.annotations = certificates.map(|version| [(names::ANNOTATION_CERTIFICATES.to_owned(), version)].into());
+        let certificates = certificates.map(|version| (names::ANNOTATION_CERTIFICATES.to_owned(), version.to_owned()));
+        wanted.annotations.get_or_insert_default().extend(certificates);
         if let Some(patch) = metadata(&pod.metadata, &wanted, &cluster.name) {
             let result = change(context, cluster, pod, "update the metadata of", &patch).await;
             outcome.apply("KeepPod", Some(ordinal.member(&cluster.name)), result);

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use althing_crds::ValidatedCluster;
+use althing_crds::{AutoCompaction, ValidatedCluster};
 use k8s_openapi::api::core::v1::ConfigMap;
 
 /// The file's name in the ConfigMap and in the pod.
@@ -20,6 +20,9 @@ pub(super) fn config_map(cluster: &ValidatedCluster) -> ConfigMap {
 pub(super) fn settings(cluster: &ValidatedCluster) -> String {
     let write = "invariant: writing to a string does not fail";
     let mut text = String::from("log_format = \"json\"\n");
+    for (name, value) in cluster.auto_compaction.iter().flat_map(AutoCompaction::settings) {
+        writeln!(text, "{name} = {}", quoted(&value)).expect(write);
+    }
     for (name, value) in cluster.limits.settings() {
         writeln!(text, "{name} = {value}").expect(write);
     }

@@ -3,6 +3,7 @@
 mod certificates;
 mod config_map;
 mod disruption_budget;
+mod extra_metadata;
 mod network_policy;
 mod pod;
 mod service;
@@ -13,7 +14,7 @@ mod workload_hash;
 
 use std::collections::BTreeMap;
 
-use althing_crds::{RaftCluster, ValidatedCluster, names};
+use althing_crds::{ExtraMetadata, RaftCluster, ValidatedCluster, names};
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -23,6 +24,7 @@ use kube::Resource;
 
 use crate::settings::Access;
 
+pub(crate) use extra_metadata::{has_metadata, inherit};
 pub(crate) use pod::{CONTAINER, pod, pull_policy, pull_secrets, restricted, security_context};
 pub(crate) use volume::volume_claim;
 pub(crate) use workload_fields::{changed_fields, workload_fields};
@@ -66,21 +68,34 @@ pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: A
 
 /// Metadata of an object that is deleted with the cluster.
 pub(crate) fn metadata(cluster: &ValidatedCluster, name: String) -> ObjectMeta {
-    ObjectMeta {
+    metadata_with(cluster, name, &ExtraMetadata::default())
+}
+
+/// `extra` wins over `spec.inheritedMetadata`.
+fn metadata_with(cluster: &ValidatedCluster, name: String, extra: &ExtraMetadata) -> ObjectMeta {
+    let mut metadata = ObjectMeta {
         name: Some(name),
         namespace: cluster.namespace.clone(),
         labels: Some(names::labels(&cluster.name)),
         owner_references: owner(cluster).map(|owner| vec![owner]),
         ..ObjectMeta::default()
-    }
+    };
+    extra_metadata::add(extra, &mut metadata);
+    inherit(cluster, &mut metadata);
+    metadata
 }
 
 /// Labels and owner of a member's pod. Clients find the pod by these labels, and it is deleted with its owner.
 pub(crate) fn member_metadata(cluster: &ValidatedCluster, ordinal: Ordinal) -> ObjectMeta {
-    ObjectMeta {
-        labels: Some(names::member_labels(&cluster.name, ordinal.0)),
-        ..metadata(cluster, ordinal.member(&cluster.name))
-    }
+    let mut metadata = metadata(cluster, ordinal.member(&cluster.name));
+    // The pod template's keys win, and change only with a restart.
+    let template = &cluster.pod_template;
+    let annotations = metadata.annotations.get_or_insert_default();
+    annotations.retain(|key, _| !template.annotations.contains_key(key));
+    let labels = metadata.labels.get_or_insert_default();
+    labels.retain(|key, _| !template.labels.contains_key(key));
+    labels.extend(names::member_labels(&cluster.name, ordinal.0));
+    metadata
 }
 
 /// The owner reference to the cluster; `None` before the cluster has a uid.

@@ -69,12 +69,14 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
     {
         container.resources.get_or_insert_with(default_resources);
     }
+    let mut metadata = ObjectMeta {
+        labels: Some(labels),
+        annotations: Some(annotations),
+        ..super::metadata(cluster, name)
+    };
+    super::inherit(cluster, &mut metadata);
     Pod {
-        metadata: ObjectMeta {
-            labels: Some(labels),
-            annotations: Some(annotations),
-            ..super::metadata(cluster, name)
-        },
+        metadata,
         spec: Some(spec),
         ..Pod::default()
     }
@@ -146,7 +148,7 @@ fn default_resources() -> ResourceRequirements {
 
 fn container(cluster: &ValidatedCluster, name: &str, image: &NodeImage) -> Container {
     let namespace = cluster.namespace.as_deref().unwrap_or("default");
-    // Without the cluster's domain, which differs between Kubernetes clusters. `svc` is in every pod's search path.
+    // Without the cluster's domain, which differs between Kubernetes clusters. Members add it when they look a name up.
     let host = format!("{name}.{}.{namespace}.svc", names::peer_service(&cluster.name));
     let (client, peer, admin) = (names::CLIENT_PORT, names::PEER_PORT, names::ADMIN_PORT);
     let has_tls = cluster.tls.is_some();

@@ -1,6 +1,6 @@
 //! Builds the services by which members and clients find the members.
 
-use althing_crds::{ValidatedCluster, names};
+use althing_crds::{ServiceType, ValidatedCluster, names};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
@@ -41,9 +41,15 @@ pub(super) fn clients(cluster: &ValidatedCluster, keyspaces: &[(String, u16)]) -
         target_port: Some(IntOrString::Int(i32::from(*number))),
         ..port(&names::keyspace_port(keyspace), *number)
     }));
+    let declared = &cluster.service;
     Service {
-        metadata: super::metadata(cluster, cluster.name.clone()),
+        metadata: super::metadata_with(cluster, cluster.name.clone(), &declared.metadata),
         spec: Some(ServiceSpec {
+            // Not the default, so that a type stays which a person has set on the Service itself.
+            type_: (declared.kind != ServiceType::ClusterIP).then(|| format!("{:?}", declared.kind)),
+            ip_family_policy: declared.ip_family_policy.map(|policy| format!("{policy:?}")),
+            load_balancer_class: declared.load_balancer_class.clone(),
+            load_balancer_source_ranges: declared.load_balancer_source_ranges.clone(),
             selector: Some(names::selector(&cluster.name)),
             ports: Some(ports),
             ..ServiceSpec::default()

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::ServiceAccount;
 
 pub(super) fn service_account(cluster: &ValidatedCluster) -> ServiceAccount {
     ServiceAccount {
-        metadata: super::metadata(cluster, cluster.name.clone()),
+        metadata: super::metadata_with(cluster, cluster.name.clone(), &cluster.service_account),
         automount_service_account_token: Some(false),
         ..ServiceAccount::default()
     }

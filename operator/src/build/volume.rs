@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 /// Builds the claim. The cluster owns it only if the claim is to be deleted with the cluster: garbage collection then
 /// deletes it, and no finalizer waits for an operator.
 pub(crate) fn volume_claim(cluster: &ValidatedCluster, ordinal: Ordinal) -> PersistentVolumeClaim {
-    PersistentVolumeClaim {
+    let mut claim = PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(names::volume(&cluster.name, ordinal.0)),
             namespace: cluster.namespace.clone(),
@@ -35,7 +35,9 @@ pub(crate) fn volume_claim(cluster: &ValidatedCluster, ordinal: Ordinal) -> Pers
             ..PersistentVolumeClaimSpec::default()
         }),
         ..PersistentVolumeClaim::default()
-    }
+    };
+    super::inherit(cluster, &mut claim.metadata);
+    claim
 }
 
 /// Whether volumes are deleted with the cluster.

@@ -45,6 +45,7 @@ fn digests(cluster: &ValidatedCluster, image: &NodeImage) -> BTreeMap<String, St
     let mut fields: BTreeMap<String, Value> = [
         // From spec.version, spec.image or the operator's settings.
         (FIELD_IMAGE, json!(image.reference)),
+        ("spec.autoCompaction", json!(cluster.auto_compaction)),
         ("spec.image.pullSecrets", json!(cluster.image.pull_secrets)),
         ("spec.limits", json!(cluster.limits)),
         ("spec.restartedAt", json!(cluster.restarted_at)),

@@ -16,6 +16,9 @@ pub(crate) fn workload_hash(cluster: &ValidatedCluster, image: &NodeImage) -> St
     if let Some(restarted_at) = &cluster.restarted_at {
         inputs["restartedAt"] = json!(restarted_at);
     }
+    if let Some(compaction) = &cluster.auto_compaction {
+        inputs["autoCompaction"] = json!(compaction);
+    }
     // A pod that waits for its image must be created again with the new secrets.
     if !cluster.image.pull_secrets.is_empty() {
         inputs["pullSecrets"] = json!(cluster.image.pull_secrets);

@@ -17,6 +17,7 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
+use super::certificate_specs::{OPTIONAL_FIELDS, wanted};
 use super::inspect::{Bundle, Pair, lasts, signed, validity};
 use super::provided::{self, Found, Provided, judge, refused};
 use super::secrets::{MemberFiles, OWN, pair, trusted};
@@ -213,7 +214,13 @@ async fn ask(context: &Context, cluster: &ValidatedCluster, issuer: &IssuerRef) 
                 let owner = owner(&found.metadata, &cluster.name, cluster.uid.as_deref());
                 owner.check(format!("Certificate {name}"), &cluster.name)?;
                 // Garbage collection deletes one of an earlier declaration, and never one without an owner.
-                if owner == Owner::Cluster && includes(&found.data["spec"], &spec) {
+                let present = &found.data["spec"];
+                let has_no_more = OPTIONAL_FIELDS.iter().all(|field| present[field] == spec[field]);
+                if owner == Owner::Cluster
+                    && includes(present, &spec)
+                    && has_no_more
+                    && build::has_metadata(cluster, &found.metadata)
+                {
                     continue;
                 }
             }
@@ -240,43 +247,6 @@ async fn ask(context: &Context, cluster: &ValidatedCluster, issuer: &IssuerRef) 
             })?;
     }
     Ok(())
-}
-
-/// The certificates to ask for, by name: one for all members, and one for clients. Pure.
-fn wanted(cluster: &ValidatedCluster, issuer: &IssuerRef) -> [(String, Value); 2] {
-    let namespace = namespace(cluster);
-    let service = names::client_host(&cluster.name, namespace);
-    let peers = names::client_host(&names::peer_service(&cluster.name), namespace);
-    let short = [cluster.name.clone(), format!("{}.{namespace}", cluster.name)];
-    let all = [
-        service.clone(),
-        format!("{service}.cluster.local"),
-        format!("*.{peers}"),
-        "localhost".to_owned(),
-    ];
-    let declared = cluster.tls.iter().flat_map(|tls| tls.hosts.iter().cloned());
-    let hosts = short.into_iter().chain(all).chain(declared);
-    let is_address = |host: &String| host.parse::<std::net::IpAddr>().is_ok();
-    let (addresses, hosts): (Vec<String>, Vec<String>) = hosts.chain(["127.0.0.1".to_owned()]).partition(is_address);
-    let common = |name: &str, usages: &[&str]| {
-        json!({
-            "secretName": name,
-            "issuerRef": issuer,
-            "privateKey": {"algorithm": "ECDSA", "size": 256, "rotationPolicy": "Always"},
-            "usages": usages,
-            "secretTemplate": {"labels": names::labels(&cluster.name)},
-        })
-    };
-    let (members, clients) = (
-        names::issued_secret(&cluster.name),
-        names::issued_client_secret(&cluster.name),
-    );
-    let mut for_members = common(&members, &["digital signature", "server auth", "client auth"]);
-    for_members["dnsNames"] = json!(hosts);
-    for_members["ipAddresses"] = json!(addresses);
-    let mut for_clients = common(&clients, &["digital signature", "client auth"]);
-    for_clients["commonName"] = json!("root");
-    [(members, for_members), (clients, for_clients)]
 }
 
 /// Whether an object has all wanted fields. cert-manager may add others.
@@ -388,6 +358,7 @@ mod tests {
         };
         let [members, clients] = wanted(&cluster(), &issuer);
         expect![[r#"
+            commonName: orders.shop.svc
             dnsNames:
             - orders
             - orders.shop

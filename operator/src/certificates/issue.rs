@@ -23,7 +23,7 @@ const CLOCK_ERROR: Duration = Duration::from_secs(3600);
 /// once that was declared while the operator's clock was ahead.
 const AUTHORITY_CLOCK_ERROR: Duration = Duration::from_secs(30 * 86400);
 
-/// The name of a cluster's members in the default domain of Kubernetes clusters. With another domain, people declare it.
+/// The default domain of Kubernetes clusters; [`in_domain`] adds another one.
 const DEFAULT_DOMAIN: &str = "cluster.local";
 /// The user that clients are if etcd's users are switched on, and their certificate is all that they show.
 const CLIENT: &str = "root";
@@ -112,6 +112,22 @@ fn sign(
     // A person may have put another authority there, which has another name.
     let is_signed = signed(&pair.chain(), &bundle(&authority.certificate)).is_some();
     Ok(is_signed.then_some(pair))
+}
+
+/// The cluster with its Service's full name among the hosts, if Kubernetes has a domain of its own. Only for the operator's CA:
+/// another issuer may refuse the name.
+pub(super) fn in_domain(cluster: &ValidatedCluster, domain: Option<&str>) -> ValidatedCluster {
+    let service = names::client_host(&cluster.name, crate::apply::namespace(cluster));
+    let mut cluster = cluster.clone();
+    if let Some(tls) = cluster
+        .tls
+        .as_mut()
+        .filter(|tls| tls.source == althing_crds::CertificateSource::Operator)
+    {
+        let other = domain.filter(|domain| *domain != DEFAULT_DOMAIN);
+        tls.hosts.extend(other.map(|domain| format!("{service}.{domain}")));
+    }
+    cluster
 }
 
 /// The host names and addresses that a holder's certificate has.

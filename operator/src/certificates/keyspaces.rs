@@ -102,7 +102,8 @@ impl Files<'_> {
                 pair,
             },
         };
-        let is_new = wanted.clients.pair.is_some() && present.as_ref() != Some(&wanted);
+        let has_metadata = found.is_some_and(|secret| crate::build::has_metadata(cluster, &secret.metadata));
+        let is_new = wanted.clients.pair.is_some() && (present.as_ref() != Some(&wanted) || !has_metadata);
         Ok(is_new.then(|| wanted.secret(cluster, claim)))
     }
 

@@ -7,6 +7,7 @@
 //! Not here: what members do with their files (`node/src/net/tls`).
 
 mod cert_manager;
+mod certificate_specs;
 mod contact;
 mod inspect;
 mod issue;
@@ -125,6 +126,7 @@ pub(crate) async fn keep(
     outcome: &mut Outcome,
 ) -> Result<(), Error> {
     let key = format!("{}/{}", namespace(cluster), cluster.name);
+    let cluster = &issue::in_domain(cluster, althing_admin::dns::cluster_domain().as_deref());
     let Some(policy) = &cluster.tls else {
         context.standings().remove(&key);
         return Ok(());
@@ -245,7 +247,7 @@ impl<'a> Files<'a> {
             let owner = owner(&secret.metadata, &cluster.name, cluster.uid.as_deref());
             owner.check(format!("Secret {name}"), &cluster.name)?;
             // Garbage collection deletes it with its former owner, or never.
-            if owner != Owner::Cluster {
+            if owner != Owner::Cluster || !crate::build::has_metadata(cluster, &secret.metadata) {
                 self.stale.insert(name.clone());
             }
             self.remember(name, secret);

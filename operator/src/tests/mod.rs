@@ -14,6 +14,7 @@ mod complaints;
 mod harness;
 mod layouts;
 mod members;
+mod object_templates;
 mod ownership;
 mod recoveries;
 mod refusals;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use althing_crds::ValidatedCluster;
+use althing_crds::{AutoCompaction, ValidatedCluster};
 
 use super::layout::MemberKey;
 use super::ports::Ports;
@@ -43,6 +43,9 @@ pub(crate) fn node_args(
     if !peers.is_empty() {
         flag("initial-peers", peers.join(","));
     }
+    for (name, value) in cluster.auto_compaction.iter().flat_map(AutoCompaction::settings) {
+        flag(&name.replace('_', "-"), value);
+    }
     for (name, value) in cluster.limits.settings() {
         flag(&name.replace('_', "-"), value.to_string());
     }
@@ -67,6 +70,9 @@ pub(crate) fn workload_hash(cluster: &ValidatedCluster, program: &Program) -> St
         program.build,
         otlp.as_deref().unwrap_or("none")
     );
+    for (name, value) in cluster.auto_compaction.iter().flat_map(AutoCompaction::settings) {
+        text.push_str(&format!(", {name} {value}"));
+    }
     for (name, value) in cluster.limits.settings() {
         text.push_str(&format!(", {name} {value}"));
     }
