@@ -102,9 +102,7 @@ impl Joiner {
         match identity.cluster() {
             Some(cluster) => {
                 node.set_cluster(cluster);
-                for (group, found) in found {
-                    steps.start(group, found.store, found.start)?;
-                }
+                steps.start_all(found)?;
                 // Without a log: adopted, and the crash came before the first entry.
                 lifecycle::open(&member, GroupId::META).await?;
             }

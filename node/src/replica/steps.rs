@@ -4,6 +4,7 @@ use crate::replica::message::{ApplyJob, Job, WalJob};
 use crate::replica::shared::Shared;
 use crate::storage::groups::Store;
 use crate::storage::identity::draw;
+use crate::storage::volume::FoundGroup;
 use althing_raft::entry::HardState;
 use althing_raft::ids::GroupId;
 use althing_raft::io::{Config as CoreConfig, Start};
@@ -66,6 +67,20 @@ impl ReplicaSteps {
     pub(crate) fn open_state(&self, group: GroupId) -> Result<Arc<Store>, LifecycleError> {
         let store = tokio::task::block_in_place(|| Mvcc::open(self.engine.clone(), group))?;
         Ok(Arc::new(store))
+    }
+
+    /// Starts the replicas of a volume. All states are known before the first one applies its log, where a split or a merge
+    /// looks for the other group.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub(crate) fn start_all(&self, found: BTreeMap<GroupId, FoundGroup>) -> Result<(), LifecycleError> {
+        for (group, found) in &found {
+            self.shared.groups.insert(*group, Arc::clone(&found.store));
+        }
+        found
+            .into_iter()
+            .try_for_each(|(group, found)| self.start(group, found.store, found.start))
     }
 
     /// Starts a replica: from now on it is found here, and takes part in its group.
