@@ -4,8 +4,9 @@ use std::fs;
 
 use althing_harness::command::run;
 use althing_harness::paths::checkout;
+use althing_harness::testbed::Testbed;
 
-use crate::fixtures::{CHANGE_LIMIT, install_operator, kubectl, testbed};
+use crate::fixtures::{CHANGE_LIMIT, install_operator, kubectl, sample, testbed};
 
 const PAGE: &str = "docs/start/kubernetes.md";
 /// The sections before it push images to a registry, which the bed does not have.
@@ -25,17 +26,24 @@ fn the_commands_of_the_quickstart_page_work() {
     let testbed = testbed();
     install_operator(&testbed, &[]);
     kubectl(&testbed, &["create", "namespace", NAMESPACE]);
+    follow_page(&testbed, NAMESPACE, &sample("quickstart.yaml"));
+    kubectl(&testbed, &["delete", "namespace", NAMESPACE, "--wait=false"]);
+}
+
+/// Runs the page's commands, with `manifest` as the sample that they name.
+pub(crate) fn follow_page(testbed: &Testbed, namespace: &str, manifest: &str) {
     // Stands in for the checkout, so that what the commands write stays out of it.
     let directory = tempfile::tempdir().unwrap();
-    let [manifests, kubeconfig, log] = ["manifests", "kubeconfig", "log"].map(|name| directory.path().join(name));
-    std::os::unix::fs::symlink(checkout().join("manifests"), manifests).unwrap();
+    let [samples, kubeconfig, log] = ["manifests/samples", "kubeconfig", "log"].map(|name| directory.path().join(name));
+    fs::create_dir_all(&samples).unwrap();
+    fs::write(samples.join("quickstart.yaml"), manifest).unwrap();
     fs::copy(testbed.kubeconfig(), &kubeconfig).unwrap();
     // Output goes to a file, because a port-forward that a failure leaves behind would keep a pipe open.
     let prelude = format!(
         "exec > log 2>&1\n\
          trap 'jobs -p | xargs --no-run-if-empty kill || true' EXIT\n\
          export KUBECONFIG=\"$PWD/kubeconfig\" TMPDIR=\"$PWD\"\n\
-         kubectl config set-context --current --namespace={NAMESPACE}\n"
+         kubectl config set-context --current --namespace={namespace}\n"
     );
     let mut shell = testbed.command("timeout").unwrap();
     shell
@@ -47,5 +55,4 @@ fn the_commands_of_the_quickstart_page_work() {
     println!("{printed}");
     outcome.unwrap();
     assert_eq!(printed.lines().filter(|line| *line == "hello").count(), 2);
-    kubectl(&testbed, &["delete", "namespace", NAMESPACE, "--wait=false"]);
 }

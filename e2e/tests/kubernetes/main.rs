@@ -27,4 +27,5 @@ mod l_hosted;
 mod m_charts;
 mod m_lost_data;
 mod n_pictures;
+mod p_ipv6;
 mod shared_state;

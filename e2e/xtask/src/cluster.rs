@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use althing_harness::binaries::Binaries;
 use althing_harness::command::{run as run_program, run_inherited};
 use althing_harness::progress::Step;
-use althing_harness::testbed::{Lifetime, Store, Testbed, TestbedName};
+use althing_harness::testbed::{Lifetime, PodNetwork, Store, Testbed, TestbedName};
 use althing_harness::{Error, Result, host, image};
 use clap::{Args, Subcommand};
 
@@ -17,6 +17,9 @@ pub(crate) enum Task {
         which: Which,
         #[command(flatten)]
         storage: Storage,
+        /// Give nodes, pods and Services only IPv6 addresses, in the domain corp.test.
+        #[arg(long)]
+        ipv6: bool,
     },
     /// End the cluster and delete its state.
     Down(Which),
@@ -81,7 +84,7 @@ impl Storage {
 
 pub(crate) fn run(task: Task) -> Result<ExitCode> {
     match task {
-        Task::Up { which, storage } => up(&which.name, &storage),
+        Task::Up { which, storage, ipv6 } => up(&which.name, &storage, ipv6),
         Task::Down(which) => find(&which.name)?.down(),
         Task::Shell { which, command } => return shell(&find(&which.name)?, &command),
         Task::Status(which) => status(&find(&which.name)?),
@@ -89,7 +92,7 @@ pub(crate) fn run(task: Task) -> Result<ExitCode> {
     .map(|()| ExitCode::SUCCESS)
 }
 
-fn up(name: &TestbedName, storage: &Storage) -> Result<()> {
+fn up(name: &TestbedName, storage: &Storage, ipv6: bool) -> Result<()> {
     let store = storage.store()?.unwrap_or_default();
     host::require_root()?;
     host::require_packages()?;
@@ -99,7 +102,8 @@ fn up(name: &TestbedName, storage: &Storage) -> Result<()> {
         // All images at once, as `cargo xtask images` builds them, so that none is built twice.
         Store::Althing => drop(image::build()?),
     }
-    let testbed = Testbed::up(name, Lifetime::Kept, &binaries, store)?;
+    let network = if ipv6 { PodNetwork::Ipv6 } else { PodNetwork::Ipv4 };
+    let testbed = Testbed::up_in(name, Lifetime::Kept, &binaries, store, network)?;
     storage.split(&testbed)?;
     println!(
         "{}",

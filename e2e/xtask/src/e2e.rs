@@ -12,7 +12,7 @@ use althing_harness::binaries::Binaries;
 use althing_harness::command::run as run_program;
 use althing_harness::process::ProcessId;
 use althing_harness::progress::Step;
-use althing_harness::testbed::{self, Lifetime, Store, Testbed, TestbedName};
+use althing_harness::testbed::{self, Lifetime, PodNetwork, Store, Testbed, TestbedName};
 use althing_harness::{Error, Result, host, image};
 use clap::Args;
 
@@ -28,6 +28,12 @@ const NEEDS_ALTHING: &str = "j_storage::";
 
 /// The test that needs a bed with its state in etcd.
 const NEEDS_ETCD: &str = "etcd_itself_";
+
+/// The module of the tests that get a bed of their own, with IPv6 only.
+const NEEDS_IPV6: &str = "p_ipv6::";
+
+/// Such tests run only with `--release`, or if a filter has this word.
+const LONG: &str = "long_";
 
 /// The module of the tests that crash the operator at failpoints, which a release does not have.
 const NEEDS_FAILPOINTS: &str = "d_operator_killed::";
@@ -60,7 +66,7 @@ const OF_MEMBERS: [&str; 9] = [
 pub(crate) struct Options {
     /// Run only tests whose name contains one of these.
     filters: Vec<String>,
-    /// Put the static release binaries into the images, as `cargo xtask dist` builds them.
+    /// Put the static release binaries into the images, as `cargo xtask dist` builds them, and run the long scenarios too.
     #[arg(long)]
     release: bool,
     #[command(flatten)]
@@ -105,7 +111,10 @@ pub(crate) fn run(options: &Options, summaries: &mut TestSummaries) -> Result<()
     host::require_packages()?;
     let binaries = Binaries::build()?;
     test_build::build(Packages::Workspace)?;
-    let programs = programs(&options.filters)?;
+    let has_time = options.release || options.filters.iter().any(|filter| filter.contains(LONG));
+    let programs = select(&programs(&options.filters)?, |test| {
+        has_time || !test.contains(&format!("::{LONG}"))
+    });
     let test_images = || image::of_tests(&test_build::directory());
     if !options.release {
         return run_beds(options, &binaries, &programs, test_images, summaries);
@@ -143,7 +152,23 @@ fn run_beds(
     testbed::reap()?;
     let run_bed = |store| {
         let (programs, mut summaries) = (choose(programs, store, asked), TestSummaries::default());
-        let outcome = run_on(store, &options.storage, binaries, &images, &programs, &mut summaries);
+        let mut outcome = Ok(());
+        for network in [PodNetwork::Ipv4, PodNetwork::Ipv6] {
+            let programs = select(&programs, |test| {
+                test.starts_with(NEEDS_IPV6) == (network == PodNetwork::Ipv6)
+            });
+            if !programs.is_empty() {
+                outcome = outcome.and(run_on(
+                    store,
+                    network,
+                    &options.storage,
+                    binaries,
+                    &images,
+                    &programs,
+                    &mut summaries,
+                ));
+            }
+        }
         (outcome, summaries)
     };
     let cores = thread::available_parallelism().map_or(1, usize::from);
@@ -187,15 +212,16 @@ fn select(programs: &[Program], runs: impl Fn(&str) -> bool) -> Vec<Program> {
 
 fn run_on(
     store: Store,
+    network: PodNetwork,
     storage: &Storage,
     binaries: &Binaries,
     images: &[image::Built],
     programs: &[Program],
     summaries: &mut TestSummaries,
 ) -> Result<()> {
-    println!("\n=== Kubernetes on {store}");
+    println!("\n=== Kubernetes on {store}, {network:?}");
     let name: TestbedName = format!("e2e-{store}-{}", std::process::id()).parse()?;
-    let testbed = Testbed::up(&name, Lifetime::Ours, binaries, store)?;
+    let testbed = Testbed::up_in(&name, Lifetime::Ours, binaries, store, network)?;
     let imported = if need_images(programs) {
         import(&testbed, images)
     } else {

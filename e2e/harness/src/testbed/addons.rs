@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::layout::Node;
-use super::{Folder, Testbed, control::flag};
+use super::{Folder, PodNetwork, Testbed, control::flag};
 use crate::binaries::Binaries;
 use crate::command::{run, run_with_input};
 use crate::error::Result;
@@ -38,7 +38,7 @@ pub(super) fn images(binaries: &Binaries, folder: &Folder) -> Result<Vec<PathBuf
 }
 
 /// Installs DNS and the storage class, and waits until nodes and DNS are ready.
-pub(super) fn install(testbed: &mut Testbed, binaries: &Binaries) -> Result<()> {
+pub(super) fn install(testbed: &mut Testbed, binaries: &Binaries, pod_network: PodNetwork) -> Result<()> {
     let step = Step::begin("nodes ready, DNS, storage class");
     let (kubeconfig, folder) = (testbed.kubeconfig(), testbed.folder.clone());
     let path = testbed.record.path.clone();
@@ -60,7 +60,10 @@ pub(super) fn install(testbed: &mut Testbed, binaries: &Binaries) -> Result<()> 
         &provisioner_args,
     )?;
     testbed.save()?;
-    run_with_input(testbed.kubectl()?.args(["apply", "-f", "-"]), COREDNS)?;
+    let coredns = COREDNS
+        .replace(&PodNetwork::Ipv4.dns_service(), &pod_network.dns_service())
+        .replace(&PodNetwork::Ipv4.domain(), &pod_network.domain());
+    run_with_input(testbed.kubectl()?.args(["apply", "-f", "-"]), &coredns)?;
     run_with_input(testbed.kubectl()?.args(["apply", "-f", "-"]), STORAGE)?;
     let limit = format!("--timeout={}s", READY_LIMIT.as_secs());
     // `--for=create` first, because kubelets register their nodes some time after their start.

@@ -4,9 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::layout::{CONTROL, PODS, SERVICES};
 use super::pki::Pki;
-use super::{Site, Store};
+use super::{PodNetwork, Site, Store};
 use crate::command::{run, wait_until};
 use crate::error::{Error, Result};
 use crate::machine::{Machine, check_alive};
@@ -34,7 +33,11 @@ pub(super) fn start(machine: &mut Machine, site: &Site<'_>, store: Store) -> Res
     let start = |machine: &mut Machine, name: &str, args: &[String]| {
         machine.start(name, &folder.log(name), path, &binaries.path(name), args)
     };
-    let api = start(machine, "kube-apiserver", &apiserver(pki, store_flags))?;
+    let api = start(
+        machine,
+        "kube-apiserver",
+        &apiserver(pki, store_flags, site.pod_network),
+    )?;
     let api_log = folder.log("kube-apiserver");
     wait_until("the apiserver is ready", API_LIMIT, || {
         if let Err(error) = check_alive("kube-apiserver", api, &api_log) {
@@ -45,7 +48,11 @@ pub(super) fn start(machine: &mut Machine, site: &Site<'_>, store: Store) -> Res
         run(&mut kubectl).map(|_| Ok(())).map_err(|error| error.to_string())
     })??;
     // Only now: the controller manager ends if the apiserver is not healthy within 10 s, and no kubelet would start it again.
-    start(machine, "kube-controller-manager", &controller_manager(pki))?;
+    start(
+        machine,
+        "kube-controller-manager",
+        &controller_manager(pki, site.pod_network),
+    )?;
     let scheduler = [
         flag("kubeconfig", &pki.path("scheduler.conf")),
         "--leader-elect=false".to_owned(),
@@ -54,12 +61,12 @@ pub(super) fn start(machine: &mut Machine, site: &Site<'_>, store: Store) -> Res
 }
 
 /// The flags of a kube-apiserver. `store_flags` say where its state is.
-pub(super) fn apiserver(pki: &Pki, store_flags: Vec<String>) -> Vec<String> {
+pub(super) fn apiserver(pki: &Pki, store_flags: Vec<String>, pod_network: PodNetwork) -> Vec<String> {
     let mut flags = store_flags;
     flags.extend([
         "--bind-address=0.0.0.0".to_owned(),
-        flag("advertise-address", &CONTROL.to_string()),
-        flag("service-cluster-ip-range", SERVICES),
+        flag("advertise-address", &pod_network.control()),
+        flag("service-cluster-ip-range", &pod_network.services()),
         flag("client-ca-file", &pki.path("ca.crt")),
         flag("tls-cert-file", &pki.path("apiserver.crt")),
         flag("tls-private-key-file", &pki.path("apiserver.key")),
@@ -73,7 +80,8 @@ pub(super) fn apiserver(pki: &Pki, store_flags: Vec<String>) -> Vec<String> {
         "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
         "--authorization-mode=Node,RBAC".to_owned(),
         "--allow-privileged=true".to_owned(),
-        "--enable-admission-plugins=NodeRestriction".to_owned(),
+        // The second one as on OpenShift.
+        "--enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement".to_owned(),
         // Pods leave a lost node after 30 s instead of five minutes.
         "--default-not-ready-toleration-seconds=30".to_owned(),
         "--default-unreachable-toleration-seconds=30".to_owned(),
@@ -81,7 +89,7 @@ pub(super) fn apiserver(pki: &Pki, store_flags: Vec<String>) -> Vec<String> {
     flags
 }
 
-fn controller_manager(pki: &Pki) -> Vec<String> {
+fn controller_manager(pki: &Pki, pod_network: PodNetwork) -> Vec<String> {
     vec![
         flag("kubeconfig", &pki.path("controller-manager.conf")),
         "--use-service-account-credentials".to_owned(),
@@ -89,7 +97,7 @@ fn controller_manager(pki: &Pki) -> Vec<String> {
         flag("root-ca-file", &pki.path("ca.crt")),
         flag("cluster-signing-cert-file", &pki.path("ca.crt")),
         flag("cluster-signing-key-file", &pki.path("ca.key")),
-        flag("cluster-cidr", PODS),
+        flag("cluster-cidr", &pod_network.pods()),
         "--allocate-node-cidrs=false".to_owned(),
         "--leader-elect=false".to_owned(),
         NODE_GRACE.to_owned(),

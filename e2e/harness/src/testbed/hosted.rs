@@ -53,7 +53,7 @@ impl Testbed {
             .map(str::to_owned)
             .to_vec();
         args.extend([names.to_string_lossy().into_owned(), "kube-apiserver".to_owned()]);
-        args.extend(apiserver(&pki, flags));
+        args.extend(apiserver(&pki, flags, super::PodNetwork::Ipv4));
         let name = format!("kube-apiserver-{name}");
         let log = self.folder.log(&name);
         // Not recorded: the process ends with the value here, or with its machine.

@@ -13,6 +13,7 @@ pub mod layout;
 mod network;
 mod node;
 mod pki;
+mod pod_network;
 mod small_volume;
 mod store;
 pub mod tools;
@@ -37,6 +38,7 @@ use crate::progress::Step;
 pub use hosted::HostedControlPlane;
 use layout::Node;
 use pki::Pki;
+pub use pod_network::PodNetwork;
 pub use small_volume::SmallVolume;
 pub use store::{Store, StoreMember};
 
@@ -127,6 +129,7 @@ struct Site<'a> {
     pki: &'a Pki,
     path: &'a str,
     testbed: &'a str,
+    pod_network: PodNetwork,
 }
 
 /// Whether the bed outlives the program that started it.
@@ -146,6 +149,20 @@ impl Testbed {
     /// A bed of this name exists, the host is not suitable, or a process does not start. Processes that were started
     /// are ended again.
     pub fn up(name: &TestbedName, lifetime: Lifetime, binaries: &Binaries, store: Store) -> Result<Self> {
+        Self::up_in(name, lifetime, binaries, store, PodNetwork::Ipv4)
+    }
+
+    /// As [`Testbed::up`], with a choice of the network. [`faults`] needs IPv4.
+    ///
+    /// # Errors
+    /// As [`Testbed::up`].
+    pub fn up_in(
+        name: &TestbedName,
+        lifetime: Lifetime,
+        binaries: &Binaries,
+        store: Store,
+        pod_network: PodNetwork,
+    ) -> Result<Self> {
         host::require_root()?;
         reap()?;
         let folder = Folder(testbeds()?.join(&name.0));
@@ -178,7 +195,7 @@ impl Testbed {
             },
             folder,
         };
-        match testbed.boot(binaries) {
+        match testbed.boot(binaries, pod_network) {
             Ok(()) => {
                 if lifetime == Lifetime::Kept {
                     testbed.record.owner = None;
@@ -198,7 +215,7 @@ impl Testbed {
         }
     }
 
-    fn boot(&mut self, binaries: &Binaries) -> Result<()> {
+    fn boot(&mut self, binaries: &Binaries, pod_network: PodNetwork) -> Result<()> {
         let step = Step::begin("machines and network");
         let name = self.record.name.0.clone();
         let mut control = Machine::boot(&name, "control", &self.folder.path("control"))?;
@@ -216,6 +233,9 @@ impl Testbed {
             .map(|(node, machine)| (*node, machine))
             .collect();
         network::connect(&control, &machines)?;
+        if pod_network == PodNetwork::Ipv6 {
+            network::add_ipv6(&control, &machines)?;
+        }
         step.done();
 
         let step = Step::begin("control plane");
@@ -227,6 +247,7 @@ impl Testbed {
             pki: &pki,
             path: &path,
             testbed: &name,
+            pod_network,
         };
         control::start(&mut control, &site, self.record.store)?;
         self.record.control = Some(control);
@@ -250,7 +271,7 @@ impl Testbed {
         })?;
         self.save()?;
         step.done();
-        addons::install(self, binaries)
+        addons::install(self, binaries, pod_network)
     }
 
     /// The bed `name`; `None` if there is none.

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use super::PodNetwork;
 use super::layout::{CONTROL, Node, SERVICES};
 use crate::command::{run, run_with_input};
 use crate::error::Result;
@@ -44,6 +45,31 @@ pub(super) fn connect(control: &Machine, nodes: &[(Node, &Machine)]) -> Result<(
         batch(machine, &at_node)?;
     }
     Ok(())
+}
+
+/// Adds the addresses and routes of [`PodNetwork::Ipv6`] to connected machines.
+///
+/// # Errors
+/// The kernel has no IPv6.
+pub(super) fn add_ipv6(control: &Machine, nodes: &[(Node, &Machine)]) -> Result<()> {
+    let ipv6 = PodNetwork::Ipv6;
+    let configure = |machine: &Machine, address: String, device: &str, gateway: String| {
+        // Without duplicate address detection, a pod's address works at once.
+        let settings = "cd /proc/sys/net/ipv6/conf && echo 1 > all/forwarding && echo 0 > default/accept_dad";
+        run(machine.enter_network("sh").args(["-c", settings]))?;
+        let mut lines = format!(
+            "addr add {address}/64 dev {device} nodad\nroute add {} via {gateway}\n",
+            ipv6.services()
+        );
+        for other in Node::ALL.into_iter().filter(|other| ipv6.node(*other) != address) {
+            lines += &format!("route add {} via {}\n", ipv6.pods_of(other), ipv6.node(other));
+        }
+        batch(machine, &lines)
+    };
+    configure(control, ipv6.control(), "br0", ipv6.node(Node::N1))?;
+    nodes
+        .iter()
+        .try_for_each(|(node, machine)| configure(machine, ipv6.node(*node), "eth0", ipv6.control()))
 }
 
 /// Sends the control machine's traffic for Services through `node`, whose kube-proxy translates it. (The control

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::Site;
 use super::control::{config_file, flag};
-use super::layout::{DNS_SERVICE, Node, PODS};
+use super::layout::Node;
+use super::{PodNetwork, Site};
 use crate::binaries::Binaries;
 use crate::cgroup::Cgroup;
 use crate::command::{run, wait_until};
@@ -34,6 +34,7 @@ pub(super) fn start(node: Node, machine: &mut Machine, site: &Site<'_>, images: 
         pki,
         path,
         testbed,
+        pod_network,
     } = site;
     Cgroup::create(testbed, &pods_cgroup(node, site).0)?;
     let own = |file: &str| machine.folder.join(file);
@@ -42,7 +43,10 @@ pub(super) fn start(node: Node, machine: &mut Machine, site: &Site<'_>, images: 
     for made in [&cni, &volumes] {
         fs::create_dir_all(made).map_err(Error::io("create", made))?;
     }
-    config_file(cni.join("10-bed.conflist"), &format!("{:#}\n", network(node)))?;
+    config_file(
+        cni.join("10-bed.conflist"),
+        &format!("{:#}\n", network(node, *pod_network)),
+    )?;
     let containerd = config_file(own("containerd.toml"), &containerd(&CNI_PLUGINS.installed()?, &cni))?;
     let kubelet_config = config_file(own("kubelet.json"), &format!("{:#}\n", kubelet(node, site)))?;
 
@@ -57,7 +61,7 @@ pub(super) fn start(node: Node, machine: &mut Machine, site: &Site<'_>, images: 
             flag("kubeconfig", &pki.path("proxy.conf")),
             flag("hostname-override", &node.to_string()),
             "--proxy-mode=iptables".to_owned(),
-            flag("cluster-cidr", PODS),
+            flag("cluster-cidr", &pod_network.pods()),
             // Zero keeps the host's limit of connection tracking.
             "--conntrack-max-per-core=0".to_owned(),
         ],
@@ -83,7 +87,7 @@ pub(super) fn start(node: Node, machine: &mut Machine, site: &Site<'_>, images: 
                 flag("config", &kubelet_config),
                 flag("kubeconfig", &pki.path(&format!("kubelet-{node}.conf"))),
                 flag("hostname-override", &node.to_string()),
-                flag("node-ip", &node.address().to_string()),
+                flag("node-ip", &pod_network.node(node)),
             ],
         )
         .map(drop)
@@ -96,7 +100,7 @@ fn pods_cgroup(node: Node, site: &Site<'_>) -> (String, String) {
     (group, path)
 }
 
-fn network(node: Node) -> serde_json::Value {
+fn network(node: Node, pod_network: PodNetwork) -> serde_json::Value {
     json!({
         "cniVersion": "1.0.0",
         "name": "pods",
@@ -108,8 +112,8 @@ fn network(node: Node) -> serde_json::Value {
                 "hairpinMode": true,
                 "ipam": {
                     "type": "host-local",
-                    "ranges": [[{"subnet": node.pods()}]],
-                    "routes": [{"dst": "0.0.0.0/0"}],
+                    "ranges": [[{"subnet": pod_network.pods_of(node)}]],
+                    "routes": [{"dst": pod_network.default_route()}],
                 },
             },
             {"type": "portmap", "capabilities": {"portMappings": true}},
@@ -159,8 +163,8 @@ fn kubelet(node: Node, site: &Site<'_>) -> serde_json::Value {
         "tlsCertFile": pki.path(&format!("kubelet-{node}.crt")),
         "tlsPrivateKeyFile": pki.path(&format!("kubelet-{node}.key")),
         "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock",
-        "clusterDNS": [DNS_SERVICE.to_string()],
-        "clusterDomain": "cluster.local",
+        "clusterDNS": [site.pod_network.dns_service()],
+        "clusterDomain": site.pod_network.domain(),
         // The host's resolver is not reachable from the bed.
         "resolvConf": "",
         // The pods' cgroups are below the bed's, so that all are removed with it. Hosts with cgroup v1 are still

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use rcgen::KeyPair;
 use serde_json::json;
 
-use super::layout::{API_SERVICE, API_URL, CONTROL, Node};
+use super::PodNetwork;
+use super::layout::{API_URL, Node};
 use crate::certificates::{self, Authority, Identity, certificate_error};
 use crate::error::Result;
 
@@ -77,7 +78,9 @@ fn identities() -> Vec<Identity> {
         "kubernetes.default",
         "kubernetes.default.svc",
     ];
-    let api_addresses = [CONTROL.to_string(), API_SERVICE.to_string()];
+    let api_addresses = PodNetwork::ALL
+        .map(|network| [network.control(), network.api_service()])
+        .concat();
     let mut identities = vec![
         Identity {
             names: api_names.into_iter().map(str::to_owned).chain(api_addresses).collect(),
@@ -94,7 +97,11 @@ fn identities() -> Vec<Identity> {
         client("proxy", "system:kube-proxy", None),
     ];
     identities.extend(Node::ALL.map(|node| Identity {
-        names: vec![node.to_string(), node.address().to_string()],
+        names: vec![
+            node.to_string(),
+            node.address().to_string(),
+            PodNetwork::Ipv6.node(node),
+        ],
         ..client(
             &format!("kubelet-{node}"),
             &format!("system:node:{node}"),
