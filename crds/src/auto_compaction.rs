@@ -1,5 +1,10 @@
 //! `spec.autoCompaction` of a `RaftCluster`.
 
+#![allow(
+    unreachable_pub,
+    reason = "the derives write `pub` items of their own into this private module"
+)]
+
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,10 @@
 //! What users add to the objects that the operator creates for a cluster.
 
+#![allow(
+    unreachable_pub,
+    reason = "the derives write `pub` items of their own into this private module"
+)]
+
 use std::collections::BTreeMap;
 
 use kube::KubeSchema;
