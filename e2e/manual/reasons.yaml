@@ -10,6 +10,7 @@ sections:
       Spread: Losing one Kubernetes node would not cost the quorum.
       EnoughSpace: No volume is forecast to fill within a day.
       CertificatesValid: No certificate is near expiry. Only with TLS.
+      KeyspacesCovered: Every keyspace of the schedule's cluster has a backup.
   - title: Reasons of several kinds
     names:
       AsDeclared NoDamage: Healthy.
@@ -94,6 +95,7 @@ sections:
       Stopping: A deleted restore test waits for its Job to end.
       BackedUp NoBackup: The schedule has a complete full backup, or none yet.
       Idle: The schedule has no run in progress.
+      Restoring RestoreFailed: The restore of `spec.restoreFrom` is under way, or fails. Clients are refused.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
   - title: Steps and Events
     names:

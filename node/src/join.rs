@@ -7,6 +7,7 @@ use crate::replica::steps::ReplicaSteps;
 use crate::routing::member::Member;
 use crate::storage::identity::{Identity, IdentityError};
 use crate::storage::recovery::{self, Decision, RecoveryError};
+use crate::storage::shard_recovery::{self, ForcedShard};
 use crate::storage::volume::FoundGroup;
 use crate::transport::handshake::Adopt;
 use althing_raft::ids::GroupId;
@@ -171,11 +172,11 @@ impl Joiner {
         Ok(Some(cluster))
     }
 
-    /// Makes an empty node the only voter of a new cluster. Repeating it is harmless.
+    /// Makes an empty node the only voter of a new cluster. Repeating it is harmless. `loading`: it serves only after a restore.
     ///
     /// # Errors
     /// If it belongs to another cluster, or the disk refuses.
-    pub(crate) async fn bootstrap(&self, cluster: u64) -> Result<(), JoinError> {
+    pub(crate) async fn bootstrap(&self, cluster: u64, loading: bool) -> Result<(), JoinError> {
         let mut state = self.state.lock().await;
         match state.identity.cluster() {
             Some(present) if present == cluster => return Ok(()),
@@ -184,7 +185,12 @@ impl Joiner {
         }
         // The log first: a volume with a cluster and an empty log is a learner's, and must never be born again.
         let start = Start::birth(self.node.me, self.node.advertised.encode());
-        self.write_first_log(&mut state, &start).await?;
+        let starts = if loading {
+            first_log::loading(start, self.node.me, &self.node.advertised.name)
+        } else {
+            [start.clone(), start]
+        };
+        self.write_first_log(&mut state, starts).await?;
         self.begin(&mut state, cluster)
     }
 
@@ -198,6 +204,15 @@ impl Joiner {
         tokio::task::block_in_place(|| recovery::decide(state.identity.dir(), decision))
     }
 
+    /// Writes down which shards go on from this member alone. The next start carries it out.
+    ///
+    /// # Errors
+    /// If the disk refuses.
+    pub(crate) async fn force_shards(&self, shards: Vec<ForcedShard>) -> Result<(), RecoveryError> {
+        let state = self.state.lock().await;
+        tokio::task::block_in_place(|| shard_recovery::order(state.identity.dir(), shards))
+    }
+
     /// Has an empty volume hold the first log that all founders of a cluster begin with. From then on another founder may begin it, and this
     /// one follows. Does nothing if the volume names a cluster.
     ///
@@ -206,7 +221,7 @@ impl Joiner {
     pub(crate) async fn hold(&self, start: &Start) -> Result<(), JoinError> {
         let mut state = self.state.lock().await;
         if state.identity.cluster().is_none() {
-            self.write_first_log(&mut state, start).await?;
+            self.write_first_log(&mut state, [start.clone(), start.clone()]).await?;
             self.holds.store(state.held().unwrap_or_default(), Ordering::Release);
         }
         Ok(())
@@ -226,16 +241,17 @@ impl Joiner {
 
     /// Writes the logs that a cluster begins with. Those that are there are replaced: they belong to a bootstrap that was interrupted, or to a
     /// cluster that no founder has begun.
-    async fn write_first_log(&self, state: &mut JoinState, start: &Start) -> Result<(), JoinError> {
+    async fn write_first_log(&self, state: &mut JoinState, starts: [Start; 2]) -> Result<(), JoinError> {
         self.holds.store(0, Ordering::Release);
-        let writes = BIRTHS.map(|group| first_log::write(group, start, state.half_born.contains_key(&group)));
-        self.steps.write_log(writes.into()).await?;
-        for group in BIRTHS {
+        let births = BIRTHS.into_iter().zip(&starts);
+        let writes = births.map(|(group, start)| first_log::write(group, start, state.half_born.contains_key(&group)));
+        let writes = writes.collect();
+        self.steps.write_log(writes).await?;
+        for (group, start) in BIRTHS.into_iter().zip(starts) {
             let store = match state.half_born.remove(&group) {
                 Some(found) => found.store,
                 None => self.steps.open_state(group)?,
             };
-            let start = start.clone();
             state.half_born.insert(group, FoundGroup { store, start });
         }
         Ok(())

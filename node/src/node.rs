@@ -328,7 +328,7 @@ impl Node {
             Arc::clone(&default) as Arc<dyn Keyspace>,
             ServerSettings {
                 limits: setup.config.limits,
-                logins,
+                logins: logins.clone(),
                 clients: client_uses.clone(),
                 origins: setup.config.cors.clone(),
             },
@@ -352,6 +352,7 @@ impl Node {
             virtual_hosts,
             clients: client_uses,
             looks: Arc::default(),
+            logins,
             reads: setup.config.tls.admin_reads,
         };
         // For the admin pages of other members.

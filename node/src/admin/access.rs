@@ -21,6 +21,13 @@ use axum::serve::IncomingStream;
 #[derive(Clone, Debug)]
 pub(super) struct Caller(Option<ClientCertificate>);
 
+impl Caller {
+    /// Whether it has shown a member's certificate.
+    pub(super) fn is_verified(&self) -> bool {
+        self.0.as_ref().is_some_and(ClientCertificate::is_verified)
+    }
+}
+
 impl Connected<IncomingStream<'_, Admins>> for Caller {
     fn connect_info(stream: IncomingStream<'_, Admins>) -> Self {
         Self(stream.io().certificate())

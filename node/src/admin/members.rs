@@ -5,6 +5,7 @@ use super::error::{ApiError, conducted, failed, not_leader, parse_member, refuse
 use super::layout_view::still_holds;
 use crate::join::JoinError;
 use althing_admin::address::{check_host_port, check_url};
+use althing_admin::load::BOOTSTRAP_LOADING_PATH;
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, Member, MemberList, Problem, ProblemReason, UpdateMemberRequest,
     paths,
@@ -38,6 +39,23 @@ pub(super) async fn bootstrap(
     State(context): State<Context>,
     Json(request): Json<BootstrapRequest>,
 ) -> Result<Json<()>, ApiError> {
+    found(&context, &request, false).await
+}
+
+/// As the bootstrap, but the default keyspace refuses clients until it is loaded
+#[utoipa::path(post, path = BOOTSTRAP_LOADING_PATH, request_body = BootstrapRequest, responses(
+    (status = 200, description = "the node belongs to the cluster"),
+    (status = 400, description = "no such id", body = Problem),
+    (status = 409, description = "the node belongs to another cluster", body = Problem),
+))]
+pub(super) async fn bootstrap_loading(
+    State(context): State<Context>,
+    Json(request): Json<BootstrapRequest>,
+) -> Result<Json<()>, ApiError> {
+    found(&context, &request, true).await
+}
+
+async fn found(context: &Context, request: &BootstrapRequest, loading: bool) -> Result<Json<()>, ApiError> {
     let text = &request.cluster_id;
     let parsed = u64::from_str_radix(text, 16).ok().filter(|cluster| *cluster != 0);
     let invalid = || {
@@ -49,7 +67,7 @@ pub(super) async fn bootstrap(
     let cluster = parsed.ok_or_else(invalid)?;
     context
         .joiner
-        .bootstrap(cluster)
+        .bootstrap(cluster, loading)
         .await
         .map(Json)
         .map_err(|error| match error {
@@ -86,7 +104,7 @@ pub(super) async fn members(State(context): State<Context>) -> Json<MemberList> 
     })
 }
 
-async fn configure(
+pub(super) async fn configure(
     context: &Context,
     step: ConfigStep,
     info: Bytes,

@@ -16,7 +16,9 @@ mod port;
 mod reads;
 mod recovery;
 mod retention;
+mod root_token;
 mod scrape;
+mod shard_recovery;
 mod shards;
 mod splits;
 mod why;
@@ -29,10 +31,11 @@ use crate::routing::local_member::LocalMember;
 use crate::routing::{RequestLayer, Scheduler, ShardMapCache};
 use crate::transport::Transport;
 use access::Caller;
-use althing_admin::load::{BODY_BYTES_MAX, USERS_BYTES_MAX};
+use althing_admin::load::{BODY_BYTES_MAX, BOOTSTRAP_LOADING_PATH, TOKEN_PATH, USERS_BYTES_MAX};
 use althing_admin::paths;
+use althing_admin::recovery::{FENCE_PATH, SHARDS_PATH};
 use althing_api::keyspace::Keyspace;
-use althing_api::{Clients, VirtualHosts};
+use althing_api::{Clients, LoginSettings, VirtualHosts};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
@@ -58,6 +61,8 @@ pub(crate) struct Context {
     pub(crate) clients: Clients,
     /// Looks at all members.
     pub(crate) looks: Arc<Looks>,
+    /// How tokens are made.
+    pub(crate) logins: LoginSettings,
     /// Which callers may read.
     pub(crate) reads: AdminReads,
 }
@@ -86,6 +91,10 @@ fn router(context: Context) -> Router {
     Router::new()
         .route(paths::BOOTSTRAP, post(members::bootstrap))
         .route(paths::RECOVERY, post(recovery::recover))
+        .route(BOOTSTRAP_LOADING_PATH, post(members::bootstrap_loading))
+        .route(FENCE_PATH, post(shard_recovery::fence))
+        .route(SHARDS_PATH, post(shard_recovery::recover_shards))
+        .route(TOKEN_PATH, post(root_token::root_token))
         .route(paths::MEMBERS, get(members::members).post(members::add_learner))
         .route(paths::MEMBER, delete(members::remove).put(members::update_member))
         .route(paths::PROMOTE, post(members::promote))

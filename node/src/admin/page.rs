@@ -1,7 +1,8 @@
 //! The OpenAPI document, and the pages for people. They are files of this program, and need nothing from elsewhere.
 
 use super::{
-    activity, health, history, layout, load, members, memory, overview, reads, recovery, retention, scrape, shards, why,
+    activity, health, history, layout, load, members, memory, overview, reads, recovery, retention, root_token, scrape,
+    shard_recovery, shards, why,
 };
 use axum::http::header;
 use axum::response::IntoResponse;
@@ -73,7 +74,11 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         overview::overview,
         activity::activity,
         members::bootstrap,
+        members::bootstrap_loading,
         recovery::recover,
+        shard_recovery::fence,
+        shard_recovery::recover_shards,
+        root_token::root_token,
         members::members,
         members::add_learner,
         members::remove,

@@ -170,7 +170,7 @@ fn found_at(member: MemberId, cluster: u64, answer: Result<Standing, WireError>)
 }
 
 /// The other members that live, as far as this one can reach them, each with its cluster.
-async fn living(context: &Context, cluster: u64, config: &ConfigState) -> BTreeMap<MemberId, u64> {
+pub(super) async fn living(context: &Context, cluster: u64, config: &ConfigState) -> BTreeMap<MemberId, u64> {
     let me = context.member.node.me;
     let store = context.member.stores.get(GroupId::META);
     let known = store.map(|store| store.members()).unwrap_or_default();
@@ -236,15 +236,19 @@ pub(super) async fn recover(
         ?decision,
         "the quorum is lost, and the survivor is chosen; the process ends, and the next one carries out the decision"
     );
-    // As a supervisor ends it: in order, after this answer.
-    if let Err(error) = kill_process(getpid(), Signal::TERM) {
-        tracing::error!(%error, "the process cannot end itself; restart it");
-    }
+    end_process();
     Ok(Json(if goes_on {
         RecoveryAnswer::GoesOn
     } else {
         RecoveryAnswer::GivesWay
     }))
+}
+
+/// Ends the process as a supervisor does: in order, after the response.
+pub(super) fn end_process() {
+    if let Err(error) = kill_process(getpid(), Signal::TERM) {
+        tracing::error!(%error, "the process cannot end itself; restart it");
+    }
 }
 
 #[cfg(test)]

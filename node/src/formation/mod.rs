@@ -210,7 +210,7 @@ impl Formation {
     async fn hold(&self, plan: Plan) -> Result<(), JoinError> {
         if plan.founders.len() == 1 {
             // No other log must begin with the same bytes, so this one has all that the node says of itself.
-            return self.joiner.bootstrap(plan.cluster).await;
+            return self.joiner.bootstrap(plan.cluster, false).await;
         }
         self.joiner.hold(&Start::founded(plan.founders)).await
     }

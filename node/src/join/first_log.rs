@@ -3,7 +3,12 @@
 use althing_raft::entry::{ConfigStep, Payload};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::Start;
+use althing_routing::lifecycle::command_entry;
 use althing_routing::recover::birth_write;
+use althing_shard::map::MemberRecord;
+use althing_shard::meta::MetaState;
+use althing_store::load::LoadBatch;
+use althing_store::ops::{Command, ShardCommand};
 use althing_wal::GroupWrite;
 use bytes::Bytes;
 
@@ -14,6 +19,24 @@ pub(super) fn write(group: GroupId, start: &Start, replaces: bool) -> GroupWrite
         reset_to: replaces.then(LogPosition::default),
         ..birth_write(group, start)
     }
+}
+
+/// The first logs of the meta group and the first shard, for a cluster that refuses clients until it is restored.
+pub(super) fn loading(birth: Start, founder: MemberId, name: &str) -> [Start; 2] {
+    let record = MemberRecord {
+        name: name.to_owned(),
+        ..MemberRecord::default()
+    };
+    let map = MetaState::default().initial_map(&[(founder, record)].into());
+    let mut map = map.expect("invariant: an empty state takes a first map with a member");
+    for keyspace in map.keyspaces.values_mut().flatten() {
+        keyspace.loading = true;
+    }
+    let (mut meta, mut shard) = (birth.clone(), birth);
+    meta.then(command_entry(&Command::Txn(map.into_txn(0))));
+    let batch = LoadBatch::default();
+    shard.then(command_entry(&Command::Shard(ShardCommand::Load { batch })));
+    [meta, shard]
 }
 
 /// The id of the cluster that these members found, each with what all members store about it. It follows from nothing else: so all founders

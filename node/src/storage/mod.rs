@@ -16,6 +16,7 @@ mod meta_migration;
 mod open;
 pub mod recovery;
 mod salvage;
+pub(crate) mod shard_recovery;
 pub(crate) mod states;
 pub(crate) mod volume;
 pub(crate) mod volume_status;

@@ -6,6 +6,7 @@ use crate::storage::identity::{self, Claim, Identity};
 use crate::storage::lost_entries;
 use crate::storage::meta_migration;
 use crate::storage::recovery;
+use crate::storage::shard_recovery;
 use crate::storage::volume::Volume;
 use althing_admin::volume::IDENTITY_FILE;
 
@@ -29,6 +30,7 @@ pub(crate) fn open(config: &Config) -> Result<(Identity, Volume), VolumeError> {
         meta_migration::migrate(&mut volume)?;
     }
     recovery::carry_out(&mut identity, &mut volume)?;
+    shard_recovery::carry_out(&identity, &mut volume)?;
     Ok((identity, volume))
 }
 

@@ -9,10 +9,12 @@ use crate::storage::checked_json;
 use crate::storage::identity::{Identity, IdentityError, decision_file};
 use crate::storage::volume::Volume;
 use althing_admin::recovery::{RecoveryRequest, next_cluster_id};
+use althing_raft::entry::Payload;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::sole_survivor::Survival;
 use althing_routing::revision_jump;
 use althing_wal::{GroupWrite, WalError};
+use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -147,9 +149,9 @@ impl Decision {
     }
 }
 
-/// What was decided about a cluster; `None` if nothing was.
-fn read(dir: &Path, cluster: u64) -> Result<Option<Decision>, RecoveryError> {
-    let path = decision_file(dir, cluster);
+/// Reads a file with a checksum; `None` if there is none.
+pub(super) fn read_checked<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RecoveryError> {
+    let path = path.to_owned();
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -161,10 +163,20 @@ fn read(dir: &Path, cluster: u64) -> Result<Option<Decision>, RecoveryError> {
             });
         }
     };
-    let request = checked_json::verify(&bytes)
-        .and_then(|_| serde_json::from_slice::<RecoveryRequest>(&bytes))
-        .map_err(|error| error.to_string());
-    match request.and_then(|request| Decision::parse(&request)) {
+    let parsed = checked_json::verify(&bytes).and_then(|_| serde_json::from_slice(&bytes));
+    parsed.map(Some).map_err(|error| RecoveryError::Unreadable {
+        path,
+        what: error.to_string(),
+    })
+}
+
+/// What was decided about a cluster; `None` if nothing was.
+fn read(dir: &Path, cluster: u64) -> Result<Option<Decision>, RecoveryError> {
+    let path = decision_file(dir, cluster);
+    let Some(request) = read_checked(&path)? else {
+        return Ok(None);
+    };
+    match Decision::parse(&request) {
         Ok(decision) if decision.cluster == cluster => Ok(Some(decision)),
         Ok(other) => Err(RecoveryError::Unreadable {
             path,
@@ -185,11 +197,15 @@ pub(crate) fn decide(dir: &Path, decision: &Decision) -> Result<(), RecoveryErro
         None => {}
     }
     let path = decision_file(dir, decision.cluster);
+    write_durably(dir, path, &checked_json::encode(&decision.request()))
+}
+
+/// Writes a file in `dir` whole, or not at all.
+pub(super) fn write_durably(dir: &Path, path: PathBuf, text: &[u8]) -> Result<(), RecoveryError> {
     let aside = path.with_extension("json.new");
-    let text = checked_json::encode(&decision.request());
     let write = || {
         let mut file = File::create(&aside)?;
-        file.write_all(&text)?;
+        file.write_all(text)?;
         file.sync_all()?;
         fs::rename(&aside, &path)?;
         File::open(dir)?.sync_all()
@@ -216,14 +232,37 @@ pub(crate) fn carry_out(identity: &mut Identity, volume: &mut Volume) -> Result<
     if survivor != identity.member() {
         return Err(RecoveryError::GaveWay { survivor, next });
     }
-    let mut jumps = revision_jump::entries(&volume.groups).unwrap_or_else(|| {
+    let jumps = revision_jump::entries(&volume.groups).unwrap_or_else(|| {
         tracing::warn!(
             "there is no shard map to read, so revisions do not go ahead: restart clients that keep copies of what they read"
         );
         BTreeMap::new()
     });
+    let shards = survive(
+        volume,
+        survivor,
+        |_| true,
+        jumps,
+        &decision_file(identity.dir(), cluster),
+    )?;
+    identity.begin_next_cluster(next)?;
+    tracing::warn!(
+        before = format!("{cluster:016x}"), now = format!("{next:016x}"), shards, lost = ?decision.lost,
+        "the cluster lost its quorum, and this member goes on alone with what it has, as the first one of a new cluster"
+    );
+    Ok(())
+}
+
+/// Makes the survivor the only member of the chosen groups, durably. Returns how many have changed. `order` is for errors.
+pub(super) fn survive(
+    volume: &mut Volume,
+    survivor: MemberId,
+    is_chosen: impl Fn(GroupId) -> bool,
+    mut jumps: BTreeMap<GroupId, Payload>,
+    order: &Path,
+) -> Result<usize, RecoveryError> {
     let mut writes = Vec::new();
-    for (group, found) in &mut volume.groups {
+    for (group, found) in volume.groups.iter_mut().filter(|(group, _)| is_chosen(**group)) {
         let lacks_state = found.start.applied.position.index < found.start.log_start.index;
         let survival = if lacks_state {
             Survival::NoMember
@@ -234,7 +273,7 @@ pub(crate) fn carry_out(identity: &mut Identity, volume: &mut Volume) -> Result<
             Survival::Begins { reset_to, entries } => (reset_to, entries, true),
             Survival::Alone => (None, Vec::new(), false),
             Survival::NoMember if *group == GroupId::META => {
-                let path = decision_file(identity.dir(), cluster);
+                let path = order.to_owned();
                 return Err(RecoveryError::NoMember { path });
             }
             Survival::NoMember => {
@@ -261,12 +300,7 @@ pub(crate) fn carry_out(identity: &mut Identity, volume: &mut Volume) -> Result<
         volume.wal.append(batch)?;
     }
     volume.wal.sync()?;
-    identity.begin_next_cluster(next)?;
-    tracing::warn!(
-        before = format!("{cluster:016x}"), now = format!("{next:016x}"), shards = writes.len(), lost = ?decision.lost,
-        "the cluster lost its quorum, and this member goes on alone with what it has, as the first one of a new cluster"
-    );
-    Ok(())
+    Ok(writes.len())
 }
 
 #[cfg(test)]

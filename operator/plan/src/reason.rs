@@ -43,7 +43,7 @@ reasons! {
     PortTaken, PartitioningDiffers, ClientCARefused, PortNotServed,
     // Backups and restores
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
-    NoBackup, Idle, BackupFailed, FollowFailed, TestFailed,
+    NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed,
 }
 
 impl Reason {
