@@ -13,7 +13,9 @@ use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 use std::sync::Arc;
+use std::time::Duration;
 use webpki::{Cert, CertRevocationList, EndEntityCert, KeyUsage, VerifiedPath};
+use x509_parser::x509::X509Version;
 
 /// What a certificate must be meant for, if it says what it is meant for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -171,16 +173,21 @@ impl Trust {
 
 /// Whether a certificate is an authority's, and valid now.
 fn may_sign(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), webpki::Error> {
-    // Some old authorities have certificates of the first version, which say neither in a form that webpki reads.
-    let Ok(certificate) = EndEntityCert::try_from(certificate) else {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(|_| webpki::Error::BadDer)?;
+    // Some old authorities have certificates of the first version, which has no CA flag.
+    if certificate.version() != X509Version::V3 {
         return Ok(());
-    };
-    let usage = KeyUsage::client_auth();
-    match certificate.verify_for_usage(&[], &[], &[], now, usage, None, None) {
-        // webpki checks this after the dates, and before the signature.
-        Err(webpki::Error::CaUsedAsEndEntity) => Ok(()),
-        Err(error) if is_out_of_date(&error) => Err(error),
-        Ok(_) | Err(_) => Err(webpki::Error::EndEntityUsedAsCa),
+    }
+    let [not_before, not_after] = [certificate.validity().not_before, certificate.validity().not_after]
+        .map(|time| UnixTime::since_unix_epoch(Duration::from_secs(time.timestamp().try_into().unwrap_or(0))));
+    if now < not_before {
+        Err(webpki::Error::CertNotValidYet { time: now, not_before })
+    } else if now > not_after {
+        Err(webpki::Error::CertExpired { time: now, not_after })
+    } else if certificate.is_ca() {
+        Ok(())
+    } else {
+        Err(webpki::Error::EndEntityUsedAsCa)
     }
 }
 
