@@ -127,7 +127,7 @@ pub struct RunArgs {
     /// Bytes of the state store's page cache [default: a sixteenth of that memory, from 33554432 to 536870912]
     #[arg(long, env = "ALTHING_STORE_CACHE_BYTES", value_name = "BYTES")]
     pub store_cache_bytes: Option<String>,
-    /// Where to send traces and metrics, OTLP over gRPC; nowhere if not set
+    /// Where to send traces and metrics, OTLP over gRPC by default; the OTEL_* variables apply too
     #[arg(long, env = "ALTHING_OTLP_ENDPOINT", value_name = "URL")]
     pub otlp_endpoint: Option<String>,
     /// Share of requests that are traced, 0 to 1 [default: 0.05]

@@ -24,7 +24,7 @@ type Exports = Arc<Mutex<Vec<(String, Bytes)>>>;
 
 /// Starts a collector for both protocols that wants mutual TLS and a token. Both ends use `tls.crt` and `tls.key`.
 async fn start_collector(directory: &Path) -> (String, Exports) {
-    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let (certificate, key) = (own.cert.pem(), own.signing_key.serialize_pem());
     std::fs::write(directory.join("tls.crt"), &certificate).unwrap();
     std::fs::write(directory.join("tls.key"), &key).unwrap();
@@ -44,7 +44,7 @@ async fn start_collector(directory: &Path) -> (String, Exports) {
         ([("grpc-status", "0")], frame)
     });
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("https://{}", socket.local_addr().unwrap());
+    let url = format!("https://localhost:{}", socket.local_addr().unwrap().port());
     let server = Server::builder().tls_config(tls).unwrap().add_routes(routes.into());
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(socket)));
     (url, exports)

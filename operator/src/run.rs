@@ -79,7 +79,8 @@ pub(crate) async fn run(settings: Settings) -> Result<(), RunError> {
     let health = Health::default();
     let server = tokio::spawn(serve::serve(listener, registry, health.clone(), until(stopped.clone())));
 
-    let config = kube::Config::infer().await.map_err(RunError::Config)?;
+    let mut config = kube::Config::infer().await.map_err(RunError::Config)?;
+    config.proxy_url = althing_admin::http::kubernetes_proxy(&config.cluster_url, config.proxy_url);
     let client = Client::try_from(config).map_err(RunError::Client)?;
     let admin = AdminClient::plain().map_err(RunError::Admin)?;
     let mut election = Election::new(client.clone(), &settings);

@@ -6,10 +6,12 @@
 #[cfg(feature = "tls")]
 mod fixed_name;
 mod proxy;
+mod resolver;
 
 #[cfg(feature = "tls")]
 pub use fixed_name::FixedNameVerifier;
 pub use proxy::kubernetes_proxy;
+pub use resolver::HostResolver;
 
 use reqwest::redirect::Policy;
 use reqwest::{ClientBuilder, Response};
@@ -19,7 +21,7 @@ use std::error::Error;
 
 /// Starts a client that follows redirects and uses the environment's proxy. It trusts no CA yet.
 pub fn builder() -> ClientBuilder {
-    let builder = ClientBuilder::new();
+    let builder = ClientBuilder::new().dns_resolver(HostResolver);
     #[cfg(feature = "tls")]
     let builder = {
         install_crypto_provider();

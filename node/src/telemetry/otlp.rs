@@ -13,7 +13,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::error::Error;
-use tonic::transport::{ClientTlsConfig, Identity};
+use tonic::transport::{ClientTlsConfig, Endpoint, Identity};
 
 type Result<T> = std::result::Result<T, ExporterBuildError>;
 
@@ -55,13 +55,19 @@ pub(super) fn metric_exporter(collector: &CollectorSettings) -> Result<MetricExp
 }
 
 fn over_grpc<B: WithExportConfig + WithTonicConfig>(builder: B, collector: &CollectorSettings) -> Result<B> {
-    let builder = builder
-        .with_protocol(Protocol::Grpc)
-        .with_endpoint(&collector.url)
-        .with_timeout(collector.timeout);
-    if collector.url.starts_with("http://") {
-        return Ok(builder);
+    let mut endpoint = Endpoint::from_shared(collector.url.clone()).map_err(invalid)?;
+    if endpoint.uri().scheme_str() == Some("https") {
+        endpoint = endpoint.tls_config(grpc_tls(collector)?).map_err(invalid)?;
     }
+    let endpoint = endpoint.connect_timeout(collector.timeout).timeout(collector.timeout);
+    let channel = endpoint.connect_with_connector_lazy(client::HostResolver::connector());
+    Ok(builder
+        .with_protocol(Protocol::Grpc)
+        .with_timeout(collector.timeout)
+        .with_channel(channel))
+}
+
+fn grpc_tls(collector: &CollectorSettings) -> Result<ClientTlsConfig> {
     let mut trusted = RootCertStore::empty();
     for ca in cas(collector)? {
         trusted.add(ca).map_err(invalid)?;
@@ -70,7 +76,7 @@ fn over_grpc<B: WithExportConfig + WithTonicConfig>(builder: B, collector: &Coll
     if let Some([certificate, key]) = identity(collector)? {
         tls = tls.identity(Identity::from_pem(certificate, key));
     }
-    Ok(builder.with_tls_config(tls))
+    Ok(tls)
 }
 
 fn over_http<B: WithExportConfig + WithHttpConfig>(builder: B, collector: &CollectorSettings) -> Result<B> {

@@ -2,12 +2,15 @@
 //! neither bounds a listing nor repeats one that breaks off.
 
 use crate::storage::READ_BYTES_MAX;
+use althing_admin::http::HostResolver;
 use async_trait::async_trait;
 use http_body_util::{BodyExt, Limited};
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    DnsFuture, DnsResolver, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpService, ReqwestConnector,
 };
+use std::sync::Arc;
 
 /// Makes the clients for objects and for credentials.
 #[derive(Debug)]
@@ -16,8 +19,19 @@ pub(super) struct BufferingConnector;
 impl HttpConnector for BufferingConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         althing_admin::http::install_crypto_provider();
-        let client = ReqwestConnector::default().connect(options)?;
+        let options = options.clone().with_dns_resolver(Arc::new(BucketResolver));
+        let client = ReqwestConnector::default().connect(&options)?;
         Ok(HttpClient::new(BufferingClient(client)))
+    }
+}
+
+#[derive(Debug)]
+struct BucketResolver;
+
+impl DnsResolver for BucketResolver {
+    fn resolve(&self, host: &str) -> DnsFuture {
+        let found = HostResolver::lookup(host);
+        Box::pin(async move { Ok(found.await?.map(|address| address.ip()).collect()) })
     }
 }
 
