@@ -12,6 +12,7 @@ mod backup_storage;
 pub mod generate;
 pub mod names;
 mod object_templates;
+mod otlp;
 mod pod_overlay;
 mod pod_template;
 mod quantity;
@@ -30,13 +31,14 @@ pub use backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, Backup
 pub use object_templates::{
     CertificateSubject, CertificateTemplate, ExtraMetadata, IpFamilyPolicy, KeyType, ServiceTemplate, ServiceType,
 };
+pub use otlp::{Otlp, OtlpProtocol};
 pub use pod_template::PodTemplate;
 pub use quantity::{Bytes, QuantityError};
 pub use raft_backup::{RaftBackup, RaftBackupSpec};
 pub use raft_backup_schedule::{RaftBackupSchedule, RaftBackupScheduleSpec, RaftBackupScheduleStatus, RestoreTest};
 pub use raft_cluster::{
-    ImageOverride, IssuerRef, Limits, Otlp, PullPolicy, RaftCluster, RaftClusterSpec, Retention, Storage, Telemetry,
-    Tls, TlsMode, VolumeRetention,
+    ImageOverride, IssuerRef, Limits, PullPolicy, RaftCluster, RaftClusterSpec, Retention, Storage, Telemetry, Tls,
+    TlsMode, VolumeRetention,
 };
 pub use raft_recovery::{RaftRecovery, RaftRecoverySpec, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
 pub use raft_restore::{RaftRestore, RaftRestoreSpec};

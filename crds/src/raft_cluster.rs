@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::auto_compaction::AutoCompaction;
 use crate::object_templates::{CertificateTemplate, ExtraMetadata, ServiceTemplate};
+use crate::otlp::Otlp;
 use crate::pod_template::PodTemplate;
 use crate::status::RaftClusterStatus;
 
@@ -319,17 +320,6 @@ impl Default for Telemetry {
 
 fn default_sample_ratio() -> f64 {
     0.05
-}
-
-/// An OTLP collector.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Otlp {
-    /// Its gRPC URL.
-    #[schemars(length(max = 256))]
-    #[x_kube(validation = Rule::new("self.matches('^http://([A-Za-z0-9._-]+|\\\\[[0-9A-Fa-f:.]+\\\\]):[0-9]{1,5}/?$')")
-        .message("spec.telemetry.otlp.endpoint must be the URL of an OTLP gRPC collector such as http://otel-collector:4317: http:// (members send without TLS), host and port"))]
-    pub endpoint: String,
 }
 
 /// What becomes of volumes that are no longer needed (the same words as a StatefulSet's

@@ -281,10 +281,14 @@ fn telemetry_wants_a_url_and_a_ratio() {
         "/spec/telemetry",
         json!({"otlp": {"endpoint": "http://[fd00::1]:4317"}}),
     );
+    for otlp in [
+        json!({"endpoint": "https://otel-collector:4317", "caSecretName": "ca"}),
+        json!({"endpoint": "https://otel.example/otlp", "protocol": "http/protobuf"}),
+    ] {
+        cluster_accepted("/spec/telemetry", json!({"otlp": otlp}));
+    }
     for endpoint in [
         "otel-collector:4317",
-        // Members would refuse to start with this value.
-        "https://otel-collector:4317",
         "http://otel-collector",
         "http://:4317",
         "http://fe80::1:4317",

@@ -5,6 +5,7 @@ mod config_map;
 mod disruption_budget;
 mod extra_metadata;
 mod network_policy;
+mod otlp;
 mod pod;
 mod service;
 mod service_account;

@@ -61,6 +61,9 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
         priority_class_name: template.priority_class_name.clone(),
         ..PodSpec::default()
     };
+    if let Some(otlp) = &cluster.telemetry.otlp {
+        super::otlp::add_to_pod(otlp, &mut spec);
+    }
     spec.merge_from(cluster.pod_overlay.clone());
     for container in spec
         .containers

@@ -53,6 +53,7 @@ fn digests(cluster: &ValidatedCluster, image: &NodeImage) -> BTreeMap<String, St
             "spec.telemetry",
             json!(otlp.map(|otlp| json!([otlp.endpoint, telemetry.sample_ratio]))),
         ),
+        ("spec.telemetry.otlp", json!(otlp.filter(|otlp| otlp.has_options()))),
         ("spec.tls.mode", json!(cluster.tls.as_ref().map(|_| "encrypted"))),
     ]
     .into_iter()

@@ -23,6 +23,9 @@ pub(crate) fn workload_hash(cluster: &ValidatedCluster, image: &NodeImage) -> St
     if !cluster.image.pull_secrets.is_empty() {
         inputs["pullSecrets"] = json!(cluster.image.pull_secrets);
     }
+    if let Some(otlp) = cluster.telemetry.otlp.as_ref().filter(|otlp| otlp.has_options()) {
+        inputs["otlp"] = json!(otlp);
+    }
     // Only whether there is TLS: where certificates come from, and what they say, members take without a restart.
     if cluster.tls.is_some() {
         inputs["tls"] = json!(true);

@@ -56,6 +56,16 @@ pub(crate) fn node_args(
     args
 }
 
+/// What a member gets beside the supervisor's environment. One machine has no Secrets.
+pub(crate) fn node_variables(cluster: &ValidatedCluster) -> Vec<(&'static str, &'static str)> {
+    cluster
+        .telemetry
+        .otlp
+        .iter()
+        .filter_map(|otlp| otlp.protocol_variable())
+        .collect()
+}
+
 /// The part of the declaration that needs a restart, as plain text that is only compared. `podTemplate`, `image` and
 /// `storage` have no effect on one machine.
 pub(crate) fn workload_hash(cluster: &ValidatedCluster, program: &Program) -> String {
@@ -74,6 +84,9 @@ pub(crate) fn workload_hash(cluster: &ValidatedCluster, program: &Program) -> St
         text.push_str(&format!(", {name} {value}"));
     }
     for (name, value) in cluster.limits.settings() {
+        text.push_str(&format!(", {name} {value}"));
+    }
+    for (name, value) in node_variables(cluster) {
         text.push_str(&format!(", {name} {value}"));
     }
     if let Some(at) = &cluster.restarted_at {

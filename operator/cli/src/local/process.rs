@@ -63,10 +63,11 @@ impl std::fmt::Display for Ended {
 impl Process {
     /// Starts `program`, and appends its output to `log`. It gets its own process group, so that a Ctrl-C in the
     /// terminal reaches only the supervisor, which then stops the members in order.
-    pub(crate) fn start(program: &Path, args: &[String], log: File) -> io::Result<Process> {
+    pub(crate) fn start(program: &Path, args: &[String], variables: &[(&str, &str)], log: File) -> io::Result<Process> {
         let mut command = Command::new(program);
         command
             .args(args)
+            .envs(variables.iter().copied())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -195,7 +196,7 @@ mod tests {
     #[tokio::test]
     async fn a_process_is_adopted_only_with_its_own_start_time() {
         let log = tempfile::tempfile().unwrap();
-        let mut process = Process::start(Path::new("sleep"), &["60".into()], log).unwrap();
+        let mut process = Process::start(Path::new("sleep"), &["60".into()], &[], log).unwrap();
         let (pid, identity) = (process.pid(), process.identity().to_owned());
         assert!(Process::adopt(pid, &identity).is_some());
         assert!(Process::adopt(pid, "another boot:1").is_none());

@@ -62,6 +62,10 @@ pub(crate) trait Commands {
     fn program(&self) -> &Path;
     /// A member's arguments.
     fn args(&self, ordinal: Ordinal) -> Result<Vec<String>, Error>;
+    /// Environment variables of all members.
+    fn variables(&self) -> Vec<(&'static str, &'static str)> {
+        Vec::new()
+    }
     /// The part of the arguments that needs a restart.
     fn workload_hash(&self) -> String;
     /// The obstacle to a start now, with the next step.
@@ -545,7 +549,8 @@ impl Runner {
         self.record(ordinal, &known.workload_hash, None, known.id.as_deref())?;
         let args = commands.args(ordinal)?;
         let log = open_log(&self.layout.log(&self.key(ordinal)))?;
-        let process = Process::start(commands.program(), &args, log).map_err(Error::file("run", commands.program()))?;
+        let process = Process::start(commands.program(), &args, &commands.variables(), log)
+            .map_err(Error::file("run", commands.program()))?;
         self.record(ordinal, &known.workload_hash, Some(&process), known.id.as_deref())?;
         Ok(process)
     }

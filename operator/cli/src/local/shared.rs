@@ -11,7 +11,7 @@ use super::files;
 use super::holder;
 use super::hub::Hub;
 use super::layout::{ClusterKey, MemberKey};
-use super::node_args::{Program, node_args, workload_hash};
+use super::node_args::{Program, node_args, node_variables, workload_hash};
 use super::ports::{PortBook, Ports};
 use super::runner::Commands;
 use crate::error::Error;
@@ -108,6 +108,10 @@ impl Commands for NodeCommands<'_> {
             &peers,
             &self.shared.hub.layout().volume(&member),
         ))
+    }
+
+    fn variables(&self) -> Vec<(&'static str, &'static str)> {
+        node_variables(self.cluster)
     }
 
     fn workload_hash(&self) -> String {
