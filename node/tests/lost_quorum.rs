@@ -1,8 +1,10 @@
 //! Real processes whose quorum is lost for good: one survivor goes on with what it has.
 
-use crate::support::{CLUSTER, Node, eventually, leader_of, shard, three};
-use althing_admin::recovery::{RecoveryAnswer, RecoveryRequest, next_cluster_id};
+use crate::support::{CLUSTER, Node, eventually, lay_out, leader_of, shard, three};
+use althing_admin::KeyspaceRequest;
+use althing_admin::recovery::{FENCE_PATH, RecoveryAnswer, RecoveryRequest, SHARDS_PATH, next_cluster_id};
 use althing_store::load::REVISION_JUMP;
+use serde_json::json;
 
 const RANDOM: &str = "00000000000000c2";
 
@@ -107,4 +109,102 @@ async fn one_survivor_of_a_lost_quorum_goes_on_and_no_other_member_comes_back() 
     nodes[2].add(&nodes[0]).await;
     assert_eq!(nodes[0].get("k").await.unwrap().as_deref(), Some("w"));
     assert!(!nodes[1].status().await.ready);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_goes_on_from_its_last_replica_and_its_old_majority_cannot_come_back() {
+    let mut nodes = three().await;
+    for name in ["orders-3", "orders-4"] {
+        let node = Node::start(name);
+        leader_of(&nodes.iter().collect::<Vec<_>>(), 0).await.add(&node).await;
+        nodes.push(node);
+    }
+    nodes[0].fill("k", "v").await;
+    let wish = KeyspaceRequest {
+        shards: 1,
+        replicas: Some(3),
+        ..KeyspaceRequest::default()
+    };
+    let voters = eventually("the shard has three replicas", || async {
+        let placed = lay_out(&nodes.iter().collect::<Vec<_>>(), wish.clone())
+            .await
+            .shards
+            .remove(0);
+        (placed.voters.len() == 3)
+            .then_some(placed.voters)
+            .ok_or_else(|| "more".to_owned())
+    })
+    .await;
+    let (mut left, mut lost) = (Vec::new(), Vec::new());
+    for node in nodes {
+        let id = node.status().await.member_id;
+        match voters.iter().position(|voter| *voter == id) {
+            Some(0) => left.insert(0, node),
+            Some(_) => lost.push(node),
+            None => left.push(node),
+        }
+    }
+    let read = async |node: &Node| {
+        eventually("a read", || async {
+            node.get("k").await.map_err(|error| error.to_string())
+        })
+        .await
+    };
+    assert_eq!(read(&left[0]).await.as_deref(), Some("v"));
+    let request = json!({"clusterId": CLUSTER, "lost": voters[1..], "shards": [1]});
+    let post = async |node: &Node, path: &str| {
+        let client = althing_admin::http::direct().build().unwrap();
+        let response = client
+            .post(node.admin_url() + path)
+            .json(&request)
+            .send()
+            .await
+            .unwrap();
+        if response.status().is_success() {
+            Ok(())
+        } else {
+            Err(response.text().await.unwrap())
+        }
+    };
+    for node in left.iter().chain(&lost) {
+        post(node, FENCE_PATH).await.unwrap_err();
+    }
+    lost.iter_mut().for_each(Node::kill);
+    assert!(
+        post(&left[0], SHARDS_PATH)
+            .await
+            .unwrap_err()
+            .contains("could come back")
+    );
+    eventually("the fence", || async {
+        post(leader_of(&left.iter().collect::<Vec<_>>(), 0).await, FENCE_PATH).await
+    })
+    .await;
+    post(&left[1], SHARDS_PATH).await.unwrap_err();
+    eventually("the survivor agrees", || post(&left[0], SHARDS_PATH)).await;
+    ended(&mut left[0]).await;
+    left[0].run();
+    assert_eq!(read(&left[1]).await.as_deref(), Some("v"));
+    left[1].fill("k", "w").await;
+
+    lost.iter_mut().for_each(Node::run);
+    for node in &lost {
+        eventually("it learns of its removal", || async {
+            let reason = node.status().await.not_ready_reason;
+            reason.contains("removed").then_some(()).ok_or(reason)
+        })
+        .await;
+    }
+    eventually("the shard has three voters again", || async {
+        let status = left[0].status().await;
+        (shard(&status, 1).voters.len() == 3)
+            .then_some(())
+            .ok_or_else(|| format!("{status:?}"))
+    })
+    .await;
+    post(&left[0], SHARDS_PATH).await.unwrap_err();
+    for node in &left {
+        assert_eq!(read(node).await.as_deref(), Some("w"));
+    }
+    assert!(shard(&left[0].status().await, 1).revision > REVISION_JUMP);
 }

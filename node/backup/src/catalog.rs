@@ -142,6 +142,25 @@ pub fn check_no_gap(backups: &[Manifest]) -> Result<(), BackupError> {
     })
 }
 
+/// The oldest and the newest point that can be restored. Changes between them may be missing.
+pub(crate) fn window<'a>(backups: impl IntoIterator<Item = &'a Manifest>) -> Option<[Mark; 2]> {
+    let histories = histories(backups);
+    let fulls = histories.iter().flat_map(|history| &history.fulls);
+    let oldest = fulls
+        .flat_map(|full| &full.manifest.marks)
+        .min_by_key(|mark| mark.time)?;
+    let ends = histories.iter().flat_map(History::ranges).map(|[_, end]| end);
+    Some([*oldest, ends.max_by_key(|end| end.time)?])
+}
+
+/// The newest state that was saved up to a time. Keyspaces are saved one after another and idle ones get no marks, so no time
+/// is known for all of a cluster in the sense of [`plan_restore`].
+#[must_use]
+pub fn saved_by(backups: &[Manifest], time: u64) -> Point {
+    let times = backups.iter().flat_map(|backup| &backup.marks).map(|mark| mark.time);
+    Point::Time(times.filter(|marked| *marked <= time).max().unwrap_or(time))
+}
+
 /// The revision after which a writer with this key goes on with segments, among the backups of one cluster. `None`:
 /// there is no full backup, or the newest one has another key. An older one does not do, because retention deletes it
 /// first.

@@ -12,6 +12,7 @@
 //! KEYSPACE/changes/AFTER-THROUGH/manifest.json
 //! KEYSPACE/changes/AT-AT-TIME/RANDOM.users              users that have changed since then
 //! KEYSPACE/changes/AT-AT-TIME/manifest.json
+//! _cluster/TIME.json                                    the keyspaces of a whole cluster from then on, with their layouts
 //! ```
 //!
 //! Revisions have twenty digits, so that names are in their order. The manifest is written last and names the objects: a
@@ -31,6 +32,7 @@
 //! Not here: the terminal, and when a backup is due (`althing`, `althing-plan`).
 
 pub mod catalog;
+pub mod cluster_index;
 mod error;
 pub mod format;
 #[doc(hidden)]

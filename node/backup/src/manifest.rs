@@ -2,6 +2,7 @@
 
 use crate::{BackupError, Revision};
 pub use althing_admin::retention::Mark;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The format of manifests and objects that this version writes. It reads this one and all before it.
@@ -125,20 +126,25 @@ impl Manifest {
     /// # Errors
     /// `Damaged` if it is none, `Format` if a newer version wrote it.
     pub fn decode(path: &str, json: &[u8]) -> Result<Self, BackupError> {
-        let damaged = |error: serde_json::Error| BackupError::Damaged {
-            object: path.to_owned(),
-            what: error.to_string(),
-        };
-        let Probe { format } = serde_json::from_slice(json).map_err(damaged)?;
-        if format == 0 || format > FORMAT {
-            return Err(BackupError::Format {
-                object: path.to_owned(),
-                found: format,
-                known: FORMAT,
-            });
-        }
-        serde_json::from_slice(json).map_err(damaged)
+        decode_json(path, json, FORMAT)
     }
+}
+
+/// Reads JSON whose field `format` is at most `known`.
+pub(crate) fn decode_json<T: DeserializeOwned>(path: &str, json: &[u8], known: u32) -> Result<T, BackupError> {
+    let damaged = |error: serde_json::Error| BackupError::Damaged {
+        object: path.to_owned(),
+        what: error.to_string(),
+    };
+    let Probe { format } = serde_json::from_slice(json).map_err(damaged)?;
+    if format == 0 || format > known {
+        return Err(BackupError::Format {
+            object: path.to_owned(),
+            found: format,
+            known,
+        });
+    }
+    serde_json::from_slice(json).map_err(damaged)
 }
 
 #[cfg(test)]

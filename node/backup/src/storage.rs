@@ -202,6 +202,14 @@ impl Storage {
         Ok((listing, unreadable))
     }
 
+    /// The names of the objects in a folder.
+    pub(crate) async fn names(&self, folder: &str) -> Result<Vec<String>, BackupError> {
+        let listed = self.store.list_with_delimiter(Some(&self.at(folder))).await;
+        let objects = listed.map_err(|error| failed(folder, &error))?.objects;
+        let names = objects.iter().filter_map(|object| object.location.filename());
+        Ok(names.map(str::to_owned).collect())
+    }
+
     /// Whether a folder has a manifest, and so a whole backup.
     ///
     /// # Errors

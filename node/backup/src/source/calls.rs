@@ -1,6 +1,7 @@
 //! Calls of etcd's API that go on when a member restarts or a leader changes.
 
 use super::ENDED_TTL;
+use crate::target::members::Members;
 use crate::{BackupError, LeaseId, LeaseRow, Revision};
 use althing_proto::etcdserverpb::auth_client::AuthClient;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
@@ -34,18 +35,29 @@ pub(super) struct Calls {
     pub(super) keyspace: Option<AsciiMetadataValue>,
 }
 
-/// A user, and what the server has given for the password.
+/// What a token is given for.
+pub(super) enum Credentials {
+    Password {
+        name: String,
+        password: String,
+    },
+    /// A member's certificate, at the admin API.
+    Admin {
+        members: Box<Members>,
+        keyspace: String,
+    },
+}
+
+/// Credentials, and what the server has given for them.
 pub(super) struct Login {
-    name: String,
-    password: String,
+    credentials: Credentials,
     token: Mutex<Option<AsciiMetadataValue>>,
 }
 
 impl Login {
-    pub(super) fn new(name: String, password: String) -> Self {
+    pub(super) fn new(credentials: Credentials) -> Self {
         Self {
-            name,
-            password,
+            credentials,
             token: Mutex::default(),
         }
     }
@@ -58,7 +70,7 @@ impl Login {
 impl fmt::Debug for Login {
     /// Shows neither the password nor the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Login").field(&self.name).finish()
+        f.debug_tuple("Login").finish_non_exhaustive()
     }
 }
 
@@ -99,19 +111,24 @@ impl Calls {
     /// Logs the user in, if there is one.
     pub(super) async fn log_in(&self) -> Result<(), Status> {
         let Some(login) = &self.login else { return Ok(()) };
-        let request = AuthenticateRequest {
-            name: login.name.clone(),
-            password: login.password.clone(),
+        let token = match &login.credentials {
+            Credentials::Password { name, password } => self.authenticate(name.clone(), password.clone()).await?,
+            Credentials::Admin { members, keyspace } => members.root_token(keyspace).await?,
         };
-        let answer = match AuthClient::new(self.channel.clone()).authenticate(request).await {
-            // It has no users, such as a keyspace that was loaded a moment ago, and asks for none.
-            Err(status) if status.message().contains("authentication is not enabled") => return Ok(()),
-            answer => answer?,
-        };
-        let token = answer.into_inner().token.parse::<AsciiMetadataValue>();
+        let Some(token) = token else { return Ok(()) };
+        let token = token.parse::<AsciiMetadataValue>();
         let token = token.map_err(|_| Status::internal("the user's token is no text"))?;
         *login.token.lock().unwrap_or_else(PoisonError::into_inner) = Some(token);
         Ok(())
+    }
+
+    async fn authenticate(&self, name: String, password: String) -> Result<Option<String>, Status> {
+        let request = AuthenticateRequest { name, password };
+        match AuthClient::new(self.channel.clone()).authenticate(request).await {
+            // It has no users, such as a keyspace that was loaded a moment ago, and asks for none.
+            Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
+            answer => Ok(Some(answer?.into_inner().token)),
+        }
     }
 
     /// Whether the server has forgotten the login: an etcd does so after five minutes without a call, and when its users

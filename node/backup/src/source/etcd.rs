@@ -1,8 +1,9 @@
 //! Reads a keyspace of Althing or a real etcd, by etcd's API.
 
-use super::calls::{Calls, Login, refusal};
+use super::calls::{Calls, Credentials, Login, refusal};
 use super::watch::Watching;
 use super::{ChangeStream, Head, Page, Source};
+use crate::target::members::Members;
 use crate::work::{Progress, Report};
 use crate::{BATCH_BYTES, BackupError, LeaseId, LeaseRow, Revision, Row, Users};
 use althing_admin::load::USERS_BYTES_MAX;
@@ -76,8 +77,21 @@ impl EtcdSource {
     ///
     /// # Errors
     /// If the server refuses the user.
-    pub async fn with_user(mut self, name: String, password: String) -> Result<Self, BackupError> {
-        self.calls.login = Some(Arc::new(Login::new(name, password)));
+    pub async fn with_user(self, name: String, password: String) -> Result<Self, BackupError> {
+        self.with_login(Credentials::Password { name, password }).await
+    }
+
+    /// Reads as `root` from now on, with tokens from the admin API of these members.
+    ///
+    /// # Errors
+    /// If the keyspace has users, and the members give no token.
+    pub async fn with_admin(self, members: Members, keyspace: String) -> Result<Self, BackupError> {
+        let members = Box::new(members);
+        self.with_login(Credentials::Admin { members, keyspace }).await
+    }
+
+    async fn with_login(mut self, credentials: Credentials) -> Result<Self, BackupError> {
+        self.calls.login = Some(Arc::new(Login::new(credentials)));
         let logged_in = self.calls.log_in().await;
         logged_in.map_err(|status| self.calls.failed(&status))?;
         Ok(self)

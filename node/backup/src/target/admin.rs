@@ -47,7 +47,8 @@ fn keys(status: &KeyspaceStatus) -> u64 {
 }
 
 /// The settings of a keyspace, as a request that changes none of them.
-fn settings(status: KeyspaceStatus) -> KeyspaceRequest {
+#[must_use]
+pub fn settings(status: KeyspaceStatus) -> KeyspaceRequest {
     KeyspaceRequest {
         shards: status.desired_shards,
         replicas: status.replicas,
@@ -124,6 +125,20 @@ impl AdminTarget {
         Ok(answers.iter().find_map(|answer| self.find(answer).ok().flatten()))
     }
 
+    /// Gives the keyspace this layout, and has it refuse clients until it is loaded.
+    ///
+    /// # Errors
+    /// If it serves and has had keys, or no member answers.
+    pub async fn close(&self, layout: KeyspaceRequest) -> Result<KeyspaceStatus, BackupError> {
+        let request = KeyspaceRequest {
+            loading: true,
+            ..layout
+        };
+        let path = self.path(paths::KEYSPACE);
+        let answer = self.call(http::Method::PUT, &path, &json(&request)).await?;
+        serde_json::from_slice(&answer).map_err(|error| self.failed(error))
+    }
+
     /// The keyspace in a member's list.
     fn find(&self, answer: &Bytes) -> Result<Option<KeyspaceStatus>, BackupError> {
         let list: KeyspaceList = serde_json::from_slice(answer).map_err(|error| self.failed(error))?;
@@ -178,13 +193,7 @@ impl Target for AdminTarget {
                 settings(status)
             }
         };
-        let request = KeyspaceRequest {
-            loading: true,
-            ..request
-        };
-        let path = self.path(paths::KEYSPACE);
-        let answer = self.call(http::Method::PUT, &path, &json(&request)).await?;
-        let made: KeyspaceStatus = serde_json::from_slice(&answer).map_err(|error| self.failed(error))?;
+        let made = self.close(request).await?;
         // The leader knows the keys of all shards, and the member that was asked first may have none of them.
         self.check_load(&made)
     }

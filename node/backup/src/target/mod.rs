@@ -1,6 +1,7 @@
 //! Keyspaces to load into.
 
 pub mod admin;
+mod keyspaces;
 pub mod members;
 
 use crate::{BackupError, LoadBatch, Revision, Users};

@@ -69,6 +69,15 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// The oldest and the newest point that can be restored once retention has done its work.
+    #[must_use]
+    pub fn window(&self, retention: Option<Retention>, now: u64) -> Option<[Mark; 2]> {
+        let all = [&self.own[..], &self.others[..]].concat();
+        let expired = retention.map(|retention| catalog::expired(&all, retention, now));
+        let gone: BTreeSet<String> = expired.into_iter().flatten().map(Manifest::folder).collect();
+        catalog::window(all.iter().filter(|manifest| !gone.contains(&manifest.folder())))
+    }
+
     /// Notes a backup that was written. It replaces one with another key in the same folder.
     fn add(&mut self, written: Manifest) {
         let folder = written.folder();
@@ -181,16 +190,22 @@ impl Backups<'_> {
     /// # Errors
     /// As [`Backups::full`].
     pub async fn follow(&self, rhythm: Rhythm) -> Result<(), BackupError> {
-        self.follow_with_warnings(rhythm, &|_| {}).await
+        self.follow_with(rhythm, &|_| {}, &|_| {}).await
     }
 
-    /// As [`Backups::follow`]. `warn` is told of old backups that cannot be read or deleted, which stop no new one.
+    /// As [`Backups::follow`]. `warn` is told of old backups that cannot be read or deleted, which stop no new one. `tell` gets
+    /// the newest point that the storage has, at the start and after each segment.
     ///
     /// # Errors
     /// As [`Backups::full`].
-    pub async fn follow_with_warnings(&self, rhythm: Rhythm, warn: &(dyn Fn(&str) + Sync)) -> Result<(), BackupError> {
+    pub async fn follow_with(
+        &self,
+        rhythm: Rhythm,
+        warn: &(dyn Fn(&str) + Sync),
+        tell: &(dyn Fn(Mark) + Sync),
+    ) -> Result<(), BackupError> {
         loop {
-            match self.follow_changes(rhythm, warn).await {
+            match self.follow_changes(rhythm, warn, tell).await {
                 // All keys are written again, and what was before them cannot be restored to each revision.
                 Err(BackupError::Compacted { .. }) => drop(self.full(&mut self.stored().await?).await?),
                 ended => return ended,
@@ -198,7 +213,12 @@ impl Backups<'_> {
         }
     }
 
-    async fn follow_changes(&self, rhythm: Rhythm, warn: &(dyn Fn(&str) + Sync)) -> Result<(), BackupError> {
+    async fn follow_changes(
+        &self,
+        rhythm: Rhythm,
+        warn: &(dyn Fn(&str) + Sync),
+        tell: &(dyn Fn(Mark) + Sync),
+    ) -> Result<(), BackupError> {
         let mut stored = self.stored().await?;
         stored.unreadable.iter().for_each(|backup| warn(&backup.to_string()));
         let head = self.source.head().await?;
@@ -209,6 +229,9 @@ impl Backups<'_> {
         let mut stream = self.source.changes(after).await?;
         let mut last_full = last_full(&stored.own);
         let mut saved = self.saved_users(&stored.own).await?;
+        if let Some([_, newest]) = catalog::window(&stored.own) {
+            tell(newest);
+        }
         // Manifests of a month need much memory, and the next full backup lists them anew.
         drop(stored);
         // Segments may be behind the last backup with all keys. A restore that begins with it takes no users from before.
@@ -228,6 +251,9 @@ impl Backups<'_> {
             let end = End::Time(Instant::now() + rhythm.segment);
             let segment = self.gather(&mut *stream, after, end).await?;
             let written = self.write_segment(&head, after, segment).await?;
+            if let Some(newest) = written.as_ref().and_then(|written| written.marks.last()) {
+                tell(*newest);
+            }
             after = written.map_or(after, |written| written.content.through());
             saved = self.save_users(&head, after.max(all_through), saved).await?;
         }
