@@ -19,15 +19,21 @@ pub struct BackupCluster {
     pub name: String,
 }
 
-/// Backup storage: exactly one of S3 and a volume, with the credentials to read it.
+/// Backup storage: exactly one of S3, GCS, Azure and a volume, with the credentials to read it.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.s3) != has(self.volume)")
-    .message("spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"))]
+#[x_kube(validation = Rule::new("[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)")
+    .message("spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"))]
 pub struct BackupStorage {
     /// An S3 or S3-compatible bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Storage>,
+    /// A Google Cloud Storage bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gcs: Option<GcsStorage>,
+    /// An Azure Blob Storage container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub azure: Option<AzureStorage>,
     /// A volume in the same namespace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeStorage>,
@@ -64,7 +70,7 @@ pub struct S3Storage {
         .message("spec.storage.s3.endpoint must be a URL such as https://minio.storage.svc:9000, without a user and a path"))]
     pub endpoint: Option<String>,
     /// The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
-    /// Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
+    /// Without it, the Job uses the cloud identity of its ServiceAccount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
@@ -72,6 +78,59 @@ pub struct S3Storage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_secret_name: Option<String>,
+}
+
+/// A Google Cloud Storage bucket.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GcsStorage {
+    /// Name of the bucket.
+    #[schemars(length(min = 1, max = 222))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')")
+        .message("spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without a folder"))]
+    pub bucket: String,
+    /// Name prefix in the bucket; none if not given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')")
+        .message("spec.storage.gcs.folder must be a path such as production/orders, without slashes at its ends"))]
+    pub folder: Option<String>,
+    /// The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without it, the Job uses workload identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: Option<String>,
+}
+
+/// An Azure Blob Storage container.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AzureStorage {
+    /// Name of the storage account.
+    #[schemars(length(min = 1, max = 24))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]{3,24}$')")
+        .message("spec.storage.azure.account must be the name of a storage account, without its domain"))]
+    pub account: String,
+    /// Name of the container.
+    #[schemars(length(min = 1, max = 63))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')")
+        .message("spec.storage.azure.container must be the name of a container, without az:// and without a folder"))]
+    pub container: String,
+    /// Name prefix in the container; none if not given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')")
+        .message("spec.storage.azure.folder must be a path such as production/orders, without slashes at its ends"))]
+    pub folder: Option<String>,
+    /// The account's URL, if it is not in Azure's public cloud.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    #[x_kube(validation = Rule::new("self.matches('^https?://[^@?]+$')")
+        .message("spec.storage.azure.endpoint must be a URL such as https://ACCOUNT.blob.core.usgovcloudapi.net, without a token"))]
+    pub endpoint: Option<String>,
+    /// The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN. Without it, the Job uses workload identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub secret_name: Option<String>,
 }
 
 /// A volume for backups.
@@ -144,6 +203,25 @@ pub struct BackupRunStatus {
     /// Bytes that were written to the storage, or read from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,
+    /// The UID of the RaftCluster that this is bound to. It never acts on a later cluster of the same name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_uid: Option<String>,
+    /// The times that can be restored from the storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restorable: Option<RestorableWindow>,
+    /// The ids of the keyspaces that were saved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keyspace_ids: Vec<i64>,
+}
+
+/// The times that can be restored. Between full backups, that needs a continuous one.
+#[derive(JsonSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RestorableWindow {
+    /// The oldest one. Only full backups report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<Time>,
+    /// The newest one. It may stand still while no key changes.
+    pub until: Time,
 }
 
 pub(crate) fn default_keyspace() -> String {

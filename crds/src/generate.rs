@@ -60,10 +60,11 @@ fn file(definition: &CustomResourceDefinition) -> Result<CrdFile, GenerateError>
         name: name.clone(),
         source,
     })?;
-    if let Some(template) =
-        json.pointer_mut("/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/podTemplate/properties")
-    {
-        shorten_descriptions(template);
+    for field in ["podTemplate", "restoreFrom/properties/podTemplate"] {
+        let path = format!("/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/{field}/properties");
+        if let Some(template) = json.pointer_mut(&path) {
+            shorten_descriptions(template);
+        }
     }
     let yaml = serde_saphyr::to_string(&json).map_err(|source| GenerateError::Yaml {
         name: name.clone(),

@@ -9,7 +9,9 @@
 
 mod auto_compaction;
 mod backup_storage;
+mod cron_schedule;
 pub mod generate;
+mod job_pod_template;
 pub mod names;
 mod object_templates;
 mod otlp;
@@ -21,13 +23,19 @@ mod raft_backup_schedule;
 mod raft_cluster;
 mod raft_recovery;
 mod raft_restore;
+mod restore_source;
 mod rules;
 mod shard_layout;
 mod status;
 mod validated;
 
 pub use auto_compaction::AutoCompaction;
-pub use backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, S3Storage, VolumeStorage};
+pub use backup_storage::{
+    AzureStorage, BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, GcsStorage, RestorableWindow,
+    S3Storage, VolumeStorage,
+};
+pub use cron_schedule::CronSchedule;
+pub use job_pod_template::JobPodTemplate;
 pub use object_templates::{
     CertificateSubject, CertificateTemplate, ExtraMetadata, IpFamilyPolicy, KeyType, ServiceTemplate, ServiceType,
 };
@@ -40,8 +48,11 @@ pub use raft_cluster::{
     ImageOverride, IssuerRef, Limits, PullPolicy, RaftCluster, RaftClusterSpec, Retention, Storage, Telemetry, Tls,
     TlsMode, VolumeRetention,
 };
-pub use raft_recovery::{RaftRecovery, RaftRecoverySpec, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
+pub use raft_recovery::{
+    RaftRecovery, RaftRecoverySpec, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase, ShardRecoveryDecision,
+};
 pub use raft_restore::{RaftRestore, RaftRestoreSpec};
+pub use restore_source::RestoreSource;
 pub use shard_layout::{
     ClientCa, ClusterRef, DeletionPolicy, HashPartitioning, KeyspaceLimits, KeyspaceTls, Partitioning,
     RangePartitioning, ReadMode, ReadResponders, ReadRevisions, Reads, ShardLayout, ShardLayoutSpec,

@@ -53,6 +53,11 @@ pub(crate) fn read(overlay: &Map<String, Value>) -> Result<PodSpec, String> {
             "{PATH}.volumes: {name} is a volume of the operator's; use another name"
         ));
     }
+    parse(overlay)
+}
+
+/// Parses the overlay of any pod, and refuses fields that a pod does not have.
+pub(crate) fn parse(overlay: &Map<String, Value>) -> Result<PodSpec, String> {
     let mut whole = overlay.clone();
     whole.entry("containers").or_insert_with(|| json!([]));
     let whole = Value::Object(whole);

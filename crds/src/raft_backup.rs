@@ -1,4 +1,4 @@
-//! `RaftBackup`: one backup of one keyspace.
+//! `RaftBackup`: one backup of one or all keyspaces.
 
 #![allow(
     unreachable_pub,
@@ -8,9 +8,10 @@
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
+use crate::JobPodTemplate;
 use crate::backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, default_keyspace};
 
-/// One backup of one keyspace.
+/// One backup of one or all keyspaces.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
     group = "althing.dev",
@@ -22,10 +23,11 @@ use crate::backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, Bac
     namespaced,
     status = "BackupRunStatus",
     derive = "PartialEq",
-    doc = "One backup of one keyspace of a RaftCluster. Deleting it deletes nothing in the storage.",
+    doc = "One backup of one or all keyspaces of a RaftCluster. Deleting it deletes nothing in the storage.",
     selectable = ".spec.clusterRef.name",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(name = "Keyspace", type_ = "string", json_path = ".spec.keyspace"),
+    printcolumn(name = "All", type_ = "boolean", json_path = ".spec.allKeyspaces"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Revision", type_ = "integer", json_path = ".status.revision"),
     printcolumn(name = "Bytes", type_ = "integer", json_path = ".status.bytes"),
@@ -39,6 +41,8 @@ use crate::backup_storage::{BackupCluster, BackupRetention, BackupRunStatus, Bac
     cel
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'")
+        .message("spec.allKeyspaces and spec.keyspace both say what to save; write one of them"))]
 pub struct RaftBackupSpec {
     /// The cluster, in the same namespace.
     pub cluster_ref: BackupCluster,
@@ -48,12 +52,18 @@ pub struct RaftBackupSpec {
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("spec.keyspace must be the name of a keyspace, such as default"))]
     pub keyspace: String,
+    /// Saves all keyspaces, with their layouts and users. With TLS it needs no userSecretName.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_keyspaces: bool,
     /// The Secret with username and password of a user with the role root, if the keyspace has users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
     /// Where the backup is stored.
     pub storage: BackupStorage,
+    /// Changes to the pods of the Jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<JobPodTemplate>,
     /// With false: a full backup at one revision. With true: continuous backup for point-in-time recovery, with an RPO
     /// of seconds, until this object is deleted. It starts with a full backup only if the storage has none.
     #[serde(default)]

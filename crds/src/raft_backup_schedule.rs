@@ -10,7 +10,8 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::backup_storage::{BackupCluster, BackupRetention, BackupStorage, default_keyspace};
+use crate::JobPodTemplate;
+use crate::backup_storage::{BackupCluster, BackupRetention, BackupStorage, RestorableWindow, default_keyspace};
 
 /// Makes backups of a keyspace, and tests that they can be restored.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -24,12 +25,14 @@ use crate::backup_storage::{BackupCluster, BackupRetention, BackupStorage, defau
     namespaced,
     status = "RaftBackupScheduleStatus",
     derive = "PartialEq",
-    doc = "Makes backups of one keyspace of a RaftCluster, keeps as many as declared, and tests that they can be restored.",
+    doc = "Makes backups of one or all keyspaces of a RaftCluster, keeps as many as declared, and tests that they can be restored.",
     selectable = ".spec.clusterRef.name",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(name = "Keyspace", type_ = "string", json_path = ".spec.keyspace"),
+    printcolumn(name = "All", type_ = "boolean", json_path = ".spec.allKeyspaces"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
+    printcolumn(name = "Covered", type_ = "string", json_path = ".status.conditions[?(@.type=='KeyspacesCovered')].status"),
     printcolumn(name = "Last backup", type_ = "date", json_path = ".status.lastBackupAt"),
     printcolumn(name = "Last test", type_ = "date", json_path = ".status.lastTestAt"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
@@ -38,6 +41,11 @@ use crate::backup_storage::{BackupCluster, BackupRetention, BackupStorage, defau
     cel
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'")
+        .message("spec.allKeyspaces and spec.keyspace both say what to save; write one of them"),
+    validation = Rule::new("!has(self.timeZone) || has(self.cron)").message("spec.timeZone is that of spec.cron; write both")
+)]
 pub struct RaftBackupScheduleSpec {
     /// The cluster, in the same namespace.
     pub cluster_ref: BackupCluster,
@@ -47,25 +55,41 @@ pub struct RaftBackupScheduleSpec {
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("spec.keyspace must be the name of a keyspace, such as default"))]
     pub keyspace: String,
+    /// Saves all keyspaces, also later ones, with their layouts and users. With TLS it needs no userSecretName.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_keyspaces: bool,
     /// The Secret with username and password of a user with the role root, if the keyspace has users.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
     /// Where backups are stored.
     pub storage: BackupStorage,
+    /// Changes to the pods of the Jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<JobPodTemplate>,
     /// Seconds from one full backup to the next; a day if not given.
     #[serde(default = "day")]
     #[schemars(range(min = 300, max = 31_536_000))]
     #[x_kube(validation = Rule::new("self >= 300 && self <= 31536000")
         .message("spec.everySeconds must be from 300 (five minutes) to 31536000 (a year)"))]
     pub every_seconds: i32,
+    /// When full backups begin, such as "30 2 * * *", in place of everySeconds. The first one begins at once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = Rule::new("self.matches('^(@[a-z]+|[^ ]+( +[^ ]+){4})$')")
+        .message("spec.cron must have five fields (minute, hour, day, month, weekday), such as '30 2 * * *'"))]
+    pub cron: Option<String>,
+    /// The IANA time zone of cron, such as Europe/Berlin; UTC if not given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub time_zone: Option<String>,
     /// Continuous backup between full backups, for point-in-time recovery with an RPO of seconds.
     #[serde(default)]
     pub continuous: bool,
     /// Retention policy.
     #[serde(default)]
     pub keep: BackupRetention,
-    /// Periodic restore test of the newest backup.
+    /// Periodic restore test of the newest backup. With allKeyspaces, the keyspaces take turns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test: Option<RestoreTest>,
     /// While true, no backup and no test begins.
@@ -103,7 +127,7 @@ pub struct RaftBackupScheduleStatus {
     /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Ready, Progressing, Degraded.
+    /// Ready, Progressing, Degraded, KeyspacesCovered.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Start time of the newest complete full backup.
@@ -112,4 +136,10 @@ pub struct RaftBackupScheduleStatus {
     /// Start time of the newest successful restore test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_test_at: Option<Time>,
+    /// When the next full backup is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_backup_at: Option<Time>,
+    /// The times that can be restored from the storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restorable: Option<RestorableWindow>,
 }

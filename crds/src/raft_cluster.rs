@@ -77,6 +77,10 @@ pub struct RaftClusterSpec {
     pub image: Option<ImageOverride>,
     /// The members' volumes.
     pub storage: Storage,
+    /// The backup that a new cluster starts from. Clients are refused until it is restored. It has no effect on one that
+    /// already serves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<crate::RestoreSource>,
     /// TLS for clients, peers and the admin API.
     #[serde(default)]
     pub tls: Tls,

@@ -5,9 +5,14 @@
     reason = "the derives write `pub` items of their own into this private module"
 )]
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::BackupCluster;
 
 /// A cluster that has lost its quorum for good, and what may be lost with it.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,16 +27,25 @@ use serde::{Deserialize, Serialize};
     namespaced,
     status = "RaftRecoveryStatus",
     derive = "PartialEq",
-    doc = "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss.",
-    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
+    doc = "Disaster recovery: rebuilds a RaftCluster, or some of its shards, from a survivor after permanent quorum loss.",
+    printcolumn(name = "Cluster", type_ = "string", json_path = ".spec['cluster','clusterRef.name']"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Survivor", type_ = "string", json_path = ".status.survivor"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("has(self.cluster) != has(self.clusterRef)").message("spec takes exactly one of `clusterRef: {name: ...}` and `cluster`"),
+    validation = Rule::new("has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)")
+        .message("spec.clusterRef cannot change; make another RaftRecovery")
+)]
 pub struct RaftRecoverySpec {
-    /// The RaftCluster, in the same namespace.
+    /// The cluster, in the same namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_ref: Option<BackupCluster>,
+    /// The same as clusterRef.name.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("spec.cluster cannot change; make another RaftRecovery"))]
     pub cluster: String,
@@ -46,10 +60,18 @@ pub struct RaftRecoverySpec {
     pub consent: Option<String>,
 }
 
+impl RaftRecoverySpec {
+    /// The name of the cluster, from either field.
+    #[must_use]
+    pub fn cluster_name(&self) -> &str {
+        self.cluster_ref.as_ref().map_or(&self.cluster, |cluster| &cluster.name)
+    }
+}
+
 /// How far a recovery is.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RecoveryPhase {
-    /// It is not carried out: the cluster has a quorum, or may have one. It is looked at again.
+    /// It is not carried out: the cluster has a quorum, or may have one. It fails unless that changes within seconds.
     #[default]
     Refused,
     /// It waits for `spec.consent`.
@@ -60,6 +82,16 @@ pub enum RecoveryPhase {
     Recovered,
     /// The quorum came back after the consent, and no survivor has gone on. This object does nothing any more.
     NotNeeded,
+    /// It was refused, or its cluster was deleted. This object does nothing any more.
+    Failed,
+}
+
+impl RecoveryPhase {
+    /// Whether the object does nothing any more.
+    #[must_use]
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Recovered | Self::NotNeeded | Self::Failed)
+    }
 }
 
 /// Status of a `RaftRecovery`. Written by the operator only. While `phase` is `Recovering` it is the operator's memory: the
@@ -83,6 +115,15 @@ pub struct RaftRecoveryStatus {
     /// The recovery request that is sent to the members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decision: Option<RecoveryDecision>,
+    /// The same if only some shards have lost their majority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shard_decision: Option<ShardRecoveryDecision>,
+    /// The UID of the RaftCluster that this is bound to. It never acts on a later cluster of the same name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_uid: Option<String>,
+    /// Since when it is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_at: Option<Time>,
 }
 
 /// What all survivors are asked to agree to. Ids are sixteen hex digits.
@@ -98,4 +139,16 @@ pub struct RecoveryDecision {
     /// The lost members.
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub lost_ids: Vec<String>,
+}
+
+/// Which replicas the shards go on from. Ids of members and the cluster are sixteen hex digits.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ShardRecoveryDecision {
+    /// The cluster.
+    pub cluster_id: String,
+    /// The lost members.
+    pub lost_ids: Vec<String>,
+    /// The survivor of each shard, by the shard's number.
+    pub survivor_ids: BTreeMap<String, String>,
 }

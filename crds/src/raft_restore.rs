@@ -8,6 +8,7 @@
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
+use crate::JobPodTemplate;
 use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, default_keyspace};
 
 /// Loads a backup into a keyspace that has never had a key.
@@ -26,6 +27,7 @@ use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, defau
     selectable = ".spec.clusterRef.name",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(name = "Keyspace", type_ = "string", json_path = ".spec.keyspace"),
+    printcolumn(name = "All", type_ = "boolean", json_path = ".spec.allKeyspaces"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
     printcolumn(name = "Revision", type_ = "integer", json_path = ".status.revision"),
     printcolumn(
@@ -41,6 +43,8 @@ use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, defau
 #[x_kube(
     validation = Rule::new("!has(self.revision) || !has(self.time)")
         .message("spec.revision and spec.time both say what to restore; write one of them, or none for the newest state"),
+    validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || (self.keyspace == 'default' && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))")
+        .message("spec.allKeyspaces takes only spec.time: keyspace, savedKeyspace, revision and prefix are about one keyspace"),
     validation = Rule::new("!has(self.test) || !self.test || self.keyspace.startsWith('restore-test-')")
         .message("spec.test deletes the keyspace afterwards, so spec.keyspace must begin with restore-test-")
 )]
@@ -53,8 +57,14 @@ pub struct RaftRestoreSpec {
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
         .message("spec.keyspace must be the name of a keyspace, such as default"))]
     pub keyspace: String,
+    /// Restores all keyspaces of a backup with allKeyspaces, into a cluster without keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub all_keyspaces: bool,
     /// Where the backup is.
     pub storage: BackupStorage,
+    /// Changes to the pods of the Jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<JobPodTemplate>,
     /// The keyspace that was saved, if it had another name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 40))]

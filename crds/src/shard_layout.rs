@@ -46,6 +46,8 @@ use crate::status::ShardLayoutStatus;
         .message("spec.partitioning cannot change between range (also: not given) and hash: it says where every key lives; make another ShardLayout with another keyspace and copy the data"),
     validation = Rule::new("!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || self.keyspace != 'default'")
         .message("spec.deletionPolicy: the keyspace default lives as long as its RaftCluster and cannot be deleted alone; write Retain or leave it out"),
+    validation = Rule::new("!has(self.restoreFrom) || self.keyspace != 'default'")
+        .message("spec.restoreFrom: the keyspace default is created with its RaftCluster; write restoreFrom there"),
     validation = Rule::new("!has(self.limits) || !has(self.limits.connections) || has(self.port)")
         .message("spec.limits.connections counts those to spec.port; give the keyspace a port"),
     validation = Rule::new("!has(self.tls) || !has(self.tls.clientCA) || has(self.port)")
@@ -115,6 +117,10 @@ pub struct ShardLayoutSpec {
     /// What becomes of the keyspace when this ShardLayout is deleted.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
+    /// The backup that a new keyspace starts from. Clients are refused until it is restored. It has no effect on one that
+    /// already serves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_from: Option<crate::RestoreSource>,
 }
 
 fn default_keyspace() -> String {

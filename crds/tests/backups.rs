@@ -33,6 +33,12 @@ fn a_backup_needs_a_cluster_and_one_place() {
     assert!(backup(endpoint).is_ok());
     for (more, says) in [
         (json!({"storage": {}}), "exactly one of"),
+        (json!({"allKeyspaces": true, "keyspace": "blue"}), "write one of them"),
+        (json!({"storage": {"gcs": {"bucket": "gs://backups"}}}), "without gs://"),
+        (
+            json!({"storage": {"azure": {"account": "shop.example", "container": "backups"}}}),
+            "without its domain",
+        ),
         (
             json!({"storage": {"s3": {"bucket": "backups"}, "volume": {"claimName": "backups"}}}),
             "exactly one of",

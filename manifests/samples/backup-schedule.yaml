@@ -9,6 +9,7 @@ metadata:
 spec:
   clusterRef:
     name: orders
+  allKeyspaces: true # also later ones, with their layouts and users
   storage:
     s3:
       bucket: backups
@@ -16,7 +17,8 @@ spec:
       region: eu-central-1
       secretName: s3-keys
     keySecretName: backup-key # optional: encrypts
-  everySeconds: 86400 # a full backup a day
+  cron: "30 2 * * *" # a full backup each night
+  timeZone: Europe/Berlin
   continuous: true # and every change, within seconds
   keep:
     backups: 7

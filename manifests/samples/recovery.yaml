@@ -8,5 +8,6 @@ kind: RaftRecovery
 metadata:
   name: orders-2026-12
 spec:
-  cluster: orders
+  clusterRef:
+    name: orders
   lost: [orders-1, orders-2]

@@ -217,7 +217,7 @@ impl AdminClient {
             .await
     }
 
-    async fn get<T: DeserializeOwned>(&self, base: &str, path: &str) -> Result<T, AdminError> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, base: &str, path: &str) -> Result<T, AdminError> {
         let url = format!("{base}{path}");
         let request = self.http.get(&url);
         let answer = self.send(&url, request, OBSERVE_TIMEOUT).await?;
@@ -227,7 +227,7 @@ impl AdminClient {
         })
     }
 
-    async fn post(&self, base: &str, path: &str, body: &impl Serialize) -> Result<(), AdminError> {
+    pub(crate) async fn post(&self, base: &str, path: &str, body: &impl Serialize) -> Result<(), AdminError> {
         self.change(Method::POST, base, path, Some(body)).await
     }
 

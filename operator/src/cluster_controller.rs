@@ -15,6 +15,7 @@ use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 
 use crate::apply::namespace_of;
+use crate::backup::initial;
 use crate::build::{Follows, Resources};
 use crate::certificates::Standing;
 use crate::context::Context;
@@ -108,6 +109,7 @@ impl Look {
     ) -> Self {
         let key = format!("{}/{}", apply::namespace(cluster), cluster.name);
         let standing = context.standings().get(&key).cloned();
+        let restoring = initial::restore_cluster(context, raw, answers.loading).await;
         let mut world = observe(context.admin(&key), raw, cluster, objects, answers);
         if standing.as_ref().and_then(Standing::unasked).is_none() {
             find_lost_nodes(&context.client, &mut world).await;
@@ -148,6 +150,7 @@ impl Look {
                 passes: false,
             });
         }
+        desired.held.extend(restoring);
         let plan = plan(&desired, &world.observed);
         Self {
             world,
@@ -322,6 +325,9 @@ async fn idle(context: &Context, key: &str, known: &Known) -> Option<Duration> {
         .standings()
         .get(key)
         .map(|standing| standing.condition(certificates::now()));
+    if initial::is_due(raw, answers.loading) {
+        return None;
+    }
     let seen = Seen { answers, certificates };
     if let Some(next) = known.last_look.next(&seen) {
         return Some(next);

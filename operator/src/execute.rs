@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use althing_admin::load::BOOTSTRAP_LOADING_PATH;
 use althing_admin::{AddLearnerRequest, BootstrapRequest, ConfigGuard, TransferLeaderRequest};
 use althing_crds::{RaftCluster, ValidatedCluster, names};
 use althing_plan::model::{Desired, MemberId, Ordinal, Plan, Planned, Step};
@@ -100,10 +101,16 @@ impl Executor<'_> {
                 let request = BootstrapRequest {
                     cluster_id: cluster_id.clone(),
                 };
-                self.node(
-                    "bootstrap the cluster",
-                    self.world.admin.bootstrap(self.url(*ordinal)?, &request).await,
-                )
+                let (admin, url) = (&self.world.admin, self.url(*ordinal)?);
+                if self.raw.spec.restore_from.is_some() {
+                    let response = admin.post(url, BOOTSTRAP_LOADING_PATH, &request).await;
+                    self.node(
+                        "bootstrap the cluster for spec.restoreFrom, which older members do not support",
+                        response,
+                    )
+                } else {
+                    self.node("bootstrap the cluster", admin.bootstrap(url, &request).await)
+                }
             }
             Step::AddLearner {
                 ordinal,

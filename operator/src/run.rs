@@ -342,8 +342,20 @@ async fn runs<K: Run>(
     let controller = Controller::new(api::<DeserializeGuard<K>>(context, scope), watcher::Config::default())
         .with_config(bounded())
         .owns(api::<Job>(context, scope), watcher::Config::default().labels(&jobs));
-    let objects = controller.store();
+    let (objects, store) = (controller.store(), controller.store());
+    // A Job must not outlive its cluster, and find the next one by name.
+    let open_runs = move |cluster: DeserializeGuard<RaftCluster>| {
+        let is_concerned = |run: &K| {
+            run.namespace() == cluster.namespace() && run.is_open() && run.wanted().cluster == cluster.name_any()
+        };
+        let runs = store
+            .state()
+            .into_iter()
+            .filter(|run| run.0.as_ref().is_ok_and(is_concerned));
+        runs.map(|run| ObjectRef::from_obj(&*run)).collect::<Vec<_>>()
+    };
     controller
+        .watches(api(context, scope), watcher::Config::default(), open_runs)
         .graceful_shutdown_on(stopped)
         .run(backup::reconcile::<K>, turn::error_policy::<K>, Arc::clone(context))
         .for_each(|outcome| {

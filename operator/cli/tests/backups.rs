@@ -56,3 +56,56 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
     let said = run(&format!("import 127.0.0.1:{PORT} --keyspace live")).unwrap();
     assert!(said.contains("2 keys are the same in both"), "{said}");
 }
+
+#[test]
+fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displaces_none() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = |port| {
+        let mut harness = Harness::new();
+        harness.up(port, Some(&yaml(1)));
+        harness.ready_with(1);
+        harness
+    };
+    let (old, new) = (start(30_379), start(31_379));
+    let run = |harness, line: &str| run(harness, folder.path(), line);
+    let refuses = |harness, line: &str, says: &str| {
+        let refusal = run(harness, line).unwrap_err();
+        assert!(refusal.contains(says), "{line}: {refusal}");
+    };
+    for line in [
+        "kv put a 1",
+        "backup one",
+        "restore one --name default --keyspace blue",
+        "restore one --name default --keyspace red",
+    ] {
+        run(&old, line).unwrap();
+    }
+    assert!(
+        run(&old, "backup all --all-keyspaces")
+            .unwrap()
+            .starts_with("3 keyspaces")
+    );
+    refuses(&old, "restore all --all-keyspaces", "has keys");
+    refuses(&new, "backup all --all-keyspaces", "backups of another cluster");
+    refuses(&new, "restore one --all-keyspaces", "no backup of all keyspaces");
+    refuses(
+        &new,
+        "restore all --all-keyspaces --time 2001-01-01T00:00:00Z",
+        "up to that time",
+    );
+
+    let entries = |path| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    let mut objects = entries(folder.path().join("all/red/full")).flat_map(entries);
+    let rows = objects.find(|path| path.extension().unwrap() == "rows").unwrap();
+    let intact = std::fs::read(&rows).unwrap();
+    std::fs::write(&rows, "damaged").unwrap();
+    refuses(&new, "backup all --all-keyspaces --check", "is damaged");
+    let restore = "restore all --all-keyspaces --time 2999-01-01T00:00:00Z";
+    refuses(&new, restore, "is damaged");
+    refuses(&new, "backup all --all-keyspaces", "is being restored");
+    std::fs::write(&rows, intact).unwrap();
+    run(&new, restore).unwrap();
+    run(&new, "backup all --all-keyspaces").unwrap();
+    let checked = run(&new, "backup all --all-keyspaces --check").unwrap();
+    assert_eq!(checked.matches(": 1 keys").count(), 3, "{checked}");
+}

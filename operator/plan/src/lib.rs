@@ -25,6 +25,7 @@ pub mod recovery;
 pub mod release;
 mod repair;
 mod rollout;
+pub mod shard_recovery;
 mod space;
 mod spread;
 pub mod status;

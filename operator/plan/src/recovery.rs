@@ -190,7 +190,7 @@ fn meta(status: &NodeStatus) -> Option<&ShardStatus> {
 }
 
 /// How much a replica has: of two logs, that with the newer last entry has everything that was committed of the other.
-fn end(shard: &ShardStatus) -> (Option<u64>, u64) {
+pub(crate) fn end(shard: &ShardStatus) -> (Option<u64>, u64) {
     (shard.last_term, shard.last_index)
 }
 

@@ -3,12 +3,17 @@
 //! The program is told what to do by flags, and finds secrets in files and variables. They are never in flags, which every list of
 //! pods shows. What it reports goes to the pod's termination message.
 
-use althing_crds::{BackupRetention, BackupStorage, RaftCluster, S3Storage, TlsMode, names};
+use althing_crds::{
+    AzureStorage, BackupRetention, BackupStorage, JobPodTemplate, RaftCluster, S3Storage, TlsMode, ValidatedCluster,
+    names,
+};
 use althing_plan::backup::run::{Wanted, Work};
+use k8s_openapi::DeepMerge;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
 use k8s_openapi::api::core::v1::{
-    Container, EmptyDirVolumeSource, EnvVar, EnvVarSource, KeyToPath, PersistentVolumeClaimVolumeSource, PodSpec,
-    PodTemplateSpec, ResourceRequirements, SecretKeySelector, SecretVolumeSource, Volume, VolumeMount,
+    Container, EmptyDirVolumeSource, EnvFromSource, EnvVar, EnvVarSource, KeyToPath, PersistentVolumeClaimVolumeSource,
+    PodSpec, PodTemplateSpec, ResourceRequirements, SecretEnvSource, SecretKeySelector, SecretVolumeSource, Volume,
+    VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -20,7 +25,9 @@ use crate::certificates::OPERATOR;
 use crate::settings::Settings;
 
 /// The container's name.
-pub(super) const CONTAINER: &str = "althing";
+pub(super) const CONTAINER: &str = JobPodTemplate::CONTAINER;
+/// Where a follower serves its progress.
+pub(super) const STATUS_PORT: u16 = 2382;
 /// Where Kubernetes reads a container's last words. The program writes what it has done into the file that this variable names.
 const REPORT: (&str, &str) = ("ALTHING_REPORT", "/dev/termination-log");
 /// Where the program notes how far it is, so that it goes on there after a crash.
@@ -54,9 +61,25 @@ pub(crate) struct Details {
     pub(crate) keep: Option<BackupRetention>,
     /// Flags that say what to restore.
     pub(crate) point: Vec<String>,
+    pub(crate) all_keyspaces: bool,
+    pub(crate) pod_template: JobPodTemplate,
 }
 
-/// Builds the Job.
+impl Details {
+    /// What the template changes of the pod's spec, or why it is refused.
+    pub(super) fn overlay(&self, settings: &Settings) -> Result<PodSpec, String> {
+        if self.pod_template.is_privileged() && !settings.allow_pod_spec {
+            return Err(
+                "the operator's settings do not allow spec, env and serviceAccountName in a podTemplate; leave them \
+                        out, or ask the operator's administrator for allowPodSpec"
+                    .to_owned(),
+            );
+        }
+        self.pod_template.overlay()
+    }
+}
+
+/// Builds the Job, unless its pod template is refused.
 pub(super) fn job(
     name: String,
     owner: OwnerReference,
@@ -64,7 +87,7 @@ pub(super) fn job(
     details: &Details,
     cluster: &RaftCluster,
     settings: &Settings,
-) -> Job {
+) -> Result<Job, String> {
     let labels = names::backup_labels(&wanted.cluster);
     let has_tls = cluster.spec.tls.mode != TlsMode::Disabled;
     let volumes = volumes(wanted, &details.storage, has_tls);
@@ -80,7 +103,7 @@ pub(super) fn job(
         image_pull_policy: Some(build::pull_policy(settings.node_image_pull_policy).into()),
         args: Some(arguments(wanted, details, cluster, has_tls)),
         env: Some(variables(details)),
-        resources: Some(resources()),
+        env_from: details.storage.azure.as_ref().and_then(azure_secret),
         security_context: Some(build::restricted()),
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         volume_mounts: Some(mounts.collect()),
@@ -95,7 +118,7 @@ pub(super) fn job(
         Some(image) => &image.pull_secrets,
         None => &[],
     };
-    let pod = PodSpec {
+    let mut pod = PodSpec {
         service_account_name: Some(wanted.cluster.clone()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
@@ -117,14 +140,41 @@ pub(super) fn job(
         tolerations: (!tolerations.is_empty()).then(|| tolerations.clone()),
         ..PodSpec::default()
     };
-    Job {
-        metadata: ObjectMeta {
-            name: Some(name),
-            namespace: cluster.namespace(),
-            labels: Some(labels.clone()),
-            owner_references: Some(vec![owner]),
-            ..ObjectMeta::default()
-        },
+    let overlay = details.overlay(settings)?;
+    // A merged variable could have both a value and a source.
+    let is_given = |own: &EnvVar| {
+        overlay.containers[0]
+            .env
+            .iter()
+            .flatten()
+            .any(|given| given.name == own.name)
+    };
+    pod.containers[0]
+        .env
+        .get_or_insert_default()
+        .retain(|own| !is_given(own));
+    pod.merge_from(overlay);
+    pod.containers[0].resources.get_or_insert_with(resources);
+    let mut metadata = ObjectMeta {
+        name: Some(name),
+        namespace: cluster.namespace(),
+        labels: Some(labels.clone()),
+        owner_references: Some(vec![owner]),
+        ..ObjectMeta::default()
+    };
+    let template = &details.pod_template;
+    let stay = (!follows).then(|| (STAY.0.to_owned(), STAY.1.to_owned()));
+    let mut pod_metadata = ObjectMeta {
+        labels: Some(template.labels.clone().into_iter().chain(labels).collect()),
+        annotations: Some(stay.into_iter().chain(template.annotations.clone()).collect()),
+        ..ObjectMeta::default()
+    };
+    if let Ok(valid) = ValidatedCluster::try_from(cluster) {
+        build::inherit(&valid, &mut metadata);
+        build::inherit(&valid, &mut pod_metadata);
+    }
+    Ok(Job {
+        metadata,
         spec: Some(JobSpec {
             backoff_limit: Some(match wanted.work {
                 Work::Backup | Work::Restore | Work::RestoreTest => TRIES,
@@ -133,17 +183,13 @@ pub(super) fn job(
             }),
             active_deadline_seconds: (!follows).then_some(DEADLINE),
             template: PodTemplateSpec {
-                metadata: Some(ObjectMeta {
-                    labels: Some(labels),
-                    annotations: (!follows).then(|| [(STAY.0.to_owned(), STAY.1.to_owned())].into()),
-                    ..ObjectMeta::default()
-                }),
+                metadata: Some(pod_metadata),
                 spec: Some(pod),
             },
             ..JobSpec::default()
         }),
         ..Job::default()
-    }
+    })
 }
 
 /// What the program is told: the only place that knows its flags.
@@ -153,6 +199,12 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
     let scheme = if has_tls { "https" } else { "http" };
     let place = place(&details.storage);
     let mut arguments = if wanted.work.loads() {
+        vec!["restore".to_owned(), place]
+    } else {
+        let endpoint = format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT);
+        vec!["backup".to_owned(), place, endpoint]
+    };
+    if wanted.work.loads() || details.all_keyspaces {
         let peers = names::client_host(&names::peer_service(&wanted.cluster), &namespace);
         let declared = 0..u32::try_from(cluster.spec.members).unwrap_or_default();
         let members = declared.map(|ordinal| {
@@ -160,14 +212,19 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
             format!("{scheme}://{member}.{peers}:{}", names::ADMIN_PORT)
         });
         let members = members.collect::<Vec<_>>().join(",");
-        vec!["restore".to_owned(), place, format!("--admin={members}")]
+        arguments.push(format!("--admin={members}"));
+    }
+    arguments.push(if details.all_keyspaces {
+        "--all-keyspaces".to_owned()
     } else {
-        let endpoint = format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT);
-        vec!["backup".to_owned(), place, endpoint]
-    };
-    arguments.push(format!("--keyspace={}", wanted.keyspace));
+        format!("--keyspace={}", wanted.keyspace)
+    });
     match wanted.work {
-        Work::Follow => arguments.extend(["--follow".to_owned(), format!("--full-every={FULL_HOURS}")]),
+        Work::Follow => arguments.extend([
+            "--follow".to_owned(),
+            format!("--full-every={FULL_HOURS}"),
+            format!("--status-port={STATUS_PORT}"),
+        ]),
         Work::Backup | Work::Restore | Work::RestoreTest => {}
     }
     if has_tls {
@@ -193,11 +250,14 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
 
 /// The storage as the program names it.
 fn place(storage: &BackupStorage) -> String {
-    let (root, folder) = match (&storage.s3, &storage.volume) {
-        (Some(s3), _) => (format!("s3://{}", s3.bucket), s3.folder.as_ref()),
-        (None, Some(volume)) => (VOLUME.to_owned(), volume.folder.as_ref()),
-        // The API server refuses this.
-        (None, None) => (VOLUME.to_owned(), None),
+    let (root, folder) = match storage {
+        BackupStorage { s3: Some(s3), .. } => (format!("s3://{}", s3.bucket), s3.folder.as_ref()),
+        BackupStorage { gcs: Some(gcs), .. } => (format!("gs://{}", gcs.bucket), gcs.folder.as_ref()),
+        BackupStorage { azure: Some(azure), .. } => (format!("az://{}", azure.container), azure.folder.as_ref()),
+        BackupStorage { volume, .. } => (
+            VOLUME.to_owned(),
+            volume.as_ref().and_then(|volume| volume.folder.as_ref()),
+        ),
     };
     match folder {
         Some(folder) => format!("{root}/{folder}"),
@@ -208,6 +268,11 @@ fn place(storage: &BackupStorage) -> String {
 fn variables(details: &Details) -> Vec<EnvVar> {
     let mut variables = vec![plain(REPORT.0, REPORT.1), plain(STATE.0, STATE.1)];
     variables.extend(details.storage.s3.iter().flat_map(of_s3));
+    variables.extend(details.storage.azure.iter().flat_map(of_azure));
+    if let Some(secret) = details.storage.gcs.as_ref().and_then(|gcs| gcs.secret_name.as_ref()) {
+        let entry = "GOOGLE_SERVICE_ACCOUNT_KEY";
+        variables.push(secret_variable(entry, secret, entry, false));
+    }
     if let Some(secret) = &details.user_secret {
         variables.push(secret_variable("USERNAME", secret, "username", false));
         variables.push(secret_variable("PASSWORD", secret, "password", false));
@@ -248,6 +313,29 @@ fn of_s3(s3: &S3Storage) -> Vec<EnvVar> {
         variables.extend(entries.map(|(name, optional)| secret_variable(name, secret, name, optional)));
     }
     variables
+}
+
+fn of_azure(azure: &AzureStorage) -> Vec<EnvVar> {
+    let mut variables = vec![plain("AZURE_STORAGE_ACCOUNT_NAME", &azure.account)];
+    if let Some(endpoint) = &azure.endpoint {
+        variables.push(plain("AZURE_STORAGE_ENDPOINT", endpoint));
+        if endpoint.starts_with("http://") {
+            variables.push(plain("AZURE_ALLOW_HTTP", "true"));
+        }
+    }
+    variables
+}
+
+/// The whole Secret, because either of two entries will do: with optional entries, a missing Secret would go unnoticed.
+fn azure_secret(azure: &AzureStorage) -> Option<Vec<EnvFromSource>> {
+    let secret = SecretEnvSource {
+        name: azure.secret_name.clone()?,
+        optional: None,
+    };
+    Some(vec![EnvFromSource {
+        secret_ref: Some(secret),
+        ..EnvFromSource::default()
+    }])
 }
 
 fn secret_variable(name: &str, secret: &str, entry: &str, optional: bool) -> EnvVar {
@@ -356,10 +444,12 @@ mod tests {
             user_secret: Some("root-user".into()),
             keep: Some(BackupRetention::default()),
             point: vec![],
+            all_keyspaces: false,
+            pod_template: JobPodTemplate::default(),
         };
         let owner = OwnerReference::default();
         let settings = Settings::parse_from(["althing-operator"]);
-        job("daily-backup".into(), owner, &wanted, &details, &cluster, &settings)
+        job("daily-backup".into(), owner, &wanted, &details, &cluster, &settings).expect("a Job")
     }
 
     fn container(job: &Job) -> Container {

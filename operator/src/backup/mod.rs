@@ -1,6 +1,10 @@
 //! One reconciliation of a `RaftBackup` or `RaftRestore`: read, plan, execute, update the status. A Job does the work; the
 //! operator starts it, and reports how it goes. What has ended is never looked at again.
+//!
+//! An order is bound to its cluster's UID before its first step, and fails when that cluster is deleted.
 
+mod coverage;
+pub(crate) mod initial;
 mod job;
 mod observe;
 pub(crate) mod schedule;
@@ -10,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::ProblemReason;
-use althing_crds::{BackupRunStatus, RaftBackup, RaftRestore, names};
+use althing_crds::{BackupRunStatus, RaftBackup, RaftRestore, RestorableWindow, names};
+use althing_plan::Reason;
 use althing_plan::backup::run::{self, COMPLETE, FAILED, Finalizer, JobSeen, RunState, RunStep, Wanted, Work};
 use althing_plan::status::conditions;
 use k8s_openapi::api::batch::v1::Job;
@@ -27,8 +32,8 @@ use self::job::Details;
 use self::observe::ObservedRun;
 use crate::admin::AdminError;
 use crate::apply::namespace_of;
-use crate::apply_status::Unseen;
-use crate::context::Context;
+use crate::apply_status::{Unseen, apply_status};
+use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_conflict, is_not_found};
 use crate::health::RARELY;
 use crate::installation::ELSEWHERE;
@@ -41,11 +46,9 @@ const WHILE_WAITING: Duration = Duration::from_secs(5);
 /// While something is awaited that may take hours.
 const LATER: Duration = Duration::from_secs(60);
 /// The reasons of such waits.
-const LASTING: [&str; 4] = ["Hibernating", "NoRoom", "Paused", JOB_REFUSED];
-/// The reason of waits for a Job that cannot be created until a person changes something.
-const JOB_REFUSED: &str = "JobRefused";
-/// While a Job cannot work. The watch does not report why.
-const WHILE_TROUBLED: Duration = Duration::from_secs(30);
+const LASTING: [Reason; 4] = [Reason::Hibernating, Reason::NoRoom, Reason::Paused, Reason::JobRefused];
+/// While a Job cannot work, or follows. The watch reports neither the cause nor the progress.
+const WHILE_UNWATCHED: Duration = Duration::from_secs(30);
 
 /// A kind whose objects are worked on once, by a Job.
 pub(crate) trait Run:
@@ -64,6 +67,12 @@ pub(crate) trait Run:
 
     /// The status; `None` before the first reconciliation.
     fn run_status(&self) -> Option<&BackupRunStatus>;
+
+    /// The UID of the only cluster that it may act on. A continuous backup is no one-time order, and follows a successor.
+    fn bound_to(&self) -> Option<&str> {
+        let uid = self.run_status()?.cluster_uid.as_deref();
+        uid.filter(|_| self.wanted().work != Work::Follow)
+    }
 
     /// Whether it is done or has failed, for good.
     fn has_ended(&self) -> bool {
@@ -112,6 +121,8 @@ impl Run for RaftBackup {
             user_secret: self.spec.user_secret_name.clone(),
             keep: self.spec.keep.clone(),
             point: Vec::new(),
+            all_keyspaces: self.spec.all_keyspaces,
+            pod_template: self.spec.pod_template.clone().unwrap_or_default(),
         }
     }
 
@@ -151,6 +162,8 @@ impl Run for RaftRestore {
             storage: spec.storage.clone(),
             user_secret: None,
             keep: None,
+            all_keyspaces: spec.all_keyspaces,
+            pod_template: spec.pod_template.clone().unwrap_or_default(),
             point: flags
                 .filter_map(|(flag, value)| Some(format!("--{flag}={}", value.as_ref()?)))
                 .collect(),
@@ -179,11 +192,27 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
         return Ok(Action::requeue(RARELY));
     };
     let wanted = raw.wanted();
-    let world = observe::observe(context, &raw, &wanted).await?;
+    let mut world = observe::observe(context, &raw, &wanted).await?;
     if world.anothers {
         return Ok(Action::requeue(ELSEWHERE));
     }
-    let planned = run::plan(&wanted, &world.observed);
+    if let Some(message) = void_because(context, &raw, &world) {
+        if world.observed.job != JobSeen::Absent {
+            // It finds its cluster by name.
+            stop(context, &raw).await?;
+        }
+        world.observed.job = JobSeen::Failed { message };
+    }
+    let planned = if raw.details().all_keyspaces {
+        run::plan_all(&wanted, &world.observed)
+    } else {
+        run::plan(&wanted, &world.observed)
+    };
+    let raw = if planned.step.is_some() {
+        bind(context, raw, &world).await?
+    } else {
+        raw
+    };
     let refused = match &planned.step {
         Some(step) => take(context, &raw, &wanted, &world, step).await?,
         None => None,
@@ -192,7 +221,7 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
     let has_step = planned.step.is_some() && !matches!(state, RunState::Waiting { .. });
     // An object that is being deleted may be gone after a step, so its status only says what it waits for.
     if !has_step || world.observed.finalizer != Finalizer::Awaited {
-        write(context, &raw, &state).await?;
+        write(context, &raw, &world, &state).await?;
     }
     Ok(Action::requeue(if has_step {
         SOON
@@ -201,20 +230,64 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
     }))
 }
 
+/// Why an order that has not ended will never be carried out.
+fn void_because<K: Run>(context: &Context, raw: &K, world: &ObservedRun) -> Option<String> {
+    let wanted = raw.wanted();
+    match world.observed.job {
+        JobSeen::Succeeded(_) | JobSeen::Failed { .. } => None,
+        _ if raw.bound_to().is_some() && world.cluster.is_none() => Some(format!(
+            "its RaftCluster {} was deleted; a new one of that name needs another {}",
+            wanted.cluster,
+            K::KIND
+        )),
+        JobSeen::Starting | JobSeen::Running { .. } => None,
+        JobSeen::Absent => {
+            // An earlier release left refused restores waiting.
+            let mut conditions = raw.run_status().into_iter().flat_map(|status| &status.conditions);
+            let refused = conditions.find(|old| wanted.work == Work::Restore && old.reason == Reason::Refused);
+            let refused = refused.map(|old| old.message.clone());
+            refused.or_else(|| raw.details().overlay(&context.settings).err())
+        }
+    }
+}
+
+/// The UID for the status. An order that comes while a cluster is being deleted is meant for the next one.
+fn cluster_uid(old: &BackupRunStatus, world: &ObservedRun) -> Option<String> {
+    let cluster = world
+        .cluster
+        .as_ref()
+        .filter(|cluster| cluster.metadata.deletion_timestamp.is_none());
+    cluster.and_then(ResourceExt::uid).or_else(|| old.cluster_uid.clone())
+}
+
+/// Records the cluster's UID, and returns the object as it is then.
+async fn bind<K: Run>(context: &Context, raw: K, world: &ObservedRun) -> Result<K, Error> {
+    let old = raw.run_status().cloned().unwrap_or_default();
+    let cluster_uid = cluster_uid(&old, world);
+    if cluster_uid == old.cluster_uid {
+        return Ok(raw);
+    }
+    let status = BackupRunStatus { cluster_uid, ..old };
+    let bound = apply_status(context, &raw, FIELD_MANAGER, Unseen::Refuse, &status).await;
+    bound.map_err(Error::kube(format!(
+        "bind {} {} to its cluster",
+        K::KIND,
+        raw.name_any()
+    )))
+}
+
 /// `starts`: no pod of the Job works yet.
 fn next_look(state: &RunState, starts: bool) -> Duration {
     match state {
-        RunState::Waiting { reason, .. } if *reason == "NotBootstrapped" => SOON,
-        RunState::Waiting { reason, .. } if LASTING.contains(reason) => LATER,
+        RunState::Waiting { reason, .. } if *reason == Reason::NotBootstrapped => SOON,
+        RunState::Waiting { reason, .. } if Reason::includes(&LASTING, reason) => LATER,
         RunState::Waiting { .. } => WHILE_WAITING,
-        RunState::Troubled { .. } => WHILE_TROUBLED,
+        RunState::Troubled { .. } | RunState::Following { .. } => WHILE_UNWATCHED,
         // The watch reports changes of the Job's status, and a program that ends at once makes none. When such a Job has
         // failed for good, its pods are gone, and what the program said with them.
         RunState::Running { .. } if starts => WHILE_WAITING,
         // The watch reports the end of the Job.
-        RunState::Running { .. } | RunState::Following { .. } | RunState::Complete(_) | RunState::Failed { .. } => {
-            RARELY
-        }
+        RunState::Running { .. } | RunState::Complete(_) | RunState::Failed { .. } => RARELY,
     }
 }
 
@@ -234,7 +307,7 @@ async fn take<K: Run>(
         RunStep::Start => match start(context, raw, wanted, world).await? {
             Some(message) => {
                 return Ok(Some(RunState::Waiting {
-                    reason: JOB_REFUSED,
+                    reason: Reason::JobRefused.word(),
                     message,
                     stuck: true,
                 }));
@@ -268,10 +341,16 @@ async fn take<K: Run>(
                 ProblemReason::Conflict | ProblemReason::Invalid | ProblemReason::Forbidden
             ) =>
         {
-            Ok(Some(RunState::Waiting {
-                reason: "Refused",
-                message: problem.message,
-                stuck: true,
+            let message = problem.message;
+            // The keyspace of a test has to go in any case.
+            Ok(Some(if *step == RunStep::Drop {
+                RunState::Waiting {
+                    reason: Reason::Refused.word(),
+                    message,
+                    stuck: true,
+                }
+            } else {
+                RunState::Failed { message }
             }))
         }
         Err(source) => Err(Error::Node {
@@ -292,7 +371,10 @@ async fn start<K: Run>(
         return Err(Error::Stale("the cluster is gone".into()));
     };
     let name = observe::job_name(raw);
-    let job = job::job(name.clone(), owner, wanted, &raw.details(), cluster, &context.settings);
+    let job = match job::job(name.clone(), owner, wanted, &raw.details(), cluster, &context.settings) {
+        Ok(job) => job,
+        Err(refusal) => return Ok(Some(refusal)),
+    };
     let namespace = namespace_of(raw);
     let jobs: Api<Job> = Api::namespaced(context.client.clone(), &namespace);
     let error = match jobs.create(&PostParams::default(), &job).await {
@@ -358,15 +440,21 @@ async fn set_finalizer<K: Run>(context: &Context, raw: &K, wanted: bool) -> Resu
 }
 
 /// Writes the status if it differs from the present one, and publishes events for transitions.
-async fn write<K: Run>(context: &Context, raw: &K, state: &RunState) -> Result<(), Error> {
+async fn write<K: Run>(context: &Context, raw: &K, world: &ObservedRun, state: &RunState) -> Result<(), Error> {
     let old = raw.run_status().cloned().unwrap_or_default();
-    let new = status(&old, raw.meta().generation, state, Time(Timestamp::now()));
+    let new = status(&old, raw.meta().generation, world, state, Time(Timestamp::now()));
     let written = turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions);
     written.await.map(drop)
 }
 
 /// Computes the new status. Pure: the time is a parameter.
-fn status(old: &BackupRunStatus, generation: Option<i64>, state: &RunState, now: Time) -> BackupRunStatus {
+fn status(
+    old: &BackupRunStatus,
+    generation: Option<i64>,
+    world: &ObservedRun,
+    state: &RunState,
+    now: Time,
+) -> BackupRunStatus {
     let report = match state {
         RunState::Complete(report) => Some(report),
         RunState::Waiting { .. }
@@ -376,12 +464,23 @@ fn status(old: &BackupRunStatus, generation: Option<i64>, state: &RunState, now:
         | RunState::Failed { .. } => None,
     };
     let phase = state.word();
+    let written = &world.written;
+    let time = |seconds: Option<i64>| Timestamp::from_second(seconds?).ok().map(Time);
     BackupRunStatus {
         observed_generation: generation,
         conditions: conditions(&old.conditions, &state.conditions(), generation, &now),
         phase: Some(phase.to_owned()),
         ended_at: matches!(phase, COMPLETE | FAILED).then_some(now),
-        revision: report.and_then(|report| report.revision),
+        revision: report.and_then(|report| report.revision).or(written.revision),
+        cluster_uid: cluster_uid(old, world),
+        // What a follower has saved stays restorable while it fails.
+        restorable: time(written.until)
+            .map(|until| RestorableWindow {
+                from: time(written.from),
+                until,
+            })
+            .or_else(|| old.restorable.clone()),
+        keyspace_ids: written.keyspace_ids.clone(),
         changes: report.and_then(|report| report.changes),
         bytes: report.and_then(|report| report.bytes),
     }

@@ -1,5 +1,6 @@
 //! Observes what a backup or restore needs: its cluster, its Job, and for restores the shard map.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use althing_crds::{RaftCluster, RaftRestore};
@@ -14,7 +15,7 @@ use kube::{Api, Resource, ResourceExt};
 use serde::Deserialize;
 
 use super::Run;
-use super::job::CONTAINER;
+use super::job::{CONTAINER, STATUS_PORT};
 use crate::admin::AdminClient;
 use crate::apply::namespace_of;
 use crate::certificates::now;
@@ -25,8 +26,8 @@ use crate::layout::{cluster_seen, shard_map};
 use crate::observe::{Objects, admin_url, leader_url, read};
 use crate::ownership::has_owner;
 
-/// The longest message that is taken from a program: its last line says what is wrong.
-const MESSAGE_MAX: usize = 1000;
+/// The longest message that is taken from a program: Kubernetes' own limit, within which a report names all keyspaces.
+const MESSAGE_MAX: usize = 4096;
 /// How long a Job may have no pod. Kubernetes makes one within a second or two, and its clock may be another one.
 const PODLESS_MAX: Duration = Duration::from_secs(30);
 /// How long a pod may take to start. A small image is pulled and a volume attached in less.
@@ -42,20 +43,27 @@ pub(super) struct ObservedRun {
     pub(super) admin: AdminClient,
     /// Whether another installation of the operator owns the cluster.
     pub(super) anothers: bool,
+    /// What the program has reported.
+    pub(super) written: Written,
 }
 
-/// What the program writes when it has done its work.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Written {
+/// What the program writes when it has done its work, and what a follower serves meanwhile.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Written {
     /// Of a backup. A restored keyspace goes on from a later one than that of its keys.
-    revision: Option<i64>,
+    pub(super) revision: Option<i64>,
     /// Of a restore.
     restored: Option<i64>,
     changes: Option<i64>,
     bytes: Option<i64>,
-    #[serde(default)]
     users_missing: bool,
+    pub(super) keyspace_ids: Vec<i64>,
+    /// The restorable window, in seconds since 1970.
+    pub(super) from: Option<i64>,
+    pub(super) until: Option<i64>,
+    /// Why a follower of all keyspaces does not save one of them.
+    failure: Option<String>,
 }
 
 /// The name of the object's Job.
@@ -69,8 +77,9 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
     let clusters: Api<RaftCluster> = Api::namespaced(context.client.clone(), &namespace);
     let doing = format!("read RaftCluster {}", wanted.cluster);
     let cluster = clusters.get_opt(&wanted.cluster).await.map_err(Error::kube(doing))?;
-    let job = job(context, &namespace, raw).await?;
+    let cluster = cluster.filter(|cluster| raw.bound_to().is_none_or(|uid| cluster.uid().as_deref() == Some(uid)));
     let admin = context.admin(&format!("{namespace}/{}", wanted.cluster));
+    let (job, written) = job(context, &admin, &namespace, raw).await?;
     let works = matches!(job, JobSeen::Starting | JobSeen::Running { .. });
     let ahead = if wanted.work.loads() && job == JobSeen::Absent {
         ahead(context, &namespace, raw, wanted).await?
@@ -99,6 +108,7 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
         cluster,
         leader,
         admin,
+        written,
     })
 }
 
@@ -120,14 +130,28 @@ async fn ahead<K: Run>(context: &Context, namespace: &str, raw: &K, wanted: &Wan
     let own = (raw.meta().creation_timestamp.clone(), raw.name_any());
     let is_ahead = |other: &&RaftRestore| {
         let theirs = other.wanted();
-        let is_same = theirs.cluster == wanted.cluster && theirs.keyspace == wanted.keyspace;
+        let overlaps = theirs.keyspace == wanted.keyspace || other.spec.all_keyspaces || raw.details().all_keyspaces;
+        let is_same = theirs.cluster == wanted.cluster && overlaps;
         is_same && other.is_open() && (other.meta().creation_timestamp.clone(), other.name_any()) < own
     };
     Ok(listed.items.iter().find(is_ahead).map(ResourceExt::name_any))
 }
 
-/// The object's Job.
-async fn job<K: Run>(context: &Context, namespace: &str, raw: &K) -> Result<JobSeen, Error> {
+/// Asks a follower how far it is. A NetworkPolicy may prevent that, and it saves all the same.
+async fn progress(admin: &AdminClient, pods: &[Pod]) -> Option<Written> {
+    let mut statuses = pods.iter().filter_map(|pod| pod.status.as_ref());
+    let running = statuses.find(|status| status.phase.as_deref() == Some("Running"))?;
+    let address = SocketAddr::new(running.pod_ip.as_ref()?.parse().ok()?, STATUS_PORT);
+    admin.get(&format!("http://{address}"), "/").await.ok()
+}
+
+/// The object's Job, and its report.
+async fn job<K: Run>(
+    context: &Context,
+    admin: &AdminClient,
+    namespace: &str,
+    raw: &K,
+) -> Result<(JobSeen, Written), Error> {
     let name = job_name(raw);
     let jobs: Api<Job> = Api::namespaced(context.client.clone(), namespace);
     let job = jobs.get_opt(&name).await;
@@ -135,19 +159,26 @@ async fn job<K: Run>(context: &Context, namespace: &str, raw: &K) -> Result<JobS
     let uid = raw.uid();
     let is_ours = |job: &Job| has_owner(job.owner_references(), uid.as_deref());
     let Some(job) = job.filter(is_ours) else {
-        return Ok(JobSeen::Absent);
+        return Ok((JobSeen::Absent, Written::default()));
     };
     let is_ready = job.status.as_ref().and_then(|status| status.ready).unwrap_or_default() > 0;
     let end = end(&job);
-    if is_ready && end.is_none() {
-        return Ok(JobSeen::Running { trouble: None });
+    let works = is_ready && end.is_none();
+    if works && raw.wanted().work != Work::Follow {
+        return Ok((JobSeen::Running { trouble: None }, Written::default()));
     }
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
     let selected = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
     let pods = pods.list(&selected).await;
     let pods = pods.map_err(Error::kube(format!("list the pods of Job {name}")))?.items;
+    if works {
+        let mut written = progress(admin, &pods).await.unwrap_or_default();
+        let trouble = written.failure.take();
+        return Ok((JobSeen::Running { trouble }, written));
+    }
     let said = last_words(&pods);
-    Ok(match end {
+    let written = parse(said.as_deref());
+    let seen = match end {
         // Kubernetes completes the Job a moment later. The last words are the report, and no trouble.
         None if has_succeeded(&pods) => JobSeen::Running { trouble: None },
         None => {
@@ -160,11 +191,12 @@ async fn job<K: Run>(context: &Context, namespace: &str, raw: &K) -> Result<JobS
                 None => JobSeen::Starting,
             }
         }
-        Some(End::Complete) => JobSeen::Succeeded(report(said.as_deref())),
+        Some(End::Complete) => JobSeen::Succeeded(report(&written)),
         Some(End::Failed(why)) => JobSeen::Failed {
             message: said.or_else(|| last_trouble(raw)).unwrap_or(why),
         },
-    })
+    };
+    Ok((seen, written))
 }
 
 /// What kept the Job from working until now. Kubernetes deletes the pods of some Jobs when these have failed.
@@ -270,14 +302,18 @@ fn podless(job: &Job, now: Duration) -> Option<String> {
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// Reads what the program has reported. Without a report the work is done all the same.
-fn report(said: Option<&str>) -> Report {
-    let written = said.and_then(|said| serde_json::from_str::<Written>(said).ok());
-    written.map_or_else(Report::default, |written| Report {
+fn parse(said: Option<&str>) -> Written {
+    said.and_then(|said| serde_json::from_str(said).ok())
+        .unwrap_or_default()
+}
+
+fn report(written: &Written) -> Report {
+    Report {
         revision: written.restored.or(written.revision),
         changes: written.changes,
         bytes: written.bytes,
         users_missing: written.users_missing,
-    })
+    }
 }
 
 #[cfg(test)]
@@ -339,6 +375,7 @@ mod tests {
 
     #[test]
     fn a_report_is_read_as_far_as_it_is_known() {
+        let report = |said| report(&parse(said));
         let written = report(Some(r#"{"revision": 7, "changes": 3, "later": true}"#));
         assert_eq!(
             (written.revision, written.changes, written.bytes),

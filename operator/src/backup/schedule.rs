@@ -5,11 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_crds::{
-    BackupCluster, RaftBackup, RaftBackupSchedule, RaftBackupScheduleStatus, RaftBackupSpec, RaftCluster, RaftRestore,
-    RaftRestoreSpec, names,
+    BackupCluster, CronSchedule, RaftBackup, RaftBackupSchedule, RaftBackupScheduleStatus, RaftBackupSpec, RaftCluster,
+    RaftRestore, RaftRestoreSpec, names,
 };
-use althing_plan::backup::run::{COMPLETE, FAILED, Work};
-use althing_plan::backup::schedule::{RunPhase, RunSeen, Schedule, SchedulePlan, ScheduleStep, is_failing, plan};
+use althing_plan::Reason;
+use althing_plan::backup::run::{COMPLETE, FAILED, Work, is_loading};
+use althing_plan::backup::schedule::{
+    RunPhase, RunSeen, Schedule, SchedulePlan, ScheduleStep, due, is_failing, plan_by,
+};
+use althing_plan::layout::{ClusterSeen, Seen};
 use althing_plan::status::conditions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -19,8 +23,8 @@ use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
 use serde::Serialize;
 
-use super::Run;
 use super::observe::last_trouble;
+use super::{Run, coverage};
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
 use crate::certificates::now;
@@ -28,13 +32,16 @@ use crate::context::Context;
 use crate::error::{Error, is_conflict, is_not_found};
 use crate::health::RARELY;
 use crate::installation::is_anothers;
-use crate::layout::cluster_seen;
+use crate::layout::{cluster_seen, shard_map};
+use crate::observe::{leader_url, read};
 use crate::ownership::has_owner;
 use crate::turn;
 
 /// After steps, so that the status tells of them.
 const SOON: Duration = Duration::from_secs(1);
-/// After a refusal that only a person can end.
+/// While the cluster is being created or restored.
+const WHILE_WAITING: Duration = Duration::from_secs(5);
+/// After a refusal that only a person can end, and at the latest: no watch reports new keyspaces.
 const LATER: Duration = Duration::from_secs(60);
 
 /// Reconciles one schedule.
@@ -63,13 +70,41 @@ async fn reconcile_schedule(
     if cluster.as_ref().is_some_and(|cluster| is_anothers(context, cluster)) {
         return Ok(Action::requeue(RARELY));
     }
-    let mut runs = made::<RaftBackup>(context, raw, &namespace).await?;
-    runs.extend(made::<RaftRestore>(context, raw, &namespace).await?);
+    let layout = layout(context, cluster.as_ref()).await?;
+    let mut backups = list::<RaftBackup>(context, &namespace).await?;
+    let tests = list::<RaftRestore>(context, &namespace).await?;
+    let uid = cluster.as_ref().and_then(ResourceExt::uid);
+    let uid = uid.as_deref();
+    let mut runs: Vec<RunSeen> = made(&backups, raw).map(|run| seen(run, raw, uid)).collect();
+    runs.extend(made(&tests, raw).map(|run| seen(run, raw, uid)));
+    let cluster = cluster
+        .as_ref()
+        .map(|cluster| with_data(cluster, &layout, raw, runs.is_empty()));
     let (schedule, now) = (schedule(raw), now());
-    let mut planned = plan(&schedule, cluster.as_ref().map(cluster_seen), &runs, now);
+    let cron = raw
+        .spec
+        .cron
+        .as_ref()
+        .map(|cron| CronSchedule::parse(cron, raw.spec.time_zone.as_deref()))
+        .transpose();
+    // A typo in the expression does not stop the backups.
+    let next_full = |began: Duration| {
+        let next = cron.iter().flatten().find_map(|cron| cron.next_after(began));
+        next.unwrap_or(began + schedule.every)
+    };
+    let mut planned = plan_by(&schedule, &next_full, cluster, &runs, now);
+    if let Err(why) = &cron {
+        planned = planned.degraded(
+            Reason::Invalid,
+            &format!("{why}; until it is corrected, spec.everySeconds applies"),
+        );
+    }
+    let restorable = coverage::window(made(&backups, raw).filter(|run| !is_elsewhere(*run, raw)));
+    backups.retain(|backup| backup.spec.cluster_ref.name == *name && !is_of_earlier_cluster(backup, uid));
+    let tested = tested_keyspace(raw, &layout, &backups, &tests);
     let mut refused = None;
     for step in &planned.steps {
-        match take(context, raw, &namespace, step, now).await {
+        match take(context, raw, &namespace, step, tested, now).await {
             Ok(()) => {}
             // A quota or a policy may refuse backups for ever, and few people read the log.
             Err(error) if error.is_refusal() => refused = Some((step.work(), error.to_string())),
@@ -85,12 +120,22 @@ async fn reconcile_schedule(
     if let Some((_, message)) = &refused {
         planned = planned.refused(message);
     }
-    write(context, raw, &planned).await?;
+    let mut due = due(&schedule, &next_full, &runs).into_iter();
+    let next_backup = due.find(|(work, due)| *work == Work::Backup && *due > now && !schedule.paused);
+    let old = raw.status.clone().unwrap_or_default();
+    let new = RaftBackupScheduleStatus {
+        restorable,
+        next_backup_at: next_backup.and_then(|(_, due)| time(due)),
+        ..status(&old, raw.meta().generation, &planned, &layout, &backups)
+    };
+    turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await?;
     Ok(Action::requeue(if refused.is_some() {
         LATER
+    } else if cluster.is_some_and(|cluster| !cluster.bootstrapped) {
+        WHILE_WAITING
     } else if planned.steps.is_empty() {
-        let next = planned.next.map_or(RARELY, |next| next.saturating_sub(now));
-        next.clamp(SOON, RARELY)
+        let next = planned.next.map_or(LATER, |next| next.saturating_sub(now));
+        next.clamp(SOON, LATER)
     } else {
         SOON
     }))
@@ -106,25 +151,85 @@ fn schedule(raw: &RaftBackupSchedule) -> Schedule {
     }
 }
 
-/// The backups or tests that the schedule has made.
-async fn made<K: Run>(context: &Context, raw: &RaftBackupSchedule, namespace: &str) -> Result<Vec<RunSeen>, Error> {
-    let name = raw.name_any();
-    let objects: Api<K> = Api::namespaced(context.client.clone(), namespace);
-    let selected = ListParams::default().labels(&format!("{}={name}", names::LABEL_SCHEDULE));
-    let listed = objects.list(&selected).await;
-    let listed = listed.map_err(Error::kube(format!("list each {} of {name}", K::KIND)))?;
-    let uid = raw.uid();
-    // A person may have copied one, with its label. The schedule must not delete it.
-    let is_ours = |run: &&K| has_owner(run.owner_references(), uid.as_deref());
-    let ours = listed.items.iter().filter(is_ours);
-    let present = ours.filter(|run| run.meta().deletion_timestamp.is_none());
-    Ok(present.map(|run| seen(run, raw)).collect())
+async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<Seen, Error> {
+    let Some(cluster) = cluster else {
+        return Ok(Seen::NoLeader);
+    };
+    let name = cluster.name_any();
+    let admin = context.admin(&format!("{}/{name}", namespace_of(cluster)));
+    let objects = read(&context.client, cluster).await?;
+    let leader = leader_url(&admin, &name, cluster.uid().as_deref(), &objects).await;
+    Ok(match shard_map(&admin, leader.as_deref()).await {
+        // Before the first map.
+        Seen::Layout(map) if map.keyspaces.is_empty() => Seen::NoLeader,
+        seen @ (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed) => seen,
+    })
+}
+
+/// The cluster, which counts as not bootstrapped while what is to be saved is being restored.
+fn with_data(cluster: &RaftCluster, layout: &Seen, raw: &RaftBackupSchedule, is_new: bool) -> ClusterSeen {
+    let restores = cluster.spec.restore_from.is_some();
+    let mut seen = cluster_seen(cluster);
+    seen.bootstrapped &= !match layout {
+        Seen::Layout(map) => {
+            is_loading(&map.keyspaces, &raw.spec.keyspace)
+                || (restores && is_loading(&map.keyspaces, names::DEFAULT_KEYSPACE))
+        }
+        Seen::NoLeader | Seen::NotServed => restores && is_new,
+    };
+    seen
+}
+
+/// The keyspace of the next restore test. Saved keyspaces take turns by name, and one that has failed is tried again.
+fn tested_keyspace<'a>(
+    raw: &'a RaftBackupSchedule,
+    layout: &'a Seen,
+    backups: &[RaftBackup],
+    tests: &[RaftRestore],
+) -> &'a str {
+    let (true, Seen::Layout(map)) = (raw.spec.all_keyspaces, layout) else {
+        return &raw.spec.keyspace;
+    };
+    let passed = made(tests, raw).filter(|test| test.has_ended() && last_trouble(*test).is_none());
+    let last = passed.max_by_key(|test| test.creation_timestamp());
+    let last = last.and_then(|test| test.spec.saved_keyspace.as_ref());
+    let saved = map
+        .keyspaces
+        .iter()
+        .filter(|keyspace| made(backups, raw).any(|backup| coverage::covers(backup, keyspace)));
+    let next = saved
+        .map(|keyspace| &keyspace.name)
+        .min_by_key(|name| (Some(*name) <= last, *name));
+    next.unwrap_or(&raw.spec.keyspace)
+}
+
+async fn list<K: Run>(context: &Context, namespace: &str) -> Result<Vec<K>, Error> {
+    let objects: Api<DeserializeGuard<K>> = Api::namespaced(context.client.clone(), namespace);
+    let listed = objects.list(&ListParams::default()).await;
+    let listed = listed.map_err(Error::kube(format!("list each {}", K::KIND)))?;
+    Ok(listed.items.into_iter().filter_map(|run| run.0.ok()).collect())
+}
+
+/// The backups or tests that the schedule has made. A person may have copied one with its label, so the owner decides.
+fn made<'a, K: Run>(runs: &'a [K], raw: &'a RaftBackupSchedule) -> impl Iterator<Item = &'a K> {
+    let ours = runs
+        .iter()
+        .filter(|run| has_owner(run.owner_references(), raw.metadata.uid.as_deref()));
+    ours.filter(|run| run.meta().deletion_timestamp.is_none())
+}
+
+/// Whether a backup has saved another cluster than the one that has the name now.
+fn is_of_earlier_cluster<K: Run>(run: &K, uid: Option<&str>) -> bool {
+    let saved = run.run_status().and_then(|status| status.cluster_uid.as_deref());
+    !run.wanted().work.loads() && saved.zip(uid).is_some_and(|(saved, present)| saved != present)
 }
 
 /// Whether a run is about another cluster, keyspace or place than the schedule is now.
 fn is_elsewhere<K: Run>(run: &K, raw: &RaftBackupSchedule) -> bool {
     let (wanted, spec) = (run.wanted(), &raw.spec);
-    let is_other = wanted.cluster != spec.cluster_ref.name || wanted.keyspace != spec.keyspace;
+    let is_other = wanted.cluster != spec.cluster_ref.name
+        || wanted.keyspace != spec.keyspace
+        || run.details().all_keyspaces != spec.all_keyspaces;
     // A test has a cluster and a keyspace of its own.
     run.details().storage != spec.storage || (is_other && !wanted.work.loads())
 }
@@ -134,10 +239,11 @@ fn generation(raw: &RaftBackupSchedule) -> String {
     raw.meta().generation.unwrap_or_default().to_string()
 }
 
-fn seen<K: Run>(run: &K, raw: &RaftBackupSchedule) -> RunSeen {
+fn seen<K: Run>(run: &K, raw: &RaftBackupSchedule, cluster_uid: Option<&str>) -> RunSeen {
     let phase = run.run_status().and_then(|status| status.phase.as_deref());
     let trouble = last_trouble(run);
     let born = run.meta().creation_timestamp.as_ref();
+    let is_earlier = is_of_earlier_cluster(run, cluster_uid);
     RunSeen {
         name: run.name_any(),
         work: run.wanted().work,
@@ -151,8 +257,8 @@ fn seen<K: Run>(run: &K, raw: &RaftBackupSchedule) -> RunSeen {
             },
             Some(_) | None => RunPhase::Open { trouble },
         },
-        is_outdated: run.annotations().get(names::ANNOTATION_GENERATION) != Some(&generation(raw)),
-        is_elsewhere: is_elsewhere(run, raw),
+        is_outdated: is_earlier || run.annotations().get(names::ANNOTATION_GENERATION) != Some(&generation(raw)),
+        is_elsewhere: is_earlier || is_elsewhere(run, raw),
     }
 }
 
@@ -161,12 +267,13 @@ async fn take(
     raw: &RaftBackupSchedule,
     namespace: &str,
     step: &ScheduleStep,
+    tested: &str,
     now: Duration,
 ) -> Result<(), Error> {
     let backups: Api<RaftBackup> = Api::namespaced(context.client.clone(), namespace);
     let restores: Api<RaftRestore> = Api::namespaced(context.client.clone(), namespace);
     match step {
-        ScheduleStep::Begin(Work::RestoreTest | Work::Restore) => create(&restores, &test(raw, now)).await,
+        ScheduleStep::Begin(Work::RestoreTest | Work::Restore) => create(&restores, &test(raw, tested, now)).await,
         ScheduleStep::Begin(work @ (Work::Backup | Work::Follow)) => create(&backups, &backup(raw, *work, now)).await,
         ScheduleStep::Forget { name, work } if work.loads() => forget(&restores, name).await,
         ScheduleStep::Forget { name, .. } => forget(&backups, name).await,
@@ -218,13 +325,15 @@ fn backup(raw: &RaftBackupSchedule, work: Work, now: Duration) -> RaftBackup {
             user_secret_name: spec.user_secret_name.clone(),
             storage: spec.storage.clone(),
             continuous,
+            all_keyspaces: spec.all_keyspaces,
+            pod_template: spec.pod_template.clone(),
             keep: (!continuous).then(|| spec.keep.clone()),
         },
         status: None,
     }
 }
 
-fn test(raw: &RaftBackupSchedule, now: Duration) -> RaftRestore {
+fn test(raw: &RaftBackupSchedule, keyspace: &str, now: Duration) -> RaftRestore {
     let spec = &raw.spec;
     let cluster: Option<&BackupCluster> = spec.test.as_ref().and_then(|test| test.cluster_ref.as_ref());
     RaftRestore {
@@ -233,35 +342,39 @@ fn test(raw: &RaftBackupSchedule, now: Duration) -> RaftRestore {
             cluster_ref: cluster.unwrap_or(&spec.cluster_ref).clone(),
             keyspace: names::test_keyspace(&raw.name_any()),
             storage: spec.storage.clone(),
-            saved_keyspace: Some(spec.keyspace.clone()),
+            saved_keyspace: Some(keyspace.to_owned()),
             revision: None,
             time: None,
             prefix: None,
             test: true,
+            all_keyspaces: false,
+            pod_template: spec.pod_template.clone(),
         },
         status: None,
     }
 }
 
-/// Writes the status if it differs from the present one, and publishes events for transitions.
-async fn write(context: &Context, raw: &RaftBackupSchedule, planned: &SchedulePlan) -> Result<(), Error> {
-    let old = raw.status.clone().unwrap_or_default();
-    let generation = raw.meta().generation;
-    let time = |since: Duration| {
-        let seconds = i64::try_from(since.as_secs()).ok()?;
-        Timestamp::from_second(seconds).ok().map(Time)
-    };
-    let new = RaftBackupScheduleStatus {
+fn time(since: Duration) -> Option<Time> {
+    let seconds = i64::try_from(since.as_secs()).ok()?;
+    Timestamp::from_second(seconds).ok().map(Time)
+}
+
+/// `backups` are all that the cluster has, also those of other schedules.
+fn status(
+    old: &RaftBackupScheduleStatus,
+    generation: Option<i64>,
+    planned: &SchedulePlan,
+    layout: &Seen,
+    backups: &[RaftBackup],
+) -> RaftBackupScheduleStatus {
+    let now = Time(Timestamp::now());
+    let mut conditions = conditions(&old.conditions, &planned.conditions, generation, &now);
+    conditions.push(coverage::condition(layout, backups, &old.conditions, generation, &now));
+    RaftBackupScheduleStatus {
         observed_generation: generation,
-        conditions: conditions(
-            &old.conditions,
-            &planned.conditions,
-            generation,
-            &Time(Timestamp::now()),
-        ),
+        conditions,
         last_backup_at: planned.last_backup.and_then(time),
         last_test_at: planned.last_test.and_then(time),
-    };
-    let written = turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions);
-    written.await.map(drop)
+        ..RaftBackupScheduleStatus::default()
+    }
 }

@@ -17,6 +17,7 @@ use kube::runtime::controller::Action;
 pub(crate) use observe::{claims, cluster_seen, layout as shard_map};
 
 use crate::apply::namespace_of;
+use crate::backup::initial::restore_layout;
 use crate::context::Context;
 use crate::error::Error;
 use crate::health::RARELY;
@@ -69,6 +70,7 @@ async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Con
         return Ok(Action::requeue(WHILE_WORKING));
     }
     let planned = plan(&layout, &world.observed);
+    let planned = restore_layout(context, &raw, world.cluster.as_ref(), &world.observed.layout, planned).await;
     let outcome = act::run(context, &raw, &layout, &world, &planned).await;
     if layout.deleting {
         return ended(outcome, &planned);
@@ -101,6 +103,7 @@ async fn idle(context: &Context, seen: &ShardLayout, known: &Known) -> Option<Du
     let layout = known.valid_layouts.of(seen)?;
     let world = observe::recall(context, seen, known).await.ok()?;
     let planned = plan(&layout, &world.observed);
+    let planned = restore_layout(context, seen, world.cluster.as_ref(), &world.observed.layout, planned).await;
     let assessment = assess(&layout, &world.observed, &planned, None);
     let is_idle = planned.steps.is_empty() && !layout.deleting && !world.anothers;
     (is_idle && status::is_told(seen, &layout, &assessment)).then(|| next_look(&assessment, &world.observed))

@@ -20,6 +20,7 @@ use crate::observe::{Objects, has_tls, leader_url, read};
 pub(super) struct ObservedLayout {
     /// For the planner.
     pub(super) observed: LayoutObserved,
+    pub(super) cluster: Option<RaftCluster>,
     /// Admin URL of the member that leads the meta group.
     pub(super) leader: Option<String>,
     /// Calls the members.
@@ -86,6 +87,7 @@ async fn ask(
         observed,
         leader,
         admin,
+        cluster: cluster.cloned(),
         anothers: cluster.is_some_and(|cluster| is_anothers(context, cluster)),
         unread,
     })

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use althing_admin::NodeStatus;
 use althing_crds::names;
+use althing_plan::backup::run::is_loading;
 use althing_plan::model::{Consensus, Group, MemberId, Ordinal, Place, Report};
 use althing_plan::view;
 use futures::future::join_all;
@@ -17,6 +18,8 @@ pub(crate) struct MemberAnswers {
     pub(super) groups: BTreeMap<u64, Group>,
     pub(super) places: Option<BTreeMap<MemberId, Place>>,
     pub(super) writes_refused: Option<String>,
+    /// Whether the keyspace `default` is being loaded; `None` if the leader does not say.
+    pub(crate) loading: Option<bool>,
     /// The keyspaces that have ports, by port.
     pub(super) ports: BTreeMap<u16, String>,
 }
@@ -107,6 +110,9 @@ pub(super) async fn ask(admin: &AdminClient, cluster: &str, urls: &BTreeMap<Ordi
         groups: view::groups(statuses.values()),
         places: layout.as_ref().map(view::places),
         writes_refused: layout.as_ref().and_then(view::writes_refused),
+        loading: layout
+            .as_ref()
+            .map(|layout| is_loading(&layout.keyspaces, names::DEFAULT_KEYSPACE)),
         ports: layout
             .iter()
             .flat_map(|layout| &layout.keyspaces)

@@ -3,6 +3,8 @@
 //! Nothing happens without consent. Then the survivor and the ids are written into the status, before any member is asked;
 //! they never change afterwards. So a crash, or another operator, goes on with the same survivor.
 
+mod shards;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +12,13 @@ use althing_admin::NodeStatus;
 use althing_admin::recovery::{self, RecoveryRequest};
 use althing_crds::{RaftCluster, RaftRecovery, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
 use althing_plan::recovery::{Next, Offer, is_needless, judge, next};
+use althing_plan::view::leader;
 use futures::future::join_all;
-use kube::Api;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
+use kube::{Api, ResourceExt};
 
 use crate::admin::AdminClient;
 use crate::apply::namespace_of;
@@ -31,6 +36,9 @@ use crate::update_status::record_cluster_id;
 const WHILE_WORKING: Duration = Duration::from_secs(1);
 /// While only a person can help: members may come back meanwhile.
 const WHILE_BLOCKED: Duration = Duration::from_secs(5);
+/// After this time a refusal is final. One slow response, or a leader that has yet to notice its loss, passes before.
+const REFUSAL_GRACE: Duration = Duration::from_secs(15);
+const ASK_CONSENT: &str = "read status.mayBeLost, and write the words of status.consent into spec.consent if you agree";
 
 /// A member that answers, with the URL of its admin API.
 struct Survivor {
@@ -54,32 +62,72 @@ async fn reconcile_recovery(guarded: &DeserializeGuard<RaftRecovery>, context: &
         return Ok(Action::requeue(RARELY));
     };
     let status = raw.status.clone().unwrap_or_default();
-    if matches!(status.phase, RecoveryPhase::Recovered | RecoveryPhase::NotNeeded) {
+    if status.phase.is_final() {
         return Ok(Action::requeue(RARELY));
     }
+    let name = raw.spec.cluster_name();
     let clusters: Api<RaftCluster> = Api::namespaced(context.client.clone(), &namespace);
-    let doing = format!("read RaftCluster {}", raw.spec.cluster);
-    let cluster = clusters.get_opt(&raw.spec.cluster).await.map_err(Error::kube(doing))?;
-    let Some(cluster) = cluster else {
-        let message = format!("there is no RaftCluster {}", raw.spec.cluster);
-        let told = if status.decision.is_some() {
-            // The cluster may be declared again, and its members agree to nothing else any more.
-            RaftRecoveryStatus { message, ..status }
-        } else {
-            refused(message)
-        };
-        write(context, &raw, told).await?;
-        return Ok(Action::requeue(WHILE_BLOCKED));
-    };
-    if is_anothers(context, &cluster) {
+    let cluster = clusters
+        .get_opt(name)
+        .await
+        .map_err(Error::kube(format!("read RaftCluster {name}")))?;
+    if cluster.as_ref().is_some_and(|cluster| is_anothers(context, cluster)) {
         return Ok(Action::requeue(ELSEWHERE));
     }
-    let admin = context.admin(&format!("{namespace}/{}", raw.spec.cluster));
-    let survivors = survivors(context, &admin, &cluster).await?;
-    match &status.decision {
-        Some(decision) => go_on(context, &raw, &cluster, &admin, &survivors, decision).await,
-        None => decide(context, &raw, &admin, &survivors).await,
+    let uid = cluster.as_ref().and_then(ResourceExt::uid);
+    let now = Timestamp::now();
+    let mut new = match (void_because(&status, uid.as_deref(), now), &cluster) {
+        (Some(message), _) => RaftRecoveryStatus {
+            phase: RecoveryPhase::Failed,
+            ..refused(message)
+        },
+        (None, Some(cluster)) => advance(context, &raw, &status, cluster).await?,
+        (None, None) => RaftRecoveryStatus {
+            message: format!("there is no RaftCluster {name}"),
+            ..status.clone()
+        },
+    };
+    new.cluster_uid = status.cluster_uid.clone().or(uid);
+    new.refused_at = (new.phase == RecoveryPhase::Refused).then(|| status.refused_at.clone().unwrap_or(Time(now)));
+    // Fails if the resource has changed since it was read: its decision must not be replaced.
+    turn::write_status(context, &raw, Unseen::Refuse, &status, &new, |_| &[]).await?;
+    let works = new.phase == RecoveryPhase::Recovering && cluster.is_some();
+    Ok(Action::requeue(if works { WHILE_WORKING } else { WHILE_BLOCKED }))
+}
+
+/// Why the recovery will never be carried out. `uid` is that of the cluster which has the name now.
+fn void_because(status: &RaftRecoveryStatus, uid: Option<&str>, now: Timestamp) -> Option<String> {
+    if status
+        .refused_at
+        .as_ref()
+        .is_some_and(|since| since.0 + REFUSAL_GRACE <= now)
+    {
+        return Some(status.message.clone());
     }
+    // A decision is bound to the id on the volumes, which may be declared again. Their members agree to nothing else any more.
+    let is_decided = status.decision.is_some() || status.shard_decision.is_some();
+    let is_replaced = status.cluster_uid.as_deref().is_some_and(|bound| Some(bound) != uid);
+    (is_replaced && !is_decided).then(|| "its RaftCluster was deleted; a new one needs another RaftRecovery".to_owned())
+}
+
+/// Takes the next step, and returns the status after it.
+async fn advance(
+    context: &Context,
+    raw: &RaftRecovery,
+    status: &RaftRecoveryStatus,
+    cluster: &RaftCluster,
+) -> Result<RaftRecoveryStatus, Error> {
+    let admin = context.admin(&format!("{}/{}", namespace_of(cluster), cluster.name_any()));
+    let survivors = survivors(context, &admin, cluster).await?;
+    match (&status.decision, &status.shard_decision) {
+        (Some(decision), _) => go_on(context, raw, cluster, &admin, &survivors, decision).await,
+        (None, Some(decision)) => Ok(shards::go_on(status, &admin, &survivors, decision).await),
+        (None, None) => decide(raw, &admin, &survivors).await,
+    }
+}
+
+fn statuses(survivors: &[Survivor]) -> Vec<NodeStatus> {
+    survivors.iter().map(|survivor| survivor.status.clone()).collect()
 }
 
 /// The members that answer.
@@ -101,27 +149,23 @@ fn refused(message: String) -> RaftRecoveryStatus {
 }
 
 /// Ends the recovery for good, and with it the consent.
-async fn end_unused(context: &Context, raw: &RaftRecovery) -> Result<Action, Error> {
-    let status = RaftRecoveryStatus {
+fn not_needed() -> RaftRecoveryStatus {
+    RaftRecoveryStatus {
         phase: RecoveryPhase::NotNeeded,
         message: "the cluster has its quorum again; if it loses it once more, make another RaftRecovery".to_owned(),
         ..RaftRecoveryStatus::default()
-    };
-    write(context, raw, status).await?;
-    Ok(Action::requeue(RARELY))
+    }
 }
 
 /// Finds out what may be lost, and asks for consent; with consent, writes down which member goes on.
-async fn decide(
-    context: &Context,
-    raw: &RaftRecovery,
-    admin: &AdminClient,
-    survivors: &[Survivor],
-) -> Result<Action, Error> {
-    let statuses: Vec<NodeStatus> = survivors.iter().map(|survivor| survivor.status.clone()).collect();
+async fn decide(raw: &RaftRecovery, admin: &AdminClient, survivors: &[Survivor]) -> Result<RaftRecoveryStatus, Error> {
+    let statuses = statuses(survivors);
     let consent = raw.spec.consent.as_deref();
     if consent.is_some_and(|consent| is_needless(&statuses, consent)) {
-        return end_unused(context, raw).await;
+        return Ok(not_needed());
+    }
+    if let Some(leader) = leader(&statuses) {
+        return shards::decide(raw, admin, survivors, leader).await;
     }
     let judged = match survivors.iter().find(|survivor| survivor.status.cluster_id.is_some()) {
         Some(member) => {
@@ -136,8 +180,7 @@ async fn decide(
     let offer = match judged {
         Ok(offer) => offer,
         Err(message) => {
-            write(context, raw, refused(message)).await?;
-            return Ok(Action::requeue(WHILE_BLOCKED));
+            return Ok(refused(message));
         }
     };
     let agreed = raw.spec.consent.as_ref() == Some(&offer.consent);
@@ -146,8 +189,7 @@ async fn decide(
     } else {
         None
     };
-    write(context, raw, offered(offer, next_cluster_id)).await?;
-    Ok(Action::requeue(if agreed { WHILE_WORKING } else { WHILE_BLOCKED }))
+    Ok(offered(offer, next_cluster_id))
 }
 
 /// The status of an offer. With the next cluster's id, it is agreed to.
@@ -155,10 +197,7 @@ fn offered(offer: Offer, next_cluster_id: Option<String>) -> RaftRecoveryStatus 
     let (survivor, survivor_id) = offer.survivor;
     let (phase, message) = match &next_cluster_id {
         Some(_) => (RecoveryPhase::Recovering, format!("{survivor} is to go on alone")),
-        None => (
-            RecoveryPhase::AwaitsConsent,
-            "read status.mayBeLost, and write the words of status.consent into spec.consent if you agree".to_owned(),
-        ),
+        None => (RecoveryPhase::AwaitsConsent, ASK_CONSENT.to_owned()),
     };
     let decision = next_cluster_id.map(|next_cluster_id| RecoveryDecision {
         cluster_id: offer.cluster_id,
@@ -173,6 +212,7 @@ fn offered(offer: Offer, next_cluster_id: Option<String>) -> RaftRecoveryStatus 
         may_be_lost: offer.may_be_lost,
         consent: Some(offer.consent),
         decision,
+        ..RaftRecoveryStatus::default()
     }
 }
 
@@ -184,21 +224,21 @@ async fn go_on(
     admin: &AdminClient,
     survivors: &[Survivor],
     decision: &RecoveryDecision,
-) -> Result<Action, Error> {
+) -> Result<RaftRecoveryStatus, Error> {
     let request = RecoveryRequest {
         cluster_id: decision.cluster_id.clone(),
         next_cluster_id: decision.next_cluster_id.clone(),
         survivor: decision.survivor_id.clone(),
         lost: decision.lost_ids.clone(),
     };
-    let statuses: Vec<NodeStatus> = survivors.iter().map(|survivor| survivor.status.clone()).collect();
+    let statuses = statuses(survivors);
     let status = raw.status.clone().unwrap_or_default();
     let recorded = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
     let (phase, message) = match next(&statuses, &request, recorded) {
         Next::Ask(id) => {
             let mut asked = survivors.iter().filter(|survivor| survivor.status.member_id == id);
             let Some(member) = asked.next() else {
-                return Ok(Action::requeue(WHILE_WORKING));
+                return Ok(status);
             };
             let name = &member.status.name;
             let message = match admin.recover(&member.url, &request).await {
@@ -218,10 +258,9 @@ async fn go_on(
         ),
         Next::Superseded(id) => {
             let message = format!("the cluster goes on already, as {id}; this recovery is not needed");
-            write(context, raw, refused(message)).await?;
-            return Ok(Action::requeue(WHILE_BLOCKED));
+            return Ok(refused(message));
         }
-        Next::NotNeeded => return end_unused(context, raw).await,
+        Next::NotNeeded => return Ok(not_needed()),
         Next::Done => {
             // First the cluster's own memory: without it, this object would not try again.
             record_cluster_id(context, cluster, &decision.next_cluster_id, true).await?;
@@ -229,24 +268,11 @@ async fn go_on(
             (RecoveryPhase::Recovered, message)
         }
     };
-    write(
-        context,
-        raw,
-        RaftRecoveryStatus {
-            phase,
-            message,
-            ..status
-        },
-    )
-    .await?;
-    Ok(Action::requeue(WHILE_WORKING))
-}
-
-/// Writes the status if it differs. Fails if the resource has changed since it was read: its decision must not be replaced.
-async fn write(context: &Context, raw: &RaftRecovery, status: RaftRecoveryStatus) -> Result<(), Error> {
-    let old = raw.status.clone().unwrap_or_default();
-    let written = turn::write_status(context, raw, Unseen::Refuse, &old, &status, |_| &[]);
-    written.await.map(drop)
+    Ok(RaftRecoveryStatus {
+        phase,
+        message,
+        ..status
+    })
 }
 
 #[cfg(test)]

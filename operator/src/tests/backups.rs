@@ -9,13 +9,13 @@ use super::harness::{Harness, spec};
 use super::refusals::Refusal;
 use crate::health::RARELY;
 
-async fn settled(net: u8) -> Harness {
+pub(super) async fn settled(net: u8) -> Harness {
     let mut harness = Harness::new(net, spec(1)).await;
     harness.settle().await;
     harness
 }
 
-fn declare(harness: &Harness, resource: &str, kind: &str, name: &str, more: Value) {
+pub(super) fn declare(harness: &Harness, resource: &str, kind: &str, name: &str, more: Value) {
     let mut spec = json!({"clusterRef": {"name": "orders"}, "storage": {"s3": {"bucket": "backups"}}});
     for (field, value) in more.as_object().expect("fields of the spec") {
         spec[field] = value.clone();
@@ -26,7 +26,7 @@ fn declare(harness: &Harness, resource: &str, kind: &str, name: &str, more: Valu
 }
 
 /// Lets the Job end, with the program's last words.
-fn end(harness: &Harness, job: &str, how: &str, said: &str) {
+pub(super) fn end(harness: &Harness, job: &str, how: &str, said: &str) {
     let ended = json!({"terminated": {"exitCode": 0, "message": said}});
     let container =
         json!({"name": "althing", "image": "x", "imageID": "x", "ready": false, "restartCount": 0, "state": ended});
@@ -44,7 +44,7 @@ fn end(harness: &Harness, job: &str, how: &str, said: &str) {
     });
 }
 
-fn phase(harness: &Harness, resource: &str, name: &str) -> Value {
+pub(super) fn phase(harness: &Harness, resource: &str, name: &str) -> Value {
     harness.object(resource, name)["status"]["phase"].clone()
 }
 
@@ -107,7 +107,7 @@ async fn a_backup_that_fails_tells_what_the_program_said() {
 }
 
 /// The reason and the message of the condition Degraded; empty unless it holds.
-fn degraded(harness: &Harness, resource: &str, name: &str) -> String {
+pub(super) fn degraded(harness: &Harness, resource: &str, name: &str) -> String {
     let status = harness.object(resource, name)["status"].clone();
     let condition = status["conditions"][2].clone();
     assert_eq!(condition["type"], "Degraded", "{status}");
@@ -276,7 +276,7 @@ async fn a_keyspace_is_closed_before_the_job_that_restores_it() {
     assert!(flags.contains(&"--revision=7".to_owned()), "{flags:?}");
 }
 
-async fn reconcile_restore(harness: &mut Harness, name: &str, times: usize) {
+pub(super) async fn reconcile_restore(harness: &mut Harness, name: &str, times: usize) {
     for _ in 0..times {
         harness
             .reconcile_run::<RaftRestore>("raftrestores", name)
@@ -302,7 +302,7 @@ fn finalizers(harness: &Harness, restore: &str) -> Value {
     harness.object("raftrestores", restore)["metadata"]["finalizers"].clone()
 }
 
-fn keyspaces(harness: &Harness) -> Vec<String> {
+pub(super) fn keyspaces(harness: &Harness) -> Vec<String> {
     let group = harness.members.0.lock().expect("not poisoned");
     group.layout.keyspaces.keys().cloned().collect()
 }

@@ -10,6 +10,7 @@ mod accidents;
 mod api_server;
 mod backups;
 mod certificates;
+mod cluster_backups;
 mod complaints;
 mod harness;
 mod layouts;

@@ -70,8 +70,8 @@ pub(crate) struct InKubernetes {
 /// Which backups are meant.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct BackupPlace {
-    /// Backup location: a directory, or s3://BUCKET/PREFIX. In Kubernetes: s3://BUCKET/PREFIX, pvc/CLAIM/DIRECTORY, or
-    /// raftbackupschedule/NAME for that schedule's storage
+    /// Backup location: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. In Kubernetes:
+    /// s3://BUCKET/PREFIX, pvc/CLAIM/DIRECTORY, or raftbackupschedule/NAME for that schedule's storage
     #[arg(value_name = "LOCATION")]
     pub(crate) url: String,
     /// Name of the backups in that location [default: the keyspace's]
@@ -89,6 +89,12 @@ pub(crate) struct Backup {
     pub(crate) place: BackupPlace,
     #[command(flatten)]
     pub(crate) members: Members,
+    /// All keyspaces with their layouts and users, also later ones; --endpoint then needs --admin
+    #[arg(long, conflicts_with_all = ["keyspace", "name", "list"])]
+    pub(crate) all_keyspaces: bool,
+    /// With --follow: serve the progress as JSON on this port
+    #[arg(long, value_name = "PORT", requires = "follow")]
+    pub(crate) status_port: Option<u16>,
     /// Save only the changes since the last backup
     #[arg(long)]
     pub(crate) changes: bool,
@@ -133,6 +139,9 @@ pub(crate) struct Restore {
     pub(crate) place: BackupPlace,
     #[command(flatten)]
     pub(crate) members: Members,
+    /// All keyspaces of a backup with --all-keyspaces, into a cluster without keys
+    #[arg(long, conflicts_with_all = ["keyspace", "name", "revision", "prefix"])]
+    pub(crate) all_keyspaces: bool,
     /// Restore to this revision [default: the newest one]
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     pub(crate) revision: Option<i64>,

@@ -67,7 +67,7 @@ pub(super) async fn run(data: Data, kubernetes: &Kubernetes) -> Result<(), Error
 #[derive(PartialEq, Debug)]
 enum Place {
     /// There.
-    Storage(BackupStorage),
+    Storage(Box<BackupStorage>),
     /// Where the schedule of this name has them.
     Schedule(String),
 }
@@ -107,21 +107,21 @@ fn place(url: &str, secrets: &InKubernetes, server: Server) -> Result<Place, Err
             secret_name: secrets.s3_secret.clone(),
             ca_secret_name: None,
         };
-        return Ok(Place::Storage(BackupStorage {
+        return Ok(Place::Storage(Box::new(BackupStorage {
             s3: Some(s3),
-            volume: None,
             key_secret_name,
-        }));
+            ..BackupStorage::default()
+        })));
     }
     match url.split_once('/') {
         Some(("raftbackupschedule" | "raftbackupschedules" | "rbs", name)) => Ok(Place::Schedule(name.to_owned())),
         Some(("pvc" | "persistentvolumeclaim" | "persistentvolumeclaims", rest)) => {
             let (claim_name, folder) = split(rest);
-            Ok(Place::Storage(BackupStorage {
-                s3: None,
+            Ok(Place::Storage(Box::new(BackupStorage {
                 volume: Some(VolumeStorage { claim_name, folder }),
                 key_secret_name,
-            }))
+                ..BackupStorage::default()
+            })))
         }
         Some(_) | None => Err(Error::Data(format!(
             "{url:?} is no place that pods reach\n  \
@@ -152,7 +152,7 @@ async fn storage(
     kubernetes: &Kubernetes,
 ) -> Result<(BackupStorage, Option<RaftBackupSchedule>), Error> {
     match place(url, secrets, Server::of_environment())? {
-        Place::Storage(storage) => Ok((storage, None)),
+        Place::Storage(storage) => Ok((*storage, None)),
         Place::Schedule(name) => {
             let schedules: Api<RaftBackupSchedule> = kubernetes.api();
             let found = schedules.get(&name).await;
@@ -163,9 +163,12 @@ async fn storage(
     }
 }
 
-/// The cluster that is named, or the only one.
-async fn cluster(named: Option<&str>, kubernetes: &Kubernetes) -> Result<String, Error> {
+/// The cluster that is named, or the only one. It must exist if the command is to `wait`: a typo would take a day.
+async fn cluster(named: Option<&str>, wait: bool, kubernetes: &Kubernetes) -> Result<String, Error> {
     if let Some(named) = named {
+        if wait {
+            kubernetes.cluster(named).await?;
+        }
         return Ok(named.to_owned());
     }
     let (clusters, _) = kubernetes.objects(false).await?;
@@ -178,11 +181,15 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
     let (storage, schedule) = storage(&args.place.url, &args.in_kubernetes, kubernetes).await?;
     let scheduled = schedule.map(|schedule| schedule.spec);
     let of_schedule = scheduled.as_ref().map(|spec| spec.cluster_ref.name.as_str());
-    let cluster = cluster(args.members.cluster.as_deref().or(of_schedule), kubernetes).await?;
+    let cluster = cluster(args.members.cluster.as_deref().or(of_schedule), wait, kubernetes).await?;
     let keyspace = args.members.keyspace.clone();
+    let all_keyspaces =
+        args.all_keyspaces || (keyspace.is_none() && scheduled.as_ref().is_some_and(|spec| spec.all_keyspaces));
     let keyspace = keyspace.or_else(|| scheduled.as_ref().map(|spec| spec.keyspace.clone()));
     let user = args.user_secret.clone();
     let spec = RaftBackupSpec {
+        all_keyspaces,
+        pod_template: scheduled.as_ref().and_then(|spec| spec.pod_template.clone()),
         cluster_ref: BackupCluster { name: cluster.clone() },
         keyspace: keyspace.unwrap_or_else(|| DEFAULT_KEYSPACE.to_owned()),
         user_secret_name: user.or_else(|| scheduled.and_then(|spec| spec.user_secret_name)),
@@ -202,14 +209,17 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
 async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
     check(args.place.key_file.is_some(), false, false)?;
     let (storage, schedule) = storage(&args.place.url, &args.in_kubernetes, kubernetes).await?;
-    let cluster = cluster(args.members.cluster.as_deref(), kubernetes).await?;
+    let cluster = cluster(args.members.cluster.as_deref(), args.in_kubernetes.wait, kubernetes).await?;
     let keyspace = args.members.keyspace.clone();
-    let saved = args
-        .place
-        .name
-        .clone()
-        .or(schedule.map(|schedule| schedule.spec.keyspace));
+    let scheduled = schedule.map(|schedule| schedule.spec);
+    let of_one = scheduled
+        .as_ref()
+        .filter(|spec| !spec.all_keyspaces && !args.all_keyspaces);
+    let saved = args.place.name.clone().or(of_one.map(|spec| spec.keyspace.clone()));
+    let names_part = keyspace.is_some() || saved.is_some() || args.revision.is_some() || !args.prefix.is_empty();
     let spec = RaftRestoreSpec {
+        all_keyspaces: args.all_keyspaces || (scheduled.is_some() && !names_part),
+        pod_template: scheduled.and_then(|spec| spec.pod_template),
         cluster_ref: BackupCluster { name: cluster.clone() },
         keyspace: keyspace.unwrap_or_else(|| DEFAULT_KEYSPACE.to_owned()),
         storage,

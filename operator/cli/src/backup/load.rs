@@ -4,6 +4,7 @@ use std::fs::{File, Metadata};
 use std::path::Path;
 
 use althing_backup::catalog::Point;
+use althing_backup::format::Key;
 use althing_backup::source::snapshot::Snapshot;
 use althing_backup::storage::Storage;
 use althing_backup::work::Clients;
@@ -13,7 +14,7 @@ use althing_backup::work::restore::{self, Restore as Restoration};
 use althing_backup::{BackupError, Revision, Source};
 use indicatif::HumanCount;
 use k8s_openapi::jiff::Timestamp;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::args::{Import, Restore};
 use super::meter::Meter;
@@ -48,9 +49,24 @@ fn about(clients: Clients) -> &'static str {
 
 pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> {
     let point = point(&args)?;
-    let storage = Storage::open(&args.place.url)?;
+    let storage = Storage::connect(&args.place.url).await?;
     let key = key(args.place.key_file.as_deref())?;
     let reach = Reach::of(&args.members, here, Purpose::Load).await?;
+    if args.all_keyspaces {
+        return super::load_all::restore(&args, &storage, key.as_ref(), &reach, point).await;
+    }
+    let (sentence, fields) = restore_keyspace(&args, &storage, key.as_ref(), &reach, point).await?;
+    tell(args.output, &sentence, &fields)
+}
+
+/// Returns the result for a person and for a program.
+pub(super) async fn restore_keyspace(
+    args: &Restore,
+    storage: &Storage,
+    key: Option<&Key>,
+    reach: &Reach,
+    point: Point,
+) -> Result<(String, Value), Error> {
     let name = args.place.name.as_ref().unwrap_or(&reach.keyspace);
     let mut target = reach.target()?;
     let from = format!("the backups {name:?} in {}, keys {:?}", args.place.url, args.prefix);
@@ -63,9 +79,9 @@ pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> 
         ));
     }
     let restoration = Restoration {
-        storage: &storage,
+        storage,
         keyspace: name,
-        key: key.as_ref(),
+        key,
         prefix: args.prefix.clone().into(),
         report: &|progress| meter.show(progress),
         note: &|place| notes.write(place),
@@ -85,7 +101,7 @@ pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> 
         "changes": restored.progress.changes, "bytes": restored.progress.bytes,
         "usersMissing": restored.clients == Clients::Unchecked,
     });
-    tell(args.output, &sentence, &fields)
+    Ok((sentence, fields))
 }
 
 /// Ends when a person presses Enter, and never if standard input is closed.

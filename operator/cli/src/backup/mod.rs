@@ -2,18 +2,21 @@
 //! machine reaches. `althing-backup` does the work.
 
 pub(crate) mod args;
+mod follower_status;
 #[cfg(feature = "kubernetes")]
 mod in_kubernetes;
 mod load;
+mod load_all;
 mod meter;
 mod notes;
 mod reach;
 mod save;
+mod save_all;
 
 use std::path::Path;
 
 use althing_backup::format::Key;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::args::{self as common, Output};
 use crate::error::Error;
@@ -53,6 +56,13 @@ fn tell(output: Output, sentence: &str, fields: &Value) -> Result<(), Error> {
         Output::Table | Output::Wide => print(&format!("{sentence}\n")),
         Output::Json | Output::Yaml => print(&rendered(output, fields).map_err(Error::Supervisor)?),
     }
+}
+
+/// Adds up the results of several keyspaces.
+fn sum<'a>(reports: impl Iterator<Item = &'a Value> + Clone) -> Value {
+    let total = |field: &str| reports.clone().filter_map(|report| report[field].as_u64()).sum::<u64>();
+    let lacks_users = reports.clone().any(|report| report["usersMissing"] == true);
+    json!({"changes": total("changes"), "bytes": total("bytes"), "usersMissing": lacks_users})
 }
 
 /// The key of a file, if one is named.

@@ -40,7 +40,10 @@ pub(super) enum Purpose {
 }
 
 /// A keyspace, and how to reach it.
+#[derive(Clone)]
 pub(super) struct Reach {
+    /// Whether the admin API logs it in if there is no `user`.
+    as_admin: bool,
     /// Client ports, `HOST:PORT` or URLs.
     clients: Vec<String>,
     /// URLs of admin ports.
@@ -100,6 +103,7 @@ impl Reach {
         Ok(Reach {
             clients,
             admins,
+            as_admin: false,
             host: Some(keyspace.clone()).filter(|keyspace| keyspace != DEFAULT_KEYSPACE),
             keyspace,
             tls: tls(
@@ -117,6 +121,7 @@ impl Reach {
         Ok(Reach {
             clients: args.from.split(',').map(str::to_owned).collect(),
             admins: Vec::new(),
+            as_admin: false,
             keyspace: DEFAULT_KEYSPACE.to_owned(),
             host: None,
             tls: tls(
@@ -127,6 +132,16 @@ impl Reach {
             )?,
             user: args.from_user.clone(),
         })
+    }
+
+    /// Another keyspace of the same members, in a command about all keyspaces.
+    pub(super) fn of_keyspace(&self, name: &str) -> Reach {
+        Reach {
+            as_admin: true,
+            keyspace: name.to_owned(),
+            host: (name != DEFAULT_KEYSPACE).then(|| name.to_owned()),
+            ..self.clone()
+        }
     }
 
     /// Whether its keys can be read too, or only loaded.
@@ -145,6 +160,9 @@ impl Reach {
                         Some(keyspace) => source.of_keyspace(keyspace)?,
                         None => source,
                     };
+                    if self.as_admin && self.user.is_none() {
+                        return Ok(source.with_admin(self.target()?.members, self.keyspace.clone()).await?);
+                    }
                     let Some(user) = &self.user else { return Ok(source) };
                     let Some((name, password)) = user.split_once(':') else {
                         return Err(Error::Data("a user is written NAME:PASSWORD".to_owned()));

@@ -12,17 +12,18 @@ use althing_backup::manifest::{Content, Manifest};
 use althing_backup::source::snapshot::Snapshot;
 use althing_backup::storage::Storage;
 use althing_backup::target::Nowhere;
-use althing_backup::work::Clients;
 use althing_backup::work::backup::{Backups, Rhythm};
 use althing_backup::work::restore::Restore;
+use althing_backup::work::{Clients, Report};
 use indicatif::{HumanBytes, HumanCount};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::args::{Backup, Export};
+use super::follower_status::FollowerStatus;
 use super::meter::Meter;
 use super::reach::{Here, Purpose, Reach};
-use super::{key, tell};
+use super::{key, load_all, save_all, sum, tell};
 use crate::args::Output;
 use crate::error::Error;
 use crate::local::files::private_file;
@@ -40,7 +41,7 @@ const WITHOUT_USERS: &str =
     "its users are not saved: that takes a user with the role root (--user), and a cluster of Althing";
 
 /// Seconds since 1970.
-fn now() -> u64 {
+pub(super) fn now() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map_or(0, |now| now.as_secs())
 }
@@ -69,71 +70,135 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
     if args.check {
         return check(&args, &name, &storage, key.as_ref()).await;
     }
-    let reach = Reach::of(&args.members, here, Purpose::Read).await?;
-    let source = reach.source().await?;
-    let meter = Meter::new("backing up");
-    let backups = Backups {
-        source: &source,
-        storage: &storage,
-        keyspace: &name,
-        key: key.as_ref(),
-        now: &now,
-        report: &|progress| meter.show(progress),
-    };
-    let retention = args.keep.map(|fulls| Retention {
-        fulls,
-        seconds: args.keep_days.map(|days| days.saturating_mul(DAY_SECONDS)),
-    });
-    let url = &args.place.url;
-    let lacks_users = source.users().await?.is_none();
-    if lacks_users {
-        meter.say(WITHOUT_USERS);
+    if args.all_keyspaces && args.members.endpoint.is_empty() != args.members.admin.is_empty() {
+        return Err(Error::Data("--all-keyspaces lists them at the admin ports, and reads them at the client ports\n  name both: --admin and --endpoint".to_owned()));
     }
-    let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
+    let reach = Reach::of(&args.members, here, Purpose::Read).await?;
+    let run = BackupRun {
+        args: &args,
+        storage: &storage,
+        key: key.as_ref(),
+    };
     if args.follow {
-        meter.say(&format!(
-            "writes what changes in {} to {url}, until Ctrl-C",
-            reach.keyspace
-        ));
-        let rhythm = Rhythm {
-            segment: Duration::from_secs(args.every),
-            full_seconds: args.full_every.saturating_mul(HOUR_SECONDS),
-            retention,
-        };
+        let status = FollowerStatus::start(args.status_port, args.all_keyspaces).await?;
         return tokio::select! {
-            ended = backups.follow_with_warnings(rhythm, &warn) => Ok(ended?),
+            ended = save_all::follow(&run, &reach, &status), if args.all_keyspaces => ended,
+            ended = run.follow(&reach, &name, &status), if !args.all_keyspaces => ended,
             // What was not written yet is read again by the next run.
             changed = key_change(args.place.key_file.as_deref(), key.as_ref(), KEY_POLL) => Err(changed),
             _ = tokio::signal::ctrl_c() => Ok(()),
         };
     }
-    let mut stored = backups.stored().await?;
-    stored.unreadable().iter().for_each(|backup| warn(&backup.to_string()));
-    let mut fields = if args.changes {
-        json!({"revision": backups.changes(&mut stored).await?.0})
-    } else {
-        let written = backups.full(&mut stored).await?;
-        let (changes, bytes) = size(&written);
-        json!({"revision": written.content.through().0, "changes": changes, "bytes": bytes})
-    };
-    let deleted = match retention {
-        Some(retention) => backups.expire(stored, retention).await.unwrap_or_else(|error| {
-            warn(&format!("the backup is saved, but older ones are not deleted: {error}"));
-            fields["deleteFailed"] = true.into();
-            Vec::new()
-        }),
-        None => Vec::new(),
-    };
-    drop(meter);
-    let mut sentence = format!("{name} is backed up to {url} at revision {}", fields["revision"]);
-    if !deleted.is_empty() {
-        sentence += &format!("; deleted {} older backups", deleted.len());
+    if args.all_keyspaces {
+        return save_all::save(&run, &reach).await;
     }
-    fields["name"] = name.into();
-    fields["place"] = url.as_str().into();
-    fields["deleted"] = deleted.into();
-    fields["usersMissing"] = lacks_users.into();
+    let (sentence, fields) = run.save(&reach, &name).await?;
     tell(args.output, &sentence, &fields)
+}
+
+/// What the keyspaces of one command have in common.
+pub(super) struct BackupRun<'a> {
+    pub(super) args: &'a Backup,
+    pub(super) storage: &'a Storage,
+    key: Option<&'a Key>,
+}
+
+/// Whether the backup will lack the users, which it says.
+async fn lacks_users(source: &dyn Source, meter: &Meter) -> Result<bool, Error> {
+    let lacks = source.users().await?.is_none();
+    if lacks {
+        meter.say(WITHOUT_USERS);
+    }
+    Ok(lacks)
+}
+
+impl BackupRun<'_> {
+    fn retention(&self) -> Option<Retention> {
+        self.args.keep.map(|fulls| Retention {
+            fulls,
+            seconds: self.args.keep_days.map(|days| days.saturating_mul(DAY_SECONDS)),
+        })
+    }
+
+    fn backups<'a>(&'a self, source: &'a dyn Source, keyspace: &'a str, report: Report<'a>) -> Backups<'a> {
+        Backups {
+            source,
+            storage: self.storage,
+            keyspace,
+            key: self.key,
+            now: &now,
+            report,
+        }
+    }
+
+    /// Saves the changes of one keyspace until that fails.
+    pub(super) async fn follow(&self, reach: &Reach, name: &str, status: &FollowerStatus) -> Result<(), Error> {
+        let args = self.args;
+        let source = reach.source().await?;
+        let meter = Meter::new("backing up");
+        lacks_users(&source, &meter).await?;
+        meter.say(&format!(
+            "writes what changes in {} to {}, until Ctrl-C",
+            reach.keyspace, args.place.url
+        ));
+        let rhythm = Rhythm {
+            segment: Duration::from_secs(args.every),
+            full_seconds: args.full_every.saturating_mul(HOUR_SECONDS),
+            retention: self.retention(),
+        };
+        let id = source.head().await?.keyspace_id.unwrap_or_default();
+        let report = |progress| meter.show(progress);
+        let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
+        let saved = |mark| {
+            status.state().saved.insert(id, mark);
+        };
+        Ok(self
+            .backups(&source, name, &report)
+            .follow_with(rhythm, &warn, &saved)
+            .await?)
+    }
+
+    /// Saves one keyspace once. Returns the result for a person and for a program.
+    pub(super) async fn save(&self, reach: &Reach, name: &str) -> Result<(String, Value), Error> {
+        let (args, url, retention) = (self.args, &self.args.place.url, self.retention());
+        let source = reach.source().await?;
+        let meter = Meter::new("backing up");
+        let lacks_users = lacks_users(&source, &meter).await?;
+        let report = |progress| meter.show(progress);
+        let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
+        let backups = self.backups(&source, name, &report);
+        let mut stored = backups.stored().await?;
+        stored.unreadable().iter().for_each(|backup| warn(&backup.to_string()));
+        let mut fields = if args.changes {
+            json!({"revision": backups.changes(&mut stored).await?.0})
+        } else {
+            let written = backups.full(&mut stored).await?;
+            let (changes, bytes) = size(&written);
+            json!({"revision": written.content.through().0, "changes": changes, "bytes": bytes, "keyspaceIds": written.keyspace_id.as_slice()})
+        };
+        if let Some([oldest, newest]) = stored.window(retention, now()) {
+            fields["from"] = oldest.time.into();
+            fields["until"] = newest.time.into();
+        }
+        let deleted = match retention {
+            Some(retention) => backups.expire(stored, retention).await.unwrap_or_else(|error| {
+                warn(&format!("the backup is saved, but older ones are not deleted: {error}"));
+                fields["deleteFailed"] = true.into();
+                Vec::new()
+            }),
+            None => Vec::new(),
+        };
+        drop(meter);
+        let mut sentence = format!("{name} is backed up to {url} at revision {}", fields["revision"]);
+        if !deleted.is_empty() {
+            sentence += &format!("; deleted {} older backups", deleted.len());
+        }
+        fields["name"] = name.into();
+        fields["place"] = url.as_str().into();
+        fields["deleted"] = deleted.into();
+        fields["usersMissing"] = lacks_users.into();
+        Ok((sentence, fields))
+    }
 }
 
 /// Ends when the file has another key than the one in use. Other programs write full backups with the new key then, and
@@ -165,6 +230,20 @@ fn size(manifest: &Manifest) -> (u64, u64) {
 }
 
 async fn check(args: &Backup, name: &str, storage: &Storage, key: Option<&Key>) -> Result<(), Error> {
+    if !args.all_keyspaces {
+        let (sentence, fields) = check_keyspace(name, storage, key).await?;
+        return tell(args.output, &sentence, &fields);
+    }
+    let (mut sentences, mut reports) = (Vec::new(), Vec::new());
+    for name in load_all::index(storage, &args.place.url, None).await?.keyspaces.keys() {
+        let (sentence, fields) = check_keyspace(name, storage, key).await?;
+        sentences.push(sentence);
+        reports.push(fields);
+    }
+    tell(args.output, &sentences.join("\n"), &sum(reports.iter()))
+}
+
+async fn check_keyspace(name: &str, storage: &Storage, key: Option<&Key>) -> Result<(String, Value), Error> {
     let meter = Meter::new("reading");
     let restore = Restore {
         storage,
@@ -188,7 +267,7 @@ async fn check(args: &Backup, name: &str, storage: &Storage, key: Option<&Key>) 
     let fields = json!({
         "name": name, "revision": found.through.0, "changes": changes, "bytes": bytes, "usersMissing": lacks_users,
     });
-    tell(args.output, &sentence, &fields)
+    Ok((sentence, fields))
 }
 
 fn list(args: &Backup, name: &str, manifests: &[Manifest]) -> Result<(), Error> {

@@ -44,7 +44,7 @@ fn standing(recovery: &RaftRecovery) -> Standing {
     let status = recovery.status.clone().unwrap_or_default();
     match status.phase {
         RecoveryPhase::Refused if status.message.is_empty() => Standing::Unseen,
-        RecoveryPhase::Refused => Standing::Refused(status.message),
+        RecoveryPhase::Refused | RecoveryPhase::Failed => Standing::Refused(status.message),
         RecoveryPhase::AwaitsConsent => match status.consent {
             Some(consent) if recovery.spec.consent.as_ref() != Some(&consent) => Standing::Asks {
                 may_be_lost: status.may_be_lost,
@@ -60,8 +60,8 @@ fn standing(recovery: &RaftRecovery) -> Standing {
 /// Whether a recovery is about the same loss, and goes on.
 fn is_same(recovery: &RaftRecovery, cluster: &str, lost: &[String]) -> bool {
     let names = |list: &[String]| list.iter().cloned().collect::<BTreeSet<String>>();
-    let is_over = matches!(standing(recovery), Standing::Done(_));
-    !is_over && recovery.spec.cluster == cluster && names(&recovery.spec.lost) == names(lost)
+    let is_over = recovery.status.as_ref().is_some_and(|status| status.phase.is_final());
+    !is_over && recovery.spec.cluster_name() == cluster && names(&recovery.spec.lost) == names(lost)
 }
 
 /// What to write if no lost member is named. Members that are only down must not be declared lost.
@@ -162,6 +162,7 @@ async fn find_or_make(args: &Recover, kubernetes: &Kubernetes, cluster: &str) ->
     let name = object_name(cluster);
     let spec = RaftRecoverySpec {
         cluster: cluster.to_owned(),
+        cluster_ref: None,
         lost: args.lost.clone(),
         consent: None,
     };
@@ -219,6 +220,7 @@ mod tests {
         let lost = vec!["orders-1".to_owned(), "orders-2".to_owned()];
         let spec = RaftRecoverySpec {
             cluster: "orders".to_owned(),
+            cluster_ref: None,
             lost,
             consent: consent.map(str::to_owned),
         };

@@ -64,7 +64,14 @@ pub(crate) fn apply(mut all: All, objects: Vec<Object>, now: &Time) -> Result<(A
     }
 }
 
+/// Ignoring the field would serve an empty keyspace.
+fn refuse_restore(source: Option<&althing_crds::RestoreSource>) -> Result<(), Vec<String>> {
+    let refusal = "spec.restoreFrom needs Kubernetes; leave it out, and run `althing restore`";
+    source.map_or(Ok(()), |_| Err(vec![refusal.to_owned()]))
+}
+
 fn apply_cluster(all: &mut All, new: RaftCluster, now: &Time) -> Result<(ClusterKey, String), Vec<String>> {
+    refuse_restore(new.spec.restore_from.as_ref())?;
     let key = key_of(&new);
     let Some(declared) = all.get_mut(&key) else {
         let mut cluster = new;
@@ -101,6 +108,7 @@ fn apply_cluster(all: &mut All, new: RaftCluster, now: &Time) -> Result<(Cluster
 }
 
 fn apply_layout(all: &mut All, new: ShardLayout, now: &Time) -> Result<(ClusterKey, String), Vec<String>> {
+    refuse_restore(new.spec.restore_from.as_ref())?;
     let name = new.name_any();
     let namespace = new.namespace().unwrap_or_default();
     let key = ClusterKey::new(namespace.clone(), new.spec.cluster_ref.name.clone());

@@ -10,7 +10,7 @@ use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 
 use super::conditions;
 use crate::layout::{ClusterSeen, Seen};
-use crate::{ConditionState, ConditionStatus};
+use crate::{ConditionState, ConditionStatus, Reason};
 
 /// How many times the size of the saved keyspace each member must have free for a test. The keys pass through the log
 /// too, and clients go on to write.
@@ -277,16 +277,16 @@ impl RunState {
     }
 }
 
-const WAITING: &str = "Waiting";
-const RUNNING: &str = "Running";
+const WAITING: &str = Reason::Waiting.word();
+const RUNNING: &str = Reason::Running.word();
 /// The reason of conditions while changes are saved as they happen.
-const FOLLOWING: &str = "Following";
+const FOLLOWING: &str = Reason::Following.word();
 /// The reason of conditions while a Job cannot work.
-const TROUBLED: &str = "JobFailing";
+const TROUBLED: &str = Reason::JobFailing.word();
 /// The phase of a backup or restore that is done.
-pub const COMPLETE: &str = "Complete";
+pub const COMPLETE: &str = Reason::Complete.word();
 /// The phase of one that has failed.
-pub const FAILED: &str = "Failed";
+pub const FAILED: &str = Reason::Failed.word();
 
 /// What to do now, and how far it is.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -309,17 +309,17 @@ impl RunPlan {
         Self { step: None, state }
     }
 
-    fn wait(reason: &'static str, message: String) -> Self {
+    fn wait(reason: Reason, message: String) -> Self {
         Self::state(RunState::Waiting {
-            reason,
+            reason: reason.word(),
             message,
             stuck: false,
         })
     }
 
-    fn stuck(reason: &'static str, message: String) -> Self {
+    fn stuck(reason: Reason, message: String) -> Self {
         Self::state(RunState::Waiting {
-            reason,
+            reason: reason.word(),
             message,
             stuck: true,
         })
@@ -329,6 +329,11 @@ impl RunPlan {
 /// Decides what to do now.
 #[must_use]
 pub fn plan(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
+    plan_for(wanted, observed, &format!("keyspace {}", wanted.keyspace))
+}
+
+/// `subject` is what the Job works on, for messages.
+fn plan_for(wanted: &Wanted, observed: &RunObserved, subject: &str) -> RunPlan {
     if observed.finalizer == Finalizer::Awaited {
         return abandon(wanted, observed);
     }
@@ -339,13 +344,12 @@ pub fn plan(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
             return RunPlan::state(RunState::Running { message });
         }
         JobSeen::Running { trouble: None } => {
-            let keyspace = &wanted.keyspace;
             return RunPlan::state(match wanted.work {
                 Work::Follow => RunState::Following {
-                    message: format!("changes of keyspace {keyspace} are saved as they happen"),
+                    message: format!("changes of {subject} are saved as they happen"),
                 },
                 Work::Backup | Work::Restore | Work::RestoreTest => RunState::Running {
-                    message: format!("the Job works on keyspace {keyspace}"),
+                    message: format!("the Job works on {subject}"),
                 },
             });
         }
@@ -366,6 +370,36 @@ pub fn plan(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     }
 }
 
+/// As [`plan`], for all keyspaces of the cluster. `wanted` names `default`, which a restore closes first and opens last.
+#[must_use]
+pub fn plan_all(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
+    let planned = plan_for(wanted, observed, "all keyspaces");
+    if let (Some(RunStep::Close(_)), Seen::Layout(map)) = (&planned.step, &observed.layout)
+        && let Some(message) = cluster_in_use(&map.keyspaces)
+    {
+        return RunPlan::state(RunState::Failed { message });
+    }
+    planned
+}
+
+/// Whether a keyspace refuses clients until it is loaded.
+#[must_use]
+pub fn is_loading(keyspaces: &[KeyspaceStatus], name: &str) -> bool {
+    keyspaces
+        .iter()
+        .any(|keyspace| keyspace.name == name && keyspace.loading)
+}
+
+/// Why a restore of all keyspaces may not begin. It would close `default` of a cluster that serves tenants.
+#[must_use]
+pub fn cluster_in_use(keyspaces: &[KeyspaceStatus]) -> Option<String> {
+    let has_keys = |keyspace: &&KeyspaceStatus| keyspace.shards.iter().any(|shard| shard.keys > 0);
+    let name = &keyspaces.iter().find(has_keys)?.name;
+    (!is_loading(keyspaces, DEFAULT_KEYSPACE)).then(|| {
+        format!("keyspace {name} has keys; restore all keyspaces into a new cluster, or one into a new keyspace")
+    })
+}
+
 /// A test is being deleted. Its Job stops first: the program would make a dropped keyspace again.
 fn abandon(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     let works = matches!(observed.job, JobSeen::Starting | JobSeen::Running { .. });
@@ -373,7 +407,7 @@ fn abandon(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
         let message = format!("keyspace {} is deleted when the Job's pod has ended", wanted.keyspace);
         return RunPlan {
             step: Some(RunStep::Stop),
-            ..RunPlan::wait("Stopping", message)
+            ..RunPlan::wait(Reason::Stopping, message)
         };
     }
     clean(wanted, observed, released())
@@ -388,17 +422,20 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     let name = &wanted.cluster;
     let Some(cluster) = observed.cluster else {
         let message = format!("there is no RaftCluster {name} in this namespace; declare it");
-        return RunPlan::stuck("ClusterNotFound", message);
+        return RunPlan::stuck(Reason::ClusterNotFound, message);
     };
     if cluster.deleting {
-        return RunPlan::stuck("ClusterDeleting", format!("RaftCluster {name} is being deleted"));
+        return RunPlan::stuck(Reason::ClusterDeleting, format!("RaftCluster {name} is being deleted"));
     }
     if !cluster.bootstrapped {
-        return RunPlan::wait("NotBootstrapped", format!("RaftCluster {name} does not exist yet"));
+        return RunPlan::wait(
+            Reason::NotBootstrapped,
+            format!("RaftCluster {name} does not exist yet"),
+        );
     }
     if cluster.stopped {
         let message = format!("spec.members of RaftCluster {name} is 0: no member runs");
-        return RunPlan::wait("Hibernating", message);
+        return RunPlan::wait(Reason::Hibernating, message);
     }
     if !wanted.work.loads() {
         return RunPlan::step(RunStep::Start, "the backup begins");
@@ -412,19 +449,19 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
         let message = format!(
             "RaftRestore {first} restores keyspace {keyspace} first; delete the RaftRestore that is not wanted"
         );
-        return RunPlan::wait("AnotherRestore", message);
+        return RunPlan::wait(Reason::AnotherRestore, message);
     }
     let map = match &observed.layout {
         Seen::Layout(map) => map,
         Seen::NoLeader => return no_leader(wanted),
         Seen::NotServed => {
             let message = format!("the members of RaftCluster {name} cannot be restored; raise its spec.version");
-            return RunPlan::stuck("NotSupported", message);
+            return RunPlan::state(RunState::Failed { message });
         }
     };
     // The meta group writes its first map a moment after the bootstrap.
     if !map.keyspaces.iter().any(|keyspace| keyspace.name == DEFAULT_KEYSPACE) {
-        return RunPlan::wait("NotBootstrapped", format!("RaftCluster {name} is being born"));
+        return RunPlan::wait(Reason::NotBootstrapped, format!("RaftCluster {name} is being born"));
     }
     let keyspace = &wanted.keyspace;
     let Some(present) = map.keyspaces.iter().find(|present| present.name == *keyspace) else {
@@ -432,10 +469,12 @@ fn begin(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
     };
     match (present.state, wanted.work) {
         (KeyspaceState::Creating, _) => RunPlan::wait(
-            "Creating",
+            Reason::Creating,
             format!("the first shard of keyspace {keyspace} is being made"),
         ),
-        (KeyspaceState::Dropping, _) => RunPlan::wait("Dropping", format!("keyspace {keyspace} is being dropped")),
+        (KeyspaceState::Dropping, _) => {
+            RunPlan::wait(Reason::Dropping, format!("keyspace {keyspace} is being dropped"))
+        }
         (KeyspaceState::Active, Work::RestoreTest) => drop_test(wanted, "it is left from a test that was cut short"),
         (KeyspaceState::Active, Work::Backup | Work::Follow | Work::Restore) if present.loading => {
             RunPlan::step(RunStep::Start, format!("keyspace {keyspace} waits for its keys"))
@@ -452,7 +491,7 @@ fn make(wanted: &Wanted, observed: &RunObserved, map: &LayoutStatus) -> RunPlan 
     let keyspace = &wanted.keyspace;
     if wanted.work == Work::RestoreTest {
         if let Some(message) = no_room(wanted, observed, map) {
-            return RunPlan::stuck("NoRoom", message);
+            return RunPlan::stuck(Reason::NoRoom, message);
         }
         if observed.finalizer == Finalizer::Absent {
             return RunPlan::step(
@@ -490,7 +529,7 @@ fn paused(wanted: &Wanted) -> RunPlan {
         "spec.paused of RaftCluster {} is true: nothing is changed until it is false",
         wanted.cluster
     );
-    RunPlan::wait("Paused", message)
+    RunPlan::wait(Reason::Paused, message)
 }
 
 fn no_leader(wanted: &Wanted) -> RunPlan {
@@ -498,7 +537,7 @@ fn no_leader(wanted: &Wanted) -> RunPlan {
         "no member of RaftCluster {} leads its meta group: see its conditions",
         wanted.cluster
     );
-    RunPlan::wait("NoLeader", message)
+    RunPlan::wait(Reason::NoLeader, message)
 }
 
 /// Deletes the keyspace of a test. The name is checked here too, because the deletion cannot be undone.
@@ -507,7 +546,7 @@ fn drop_test(wanted: &Wanted, why: &str) -> RunPlan {
         RunPlan::step(RunStep::Drop, why)
     } else {
         let message = format!("spec.keyspace of a test must begin with {TEST_KEYSPACE}");
-        RunPlan::stuck("Invalid", message)
+        RunPlan::stuck(Reason::Invalid, message)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::conditions;
 use super::run::Work;
 use crate::layout::ClusterSeen;
-use crate::{ConditionState, ConditionStatus};
+use crate::{ConditionState, ConditionStatus, Reason};
 
 /// How long one run follows the keyspace. The next one has the program of the operator's own release, and goes on where the
 /// last one stopped.
@@ -114,29 +114,40 @@ impl SchedulePlan {
     /// The same plan after the API server has refused a step. What is due does not begin until a person changes something.
     #[must_use]
     pub fn refused(self, message: &str) -> Self {
+        self.degraded(Reason::StepRefused, message)
+    }
+
+    /// The same plan, with conditions that ask for a person.
+    #[must_use]
+    pub fn degraded(self, reason: Reason, message: &str) -> Self {
         use ConditionStatus::{False, True};
-        let conditions = conditions([
-            (False, REFUSED, message),
-            (False, REFUSED, message),
-            (True, REFUSED, message),
-        ]);
+        let conditions = conditions([False, False, True].map(|status| (status, reason.word(), message)));
         Self { conditions, ..self }
     }
 }
 
-/// The reason of conditions after a refusal.
-const REFUSED: &str = "StepRefused";
-
 /// Decides what to do now. `cluster` is `None` if there is no such RaftCluster.
 #[must_use]
 pub fn plan(schedule: &Schedule, cluster: Option<ClusterSeen>, runs: &[RunSeen], now: Duration) -> SchedulePlan {
+    plan_by(schedule, &|began| began + schedule.every, cluster, runs, now)
+}
+
+/// As [`plan`]. `next_full` says when a full backup is due after one that began at a time.
+#[must_use]
+pub fn plan_by(
+    schedule: &Schedule,
+    next_full: &dyn Fn(Duration) -> Duration,
+    cluster: Option<ClusterSeen>,
+    runs: &[RunSeen],
+    now: Duration,
+) -> SchedulePlan {
     let mut steps = forgotten(runs);
     let mut next = None;
     let hindrance = hindrance(schedule, cluster);
     let follows = schedule.continuous && hindrance.is_none();
     steps.extend(replaced(follows, runs, now));
     if hindrance.is_none() {
-        for (work, due) in due(schedule, runs) {
+        for (work, due) in due(schedule, next_full, runs) {
             if due <= now {
                 steps.push(ScheduleStep::Begin(work));
             } else {
@@ -154,13 +165,15 @@ pub fn plan(schedule: &Schedule, cluster: Option<ClusterSeen>, runs: &[RunSeen],
 }
 
 /// What begins next, and when. Nothing is due while the same work is under way.
-fn due(schedule: &Schedule, runs: &[RunSeen]) -> Vec<(Work, Duration)> {
+#[must_use]
+pub fn due(schedule: &Schedule, next_full: &dyn Fn(Duration) -> Duration, runs: &[RunSeen]) -> Vec<(Work, Duration)> {
     let is_saved = complete(runs, Work::Backup).is_some();
     let again = |work: Work, every: Duration| match newest(runs, work) {
         None => Some(Duration::ZERO),
         Some(run) => match run.phase {
             RunPhase::Open { .. } => None,
             RunPhase::Complete if run.is_elsewhere => Some(Duration::ZERO),
+            RunPhase::Complete if work == Work::Backup => Some(next_full(run.began)),
             RunPhase::Complete => Some(run.began + every),
             // The edit may be the cure.
             RunPhase::Failed { .. } if run.is_outdated => Some(Duration::ZERO),
@@ -242,19 +255,23 @@ fn hindrance(schedule: &Schedule, cluster: Option<ClusterSeen>) -> Option<Hindra
     let is = |reason, message, stuck| Some(Hindrance { reason, message, stuck });
     match cluster {
         None => is(
-            "ClusterNotFound",
+            Reason::ClusterNotFound.word(),
             "there is no such RaftCluster in this namespace; declare it, or change spec.clusterRef",
             true,
         ),
         Some(_) if schedule.paused => is(
-            "Paused",
+            Reason::Paused.word(),
             "spec.paused is true: no backup begins until it is false",
             false,
         ),
-        Some(cluster) if cluster.deleting => is("ClusterDeleting", "the cluster is being deleted", false),
-        Some(cluster) if !cluster.bootstrapped => is("NotBootstrapped", "the cluster does not exist yet", false),
+        Some(cluster) if cluster.deleting => is(Reason::ClusterDeleting.word(), "the cluster is being deleted", false),
+        Some(cluster) if !cluster.bootstrapped => is(
+            Reason::NotBootstrapped.word(),
+            "the cluster does not exist yet, or is being restored",
+            false,
+        ),
         Some(cluster) if cluster.stopped => is(
-            "Hibernating",
+            Reason::Hibernating.word(),
             "spec.members of the cluster is 0: nothing changes that could be saved",
             false,
         ),
@@ -269,18 +286,28 @@ fn assess(schedule: &Schedule, runs: &[RunSeen], hindrance: Option<Hindrance>) -
         Some(run) => (True, format!("{} is under way", run.name)),
         None => (False, "nothing is under way but what is always".to_owned()),
     };
-    let progress = if under_way.is_some() { "Running" } else { "Idle" };
+    let progress = if under_way.is_some() {
+        Reason::Running.word()
+    } else {
+        Reason::Idle.word()
+    };
     let failed = failure(schedule, runs);
     let (reason, message) = match (&failed, &hindrance, complete(runs, Work::Backup)) {
         (_, Some(hindrance), _) if hindrance.stuck => (hindrance.reason, hindrance.message.to_owned()),
         (Some((reason, message)), _, _) => (*reason, message.clone()),
         (None, Some(hindrance), _) => (hindrance.reason, hindrance.message.to_owned()),
-        (None, None, None) => ("NoBackup", "the first backup is not complete yet".to_owned()),
-        (None, None, Some(saved)) => ("BackedUp", format!("{} is the newest full backup", saved.name)),
+        (None, None, None) => (
+            Reason::NoBackup.word(),
+            "the first backup is not complete yet".to_owned(),
+        ),
+        (None, None, Some(saved)) => (
+            Reason::BackedUp.word(),
+            format!("{} is the newest full backup", saved.name),
+        ),
     };
     let is_stuck = failed.is_some() || hindrance.as_ref().is_some_and(|hindrance| hindrance.stuck);
     // A schedule that is paused, or whose cluster is stopped, is as declared.
-    let ready = if is_stuck || reason == "NoBackup" || reason == "NotBootstrapped" {
+    let ready = if is_stuck || reason == Reason::NoBackup || reason == Reason::NotBootstrapped {
         False
     } else {
         True
@@ -312,9 +339,9 @@ fn is_used(schedule: &Schedule, work: Work) -> bool {
 /// The same for one kind of work. A new try does not end a failure before it has succeeded.
 fn failing(runs: &[RunSeen], work: Work) -> Option<(&'static str, String)> {
     let reason = match work {
-        Work::Backup => "BackupFailed",
-        Work::Follow => "FollowFailed",
-        Work::Restore | Work::RestoreTest => "TestFailed",
+        Work::Backup => Reason::BackupFailed.word(),
+        Work::Follow => Reason::FollowFailed.word(),
+        Work::Restore | Work::RestoreTest => Reason::TestFailed.word(),
     };
     let last = sorted(runs, work).into_iter().find_map(|run| match &run.phase {
         RunPhase::Open { trouble: None } => None,

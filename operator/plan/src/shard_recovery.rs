@@ -1,0 +1,233 @@
+//! Recovery of shards that have lost their majority while the meta group has a leader. Each goes on from its newest replica,
+//! and all other shards lose nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use althing_admin::{LayoutStatus, NodeStatus};
+
+use crate::guard::quorum;
+use crate::recovery::end;
+use crate::view::{META, leader, shard};
+
+/// Shards that an offer names one by one.
+const SHARDS_NAMED: usize = 20;
+
+/// What a person has to agree to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShardOffer {
+    /// Id of the cluster.
+    pub cluster_id: String,
+    /// Ids of the members that are gone.
+    pub lost: Vec<String>,
+    /// The id of the member that each shard goes on from.
+    pub survivors: BTreeMap<u64, String>,
+    /// What may be lost, one sentence each.
+    pub may_be_lost: Vec<String>,
+    /// The words of the consent. They have the ids of the lost members, which never return after a recovery.
+    pub consent: String,
+}
+
+/// The next thing to do after consent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ShardStep {
+    /// Have the leader, of this id, remove the lost members.
+    Fence(String),
+    /// Have the member of this id restart as the only voter of these shards.
+    Force(String, Vec<u64>),
+    /// A survivor restarts, or a leader is being elected.
+    Wait,
+    /// A lost member answers before it was removed.
+    NotNeeded,
+    /// All shards have leaders.
+    Done,
+}
+
+fn lacks_majority(voters: &[String], lost: &[String]) -> bool {
+    !voters.is_empty() && voters.iter().filter(|voter| !lost.contains(voter)).count() < quorum(voters.len())
+}
+
+fn is_led(statuses: &[NodeStatus], group: u64) -> bool {
+    let mut replicas = statuses.iter().filter_map(|status| shard(status, group));
+    replicas.any(|replica| replica.role == "Leader")
+}
+
+/// Judges a recovery. `statuses` are those of all members that answer, `layout` is the leader's, and `lost_names` are the
+/// members that a person has declared to be gone.
+///
+/// # Errors
+/// Says why nothing may be done now.
+pub fn judge(statuses: &[NodeStatus], layout: &LayoutStatus, lost_names: &[String]) -> Result<ShardOffer, String> {
+    let cluster_id = leader(statuses).and_then(|leader| leader.cluster_id.clone());
+    let cluster_id = cluster_id.ok_or("the meta group has no leader")?;
+    let is_member = |name: &&String| layout.members.iter().any(|member| member.name == **name);
+    if let Some(unknown) = lost_names.iter().find(|name| !is_member(name)) {
+        return Err(format!("spec.lost: {unknown} is no member of this cluster"));
+    }
+    let (mut lost, mut left) = (Vec::new(), Vec::new());
+    for member in &layout.members {
+        let name = &member.name;
+        match (
+            lost_names.contains(name),
+            statuses.iter().find(|status| status.member_id == member.id),
+        ) {
+            (true, None) => lost.push(member.id.clone()),
+            (false, Some(status)) => left.push(status),
+            (true, Some(_)) => return Err(format!("the cluster has its quorum, and {name} of spec.lost answers")),
+            (false, None) => {
+                return Err(format!(
+                    "{name} does not answer, and may have more than the others: bring it back, or name it in spec.lost of \
+                     another RaftRecovery"
+                ));
+            }
+        }
+    }
+    let names = lost_names.join(" and ");
+    let mapped = layout.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
+    // The layout does not list sequencers.
+    let reported = left
+        .iter()
+        .flat_map(|status| &status.shards)
+        .filter(|replica| replica.keyspace.is_some());
+    let groups: BTreeSet<u64> = mapped.map(|one| one.id).chain(reported.map(|one| one.id)).collect();
+    let (mut survivors, mut may_be_lost) = (BTreeMap::new(), Vec::new());
+    for group in groups.into_iter().filter(|group| !is_led(statuses, *group)) {
+        let replicas = left.iter().filter_map(|status| Some((status, shard(status, group)?)));
+        let replicas = replicas.filter(|(status, replica)| {
+            replica.voters.contains(&status.member_id) || replica.learners.contains(&status.member_id)
+        });
+        let Some((best, replica)) = replicas.max_by_key(|(_, replica)| end(replica)) else {
+            return Err(format!(
+                "no replica of shard {group} is left: restore a backup into a new cluster"
+            ));
+        };
+        if lacks_majority(&replica.voters, &lost) {
+            survivors.insert(group, best.member_id.clone());
+            may_be_lost.push(format!(
+                "the newest writes of shard {group} of keyspace {}, also acknowledged ones, unless {} has them",
+                replica.keyspace.as_deref().unwrap_or_default(),
+                best.name
+            ));
+        }
+    }
+    if survivors.is_empty() {
+        return Err(format!(
+            "every shard has a quorum without {names}, and the cluster replaces lost members by itself"
+        ));
+    }
+    if survivors.len() > SHARDS_NAMED {
+        may_be_lost.truncate(SHARDS_NAMED);
+        may_be_lost.push(format!("the same of {} more shards", survivors.len() - SHARDS_NAMED));
+    }
+    may_be_lost.push(
+        "parts of transactions over several shards, while caches may keep lost writes; \
+         docs/operate/disaster-recovery.md says what to do"
+            .to_owned(),
+    );
+    Ok(ShardOffer {
+        consent: format!("shards go on without {names} ({})", lost.join(", ")),
+        cluster_id,
+        lost,
+        survivors,
+        may_be_lost,
+    })
+}
+
+/// Says what is next after consent. One survivor restarts at a time, so that the meta group keeps its quorum.
+#[must_use]
+pub fn next(statuses: &[NodeStatus], lost: &[String], survivors: &BTreeMap<u64, String>) -> ShardStep {
+    let find = |id: &String| statuses.iter().find(|status| status.member_id == *id);
+    let Some((leader, meta)) = leader(statuses).and_then(|leader| Some((leader, shard(leader, META)?))) else {
+        return ShardStep::Wait;
+    };
+    let is_member = |id: &String| meta.voters.contains(id) || meta.learners.contains(id);
+    if lost.iter().any(|id| is_member(id) && find(id).is_some()) {
+        return ShardStep::NotNeeded;
+    }
+    if lost.iter().any(is_member) {
+        return ShardStep::Fence(leader.member_id.clone());
+    }
+    let mut pending: BTreeMap<&String, Vec<u64>> = BTreeMap::new();
+    for (group, id) in survivors.iter().filter(|(group, _)| !is_led(statuses, **group)) {
+        match find(id).map(|status| (status.ready, shard(status, *group))) {
+            Some((_, Some(replica))) if lacks_majority(&replica.voters, lost) => {
+                pending.entry(id).or_default().push(*group)
+            }
+            // It was merged or dropped since.
+            Some((true, None)) => {}
+            Some(_) | None => return ShardStep::Wait,
+        }
+    }
+    pending
+        .pop_first()
+        .map_or(ShardStep::Done, |(id, shards)| ShardStep::Force(id.clone(), shards))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn texts(words: &str) -> Vec<String> {
+        words.split(' ').map(str::to_owned).collect()
+    }
+
+    /// Four of seven members. Shard 1 had five replicas, of which those on 0 and 1 are left; 1 has the newer term.
+    fn left() -> Vec<NodeStatus> {
+        let member = |id: u64| {
+            let replica = |group: u64, role: &str, voters: &str| {
+                json!({
+                    "id": group, "role": role, "term": 9, "commitIndex": 1, "appliedIndex": 1, "lastIndex": 90 - id,
+                    "lastTerm": 3 + id, "revision": 1, "configIndex": 1, "voters": texts(voters), "learners": [], "progress": [],
+                    "hibernating": true, "keyspace": (group > 0).then_some("blue")
+                })
+            };
+            let mut shards = vec![replica(0, if id == 3 { "Leader" } else { "Follower" }, "0 1 2 3 4 5 6")];
+            shards.extend((id < 2).then(|| replica(1, "PreCandidate", "0 1 4 5 6")));
+            shards.extend((id < 2).then(|| replica(2, "PreCandidate", "0 1 4")));
+            serde_json::from_value(json!({
+                "name": format!("m{id}"), "memberId": id.to_string(), "clusterId": "c1", "version": "0.1.0", "peerAddress": "",
+                "clientUrls": [], "adminUrl": "", "ready": false, "notReadyReason": "", "uptimeSeconds": 1,
+                "storage": {"walBytes": 0, "stateBytes": 0, "freeBytes": 0}, "shards": shards
+            }))
+            .unwrap()
+        };
+        (0..4).map(member).collect()
+    }
+
+    fn layout() -> LayoutStatus {
+        let member = |id: u64| json!({"id": id.to_string(), "name": format!("m{id}"), "state": "Active", "replicas": 1, "leaders": 0});
+        let members: Vec<_> = (0..7).map(member).collect();
+        serde_json::from_value(json!({"version": 1, "members": members, "keyspaces": [], "operations": []})).unwrap()
+    }
+
+    #[test]
+    fn only_a_shard_without_a_majority_goes_on_from_its_newest_replica_after_the_fence() {
+        let mut left = left();
+        let offer = judge(&left, &layout(), &texts("m4 m5 m6")).unwrap();
+        assert_eq!(offer.survivors, [(1, "1".to_owned())].into());
+        let next = |left: &[NodeStatus]| next(left, &offer.lost, &offer.survivors);
+        assert_eq!(next(&left), ShardStep::Fence("3".to_owned()));
+        let mut back = left.clone();
+        back[2].member_id = "4".to_owned();
+        assert_eq!(next(&back), ShardStep::NotNeeded);
+        left[3].shards[0].voters = texts("0 1 2 3");
+        assert_eq!(next(&left), ShardStep::Force("1".to_owned(), vec![1]));
+        let mut survivor = left.remove(1);
+        assert_eq!(next(&left), ShardStep::Wait, "the other replica never takes its place");
+        survivor.shards[1].role = "Leader".to_owned();
+        left.push(survivor);
+        assert_eq!(next(&left), ShardStep::Done);
+    }
+
+    #[test]
+    fn nothing_is_offered_unless_exactly_the_silent_members_are_lost() {
+        for (lost, says) in [
+            ("m4 m5", "m6 does not answer"),
+            ("m2 m4 m5 m6", "m2 of spec.lost answers"),
+            ("m9", "no member"),
+        ] {
+            let refusal = judge(&left(), &layout(), &texts(lost)).unwrap_err();
+            assert!(refusal.contains(says), "{refusal}");
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! `spec.restoreFrom`: a cluster or keyspace is created closed, and has a `RaftRestore` for as long as it is.
+//!
+//! The shard map alone says whether a restore is due. So the field changes nothing that serves, and may stay in the manifest.
+
+use std::time::Duration;
+
+use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource, ShardLayout};
+use althing_plan::Reason;
+use althing_plan::backup::run::{COMPLETE, is_loading};
+use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle, Seen};
+use althing_plan::model::Held;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{DeleteParams, PostParams};
+use kube::{Api, Resource, ResourceExt};
+
+use super::observe::last_trouble;
+use crate::apply::namespace_of;
+use crate::context::Context;
+use crate::error::Error;
+use crate::ownership::has_owner;
+
+/// A keyspace that is closed so long after its restore was complete is a new one, and not an old observation.
+const COMPLETE_GRACE: Duration = Duration::from_secs(60);
+
+fn restoring(message: String) -> Obstacle {
+    Obstacle {
+        reason: Reason::Restoring.word(),
+        message,
+        stuck: false,
+    }
+}
+
+fn failed(message: String) -> Obstacle {
+    Obstacle {
+        reason: Reason::RestoreFailed.word(),
+        message,
+        stuck: true,
+    }
+}
+
+fn spec(source: &RestoreSource, cluster: &RaftCluster, keyspace: &str) -> RaftRestoreSpec {
+    RaftRestoreSpec {
+        cluster_ref: BackupCluster {
+            name: cluster.name_any(),
+        },
+        keyspace: keyspace.to_owned(),
+        all_keyspaces: keyspace == DEFAULT_KEYSPACE && source.saved_keyspace.is_none(),
+        storage: source.storage.clone(),
+        saved_keyspace: source.saved_keyspace.clone(),
+        revision: None,
+        time: source.time.clone(),
+        prefix: None,
+        test: false,
+        pod_template: source.pod_template.clone(),
+    }
+}
+
+/// Whether the restore was for an earlier cluster or keyspace, or fails with a source that was edited since.
+fn is_outdated(found: &RaftRestore, wanted: &RaftRestoreSpec, cluster: &RaftCluster) -> bool {
+    let Some(status) = &found.status else { return false };
+    let completed = status
+        .ended_at
+        .as_ref()
+        .filter(|_| status.phase.as_deref() == Some(COMPLETE));
+    (status.cluster_uid.is_some() && status.cluster_uid != cluster.uid())
+        || completed.is_some_and(|completed| completed.0 + COMPLETE_GRACE < Timestamp::now())
+        || (found.spec != *wanted && last_trouble(found).is_some())
+}
+
+/// Sees to it that the owner has this restore, and says how far that is.
+async fn keep<K: Resource<DynamicType = ()>>(
+    context: &Context,
+    owner: &K,
+    cluster: &RaftCluster,
+    mut wanted: RaftRestore,
+) -> Obstacle {
+    let name = wanted.name_any();
+    let restores: Api<RaftRestore> = Api::namespaced(context.client.clone(), &namespace_of(cluster));
+    let outcome = match restores.get_opt(&name).await {
+        Err(error) => Err(error),
+        Ok(None) => {
+            wanted.metadata.namespace = cluster.namespace();
+            wanted.metadata.owner_references = owner.controller_owner_ref(&()).map(|owner| vec![owner]);
+            restores.create(&PostParams::default(), &wanted).await.map(drop)
+        }
+        Ok(Some(found)) if found.metadata.deletion_timestamp.is_some() => Ok(()),
+        Ok(Some(found)) if !has_owner(found.owner_references(), owner.uid().as_deref()) => {
+            return failed(format!(
+                "spec.restoreFrom needs the name of RaftRestore {name}; delete that one"
+            ));
+        }
+        Ok(Some(found)) if is_outdated(&found, &wanted.spec, cluster) => {
+            restores.delete(&name, &DeleteParams::background()).await.map(drop)
+        }
+        Ok(Some(found)) => match last_trouble(&found) {
+            Some(trouble) => {
+                return failed(format!(
+                    "correct spec.restoreFrom, or delete RaftRestore {name} to try again: {trouble}"
+                ));
+            }
+            None => Ok(()),
+        },
+    };
+    match outcome.map_err(Error::kube(format!("keep RaftRestore {name}"))) {
+        Ok(()) => restoring(format!("clients are refused until RaftRestore {name} is complete")),
+        Err(error) if error.is_refusal() => failed(error.to_string()),
+        Err(error) => restoring(error.to_string()),
+    }
+}
+
+/// Whether the cluster waits for its restore. While the leader does not say whether `default` is `loading`, the status does.
+pub(crate) fn is_due(cluster: &RaftCluster, loading: Option<bool>) -> bool {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    let was_due = || conditions.any(|old| Reason::includes(&[Reason::Restoring, Reason::RestoreFailed], &old.reason));
+    cluster.spec.restore_from.is_some()
+        && cluster.metadata.deletion_timestamp.is_none()
+        && loading.unwrap_or_else(was_due)
+}
+
+/// Keeps the cluster's restore while that is due. Returns why the cluster is not ready.
+pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, loading: Option<bool>) -> Option<Held> {
+    let source = cluster
+        .spec
+        .restore_from
+        .as_ref()
+        .filter(|_| is_due(cluster, loading))?;
+    let name = format!("{}-cluster", cluster.name_any());
+    let wanted = RaftRestore::new(&name, spec(source, cluster, DEFAULT_KEYSPACE));
+    let Obstacle { reason, message, stuck } = keep(context, cluster, cluster, wanted).await;
+    Some(Held {
+        reason,
+        message,
+        passes: !stuck,
+    })
+}
+
+/// Changes a layout's plan so that its keyspace is never created empty and open while a backup is due for it.
+pub(crate) async fn restore_layout(
+    context: &Context,
+    layout: &ShardLayout,
+    cluster: Option<&RaftCluster>,
+    seen: &Seen,
+    mut plan: LayoutPlan,
+) -> LayoutPlan {
+    let (Some(cluster), Seen::Layout(map), None, None) =
+        (cluster, seen, &plan.obstacle, &layout.metadata.deletion_timestamp)
+    else {
+        return plan;
+    };
+    if cluster.spec.restore_from.is_some() && is_loading(&map.keyspaces, DEFAULT_KEYSPACE) {
+        let message = format!(
+            "RaftCluster {} is being restored: see its conditions",
+            cluster.name_any()
+        );
+        return LayoutPlan {
+            steps: Vec::new(),
+            obstacle: Some(restoring(message)),
+        };
+    }
+    let Some(source) = &layout.spec.restore_from else {
+        return plan;
+    };
+    let keyspace = &layout.spec.keyspace;
+    for (step, _) in &mut plan.steps {
+        if let LayoutStep::Put(request) = step {
+            request.loading = !map.keyspaces.iter().any(|present| present.name == *keyspace);
+        }
+    }
+    if is_loading(&map.keyspaces, keyspace) {
+        let wanted = RaftRestore::new(
+            &format!("{}-keyspace", layout.name_any()),
+            spec(source, cluster, keyspace),
+        );
+        plan.obstacle = Some(keep(context, layout, cluster, wanted).await);
+    }
+    plan
+}

@@ -1,0 +1,230 @@
+//! One-time orders, pod templates, backups of all keyspaces and `spec.restoreFrom`, with Jobs in memory.
+
+use althing_admin::KeyspaceRequest;
+use althing_crds::RaftBackup;
+use serde_json::{Value, json};
+
+use super::backups::{declare, degraded, end, keyspaces, phase, reconcile_restore, settled};
+use super::harness::Harness;
+
+fn change(harness: &Harness, keyspace: &str, change: impl FnOnce(&mut KeyspaceRequest)) {
+    let mut group = harness.members.0.lock().expect("not poisoned");
+    change(&mut group.layout.keyspaces.get_mut(keyspace).expect("a keyspace").request);
+}
+
+fn replace_cluster(harness: &Harness) {
+    harness.edit("raftclusters", "orders", |cluster| {
+        cluster["metadata"]["uid"] = json!("another")
+    });
+}
+
+#[tokio::test]
+async fn a_refused_restore_never_runs_also_if_an_earlier_release_left_it_waiting() {
+    let mut harness = settled(210).await;
+    declare(
+        &harness,
+        "raftrestores",
+        "RaftRestore",
+        "all",
+        json!({"allKeyspaces": true}),
+    );
+    reconcile_restore(&mut harness, "all", 1).await;
+    assert!(degraded(&harness, "raftrestores", "all").contains("keyspace default has keys"));
+    // The members refuse this quota.
+    change(&harness, "default", |request| request.quota_bytes = Some(13));
+    declare(&harness, "raftrestores", "RaftRestore", "one", json!({}));
+    reconcile_restore(&mut harness, "one", 1).await;
+    change(&harness, "default", |request| request.quota_bytes = None);
+    declare(&harness, "raftrestores", "RaftRestore", "old", json!({}));
+    harness.edit("raftrestores", "old", |old| {
+        old["status"] = json!({"phase": "Waiting", "conditions": [{
+            "type": "Ready", "status": "False", "reason": "Refused", "message": "it has keys",
+            "lastTransitionTime": "2026-01-01T00:00:00Z"
+        }]});
+    });
+    for name in ["all", "one", "old"] {
+        reconcile_restore(&mut harness, name, 3).await;
+        assert_eq!(phase(&harness, "raftrestores", name), "Failed", "{name}");
+    }
+    declare(&harness, "raftrestores", "RaftRestore", "right", json!({}));
+    reconcile_restore(&mut harness, "right", 2).await;
+    assert_eq!(harness.names("jobs"), ["right-restore"]);
+}
+
+#[tokio::test]
+async fn orders_and_their_jobs_end_with_their_cluster() {
+    let mut harness = settled(211).await;
+    declare(&harness, "raftbackups", "RaftBackup", "now", json!({}));
+    harness.reconcile_run::<RaftBackup>("raftbackups", "now").await.unwrap();
+    for name in ["running", "waiting"] {
+        declare(&harness, "raftrestores", "RaftRestore", name, json!({}));
+        reconcile_restore(&mut harness, name, 2).await;
+    }
+    declare(
+        &harness,
+        "raftrecoveries",
+        "RaftRecovery",
+        "lost",
+        json!({"lost": ["orders-0"]}),
+    );
+    harness.reconcile_recovery("lost").await.unwrap();
+    assert_eq!(harness.names("jobs"), ["now-backup", "running-restore"]);
+    replace_cluster(&harness);
+    for name in ["running", "waiting"] {
+        reconcile_restore(&mut harness, name, 1).await;
+        assert!(degraded(&harness, "raftrestores", name).contains("orders was deleted"));
+    }
+    harness.reconcile_run::<RaftBackup>("raftbackups", "now").await.unwrap();
+    harness.reconcile_recovery("lost").await.unwrap();
+    assert_eq!(phase(&harness, "raftbackups", "now"), "Failed");
+    assert_eq!(phase(&harness, "raftrecoveries", "lost"), "Failed");
+    assert_eq!(harness.names("jobs"), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_recovery_becomes_final() {
+    let mut harness = settled(212).await;
+    declare(
+        &harness,
+        "raftrecoveries",
+        "RaftRecovery",
+        "lost",
+        json!({"lost": ["orders-0"]}),
+    );
+    harness.reconcile_recovery("lost").await.unwrap();
+    harness.edit("raftrecoveries", "lost", |recovery| {
+        assert!(recovery["status"]["refusedAt"].is_string());
+        recovery["status"]["refusedAt"] = json!("2020-01-01T00:00:00Z");
+    });
+    harness.reconcile_recovery("lost").await.unwrap();
+    assert_eq!(phase(&harness, "raftrecoveries", "lost"), "Failed");
+}
+
+async fn back_up(harness: &mut Harness, name: &str, spec: Value) {
+    declare(harness, "raftbackups", "RaftBackup", name, spec);
+    harness.reconcile_run::<RaftBackup>("raftbackups", name).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_job_gets_its_pod_template_and_the_settings_of_its_cloud() {
+    let mut harness = settled(213).await;
+    let template = json!({
+        "labels": {"team": "a", "app.kubernetes.io/component": "member"}, "serviceAccountName": "backups",
+        "env": [{"name": "HTTPS_PROXY", "value": "http://127.0.0.1:3128"}], "resources": {"limits": {"memory": "64Mi"}},
+        "spec": {"priorityClassName": "low"}
+    });
+    let gcs = json!({"gcs": {"bucket": "backups", "folder": "shop", "secretName": "google"}});
+    back_up(&mut harness, "gcs", json!({"storage": gcs, "podTemplate": template})).await;
+    let pod = &harness.object("jobs", "gcs-backup")["spec"]["template"];
+    let (labels, container) = (&pod["metadata"]["labels"], &pod["spec"]["containers"][0]);
+    assert_eq!(
+        [&labels["team"], &labels["app.kubernetes.io/component"]],
+        ["a", "backup"]
+    );
+    assert_eq!(
+        [&pod["spec"]["serviceAccountName"], &pod["spec"]["priorityClassName"]],
+        ["backups", "low"]
+    );
+    assert_eq!(container["resources"], template["resources"]);
+    assert_eq!(container["args"][1], "gs://backups/shop");
+    assert_eq!(container["env"][2]["valueFrom"]["secretKeyRef"]["name"], "google");
+    assert_eq!(container["env"][3], template["env"][0]);
+
+    let azure = json!({"azure": {"account": "shop", "container": "backups", "secretName": "azure"}});
+    back_up(&mut harness, "azure", json!({"storage": azure})).await;
+    let container = &harness.object("jobs", "azure-backup")["spec"]["template"]["spec"]["containers"][0];
+    assert_eq!(container["args"][1], "az://backups");
+    assert_eq!(
+        container["env"][2],
+        json!({"name": "AZURE_STORAGE_ACCOUNT_NAME", "value": "shop"})
+    );
+    assert_eq!(container["envFrom"][0]["secretRef"]["name"], "azure");
+
+    back_up(
+        &mut harness,
+        "typo",
+        json!({"podTemplate": {"spec": {"nodeSelecter": {}}}}),
+    )
+    .await;
+    assert_eq!(phase(&harness, "raftbackups", "typo"), "Failed");
+    assert!(degraded(&harness, "raftbackups", "typo").contains("nodeSelecter is no field"));
+}
+
+#[tokio::test]
+async fn a_schedule_names_unsaved_keyspaces_and_survives_a_wrong_time_zone() {
+    let mut harness = settled(214).await;
+    harness.declare("blue", 0, json!({"keyspace": "blue"}));
+    harness.settle_layout("blue").await;
+    let spec = json!({"cron": "30 2 * * *", "timeZone": "Berlin"});
+    declare(&harness, "raftbackupschedules", "RaftBackupSchedule", "daily", spec);
+    harness.reconcile_schedule("daily").await.unwrap();
+    assert!(degraded(&harness, "raftbackupschedules", "daily").contains("spec.timeZone"));
+    let full = harness.names("raftbackups").remove(0);
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    end(
+        &harness,
+        &format!("{full}-backup"),
+        "Complete",
+        r#"{"from": 0, "until": 60}"#,
+    );
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    harness.reconcile_schedule("daily").await.unwrap();
+    let status = |harness: &Harness| harness.object("raftbackupschedules", "daily")["status"].clone();
+    let told = status(&harness);
+    assert_eq!(
+        told["restorable"],
+        json!({"from": "1970-01-01T00:00:00Z", "until": "1970-01-01T00:01:00Z"})
+    );
+    assert!(
+        told["conditions"][3]["message"]
+            .to_string()
+            .contains("without a backup: blue;"),
+        "{told}"
+    );
+
+    harness.edit("raftbackupschedules", "daily", |daily| {
+        daily["spec"]["timeZone"] = json!("UTC")
+    });
+    replace_cluster(&harness);
+    harness.reconcile_schedule("daily").await.unwrap();
+    assert_eq!(status(&harness)["conditions"][0]["reason"], "NoBackup");
+}
+
+#[tokio::test]
+async fn restore_from_acts_only_on_what_is_closed_and_an_edit_replaces_a_failed_restore() {
+    let mut harness = settled(215).await;
+    let source = |bucket: &str| json!({"storage": {"s3": {"bucket": bucket}}});
+    harness.edit("raftclusters", "orders", |cluster| {
+        cluster["spec"]["restoreFrom"] = source("typo")
+    });
+    harness.settle().await;
+    assert_eq!(harness.names("raftrestores"), Vec::<String>::new());
+
+    change(&harness, "default", |request| request.loading = true);
+    harness.declare("blue", 0, json!({"keyspace": "blue", "restoreFrom": source("backups")}));
+    harness.reconcile_times(2).await;
+    harness.reconcile_layout("blue").await.unwrap();
+    assert_eq!(harness.condition("Ready"), ("False".into(), "Restoring".into()));
+    assert_eq!(keyspaces(&harness), ["default"]);
+    reconcile_restore(&mut harness, "orders-cluster", 1).await;
+    end(&harness, "orders-cluster-restore", "Failed", "no such bucket");
+    reconcile_restore(&mut harness, "orders-cluster", 1).await;
+    harness.reconcile_times(1).await;
+    assert_eq!(harness.condition("Degraded"), ("True".into(), "RestoreFailed".into()));
+    harness.edit("raftclusters", "orders", |cluster| {
+        cluster["spec"]["restoreFrom"] = source("backups")
+    });
+    harness.reconcile_times(2).await;
+    assert_eq!(
+        harness.object("raftrestores", "orders-cluster")["spec"]["storage"],
+        source("backups")["storage"]
+    );
+
+    change(&harness, "default", |request| request.loading = false);
+    harness.settle().await;
+    for _ in 0..2 {
+        harness.reconcile_layout("blue").await.unwrap();
+        change(&harness, "blue", |request| assert!(request.loading));
+    }
+    assert_eq!(harness.names("raftrestores"), ["blue-keyspace", "orders-cluster"]);
+}
