@@ -52,6 +52,7 @@ pub(crate) const HELM: Prebuilt = Prebuilt::conda("helm", "4.2.0", &["kubernetes
 /// Statically linked, as its image requires.
 pub(crate) const COREDNS: Prebuilt = Prebuilt::conda("coredns", "1.8.4", &["coredns"], &["bin/coredns"]);
 pub(crate) const OLD_ETCDCTL: Prebuilt = Prebuilt::conda("etcdctl", "3.4.16", &["etcd"], &["bin/etcdctl"]);
+pub(crate) const MINIO: Prebuilt = Prebuilt::conda("minio", "2025.01.20.14.49.07", &["minio-server"], &["bin/minio"]);
 pub(crate) const CONTAINERD: Prebuilt = Prebuilt::debian(
     "containerd",
     "1.6.20",
@@ -172,7 +173,7 @@ impl Prebuilt {
 /// A download fails, or a tool without a source build is not available.
 pub fn install(more: &[&Prebuilt]) -> Result<()> {
     let replaceable: &[&Prebuilt] = if source_is_chosen()? { &[] } else { &REPLACEABLE };
-    let wanted = [&REQUIRED, replaceable, more].concat();
+    let wanted = [&REQUIRED, replaceable, &[&MINIO], more].concat();
     if has_conda() {
         unpack_missing(&wanted, Registry::CondaForge)?;
     }

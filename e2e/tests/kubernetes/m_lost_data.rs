@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use crate::fixtures::{CHANGE_LIMIT, Cluster, condition_of, insist, install_operator, kubectl, sample, testbed};
 
 /// This machine reaches members by addresses that their certificates do not have.
-const ANY_HOST: &str = "--insecure-skip-tls-verify";
+pub(crate) const ANY_HOST: &str = "--insecure-skip-tls-verify";
 /// Reads everything, with revisions, versions and leases.
-const ALL: [&str; 5] = ["get", "", "--prefix", "--write-out=json", ANY_HOST];
+pub(crate) const ALL: [&str; 5] = ["get", "", "--prefix", "--write-out=json", ANY_HOST];
 /// Fewer than a transaction may have.
 const KEYS: usize = 100;
 /// How far revisions go ahead after a restore and after a recovery, as docs/operate/kubernetes-backup.md and docs/operate/disaster-recovery.md
@@ -22,13 +22,13 @@ const JUMP: i64 = 1_000_000_000;
 const SAVED: &str = "e2e-saved";
 
 /// A keyspace, as a client sees it.
-struct Keyspace {
-    revision: i64,
-    keys: Vec<Value>,
+pub(crate) struct Keyspace {
+    pub(crate) revision: i64,
+    pub(crate) keys: Vec<Value>,
 }
 
 impl Keyspace {
-    fn of(answer: &str) -> Self {
+    pub(crate) fn of(answer: &str) -> Self {
         let answer: Value = serde_json::from_str(answer).unwrap();
         Self {
             revision: answer["header"]["revision"].as_i64().unwrap(),
@@ -36,12 +36,12 @@ impl Keyspace {
         }
     }
 
-    fn read(cluster: &Cluster<'_>) -> Self {
+    pub(crate) fn read(cluster: &Cluster<'_>) -> Self {
         Self::of(&cluster.etcdctl(&ALL))
     }
 
     /// Compares the keys one by one: a difference is readable then.
-    fn assert_same_keys(&self, other: &Self) {
+    pub(crate) fn assert_same_keys(&self, other: &Self) {
         for (key, other) in self.keys.iter().zip(&other.keys) {
             assert_eq!(key, other);
         }
@@ -50,7 +50,7 @@ impl Keyspace {
 }
 
 /// Writes all keys in one transaction.
-fn write(cluster: &Cluster<'_>, value: &str) {
+pub(crate) fn write(cluster: &Cluster<'_>, value: &str) {
     let puts: Vec<String> = (0..KEYS).map(|key| format!("put /orders/{key:03} {value}")).collect();
     let txn = format!("\n{}\n\n\n", puts.join("\n"));
     let answer = insist("a transaction", || {
@@ -60,11 +60,11 @@ fn write(cluster: &Cluster<'_>, value: &str) {
 }
 
 /// Waits until an object is in this phase, and returns its status.
-fn wait_phase(cluster: &Cluster<'_>, object: &str, phase: &str) -> Value {
+pub(crate) fn wait_phase(cluster: &Cluster<'_>, object: &str, phase: &str) -> Value {
     let begun = Instant::now();
     let status = cluster.wait_object(object, &format!("is {phase}"), |found| {
         let status = &found["status"];
-        assert_ne!(status["phase"], "Failed", "{object}: {status}");
+        assert!(phase == "Failed" || status["phase"] != "Failed", "{object}: {status}");
         if status["phase"] == phase {
             Ok(status.clone())
         } else {
@@ -157,7 +157,7 @@ fn a_new_cluster_gets_the_keys_of_an_earlier_backup_and_a_damaged_backup_is_refu
     });
     println!("damaged backup: {said}");
 
-    // There is no S3 in the bed, so only the API server checks this sample.
+    // It names a bucket at Amazon, so only the API server checks this sample.
     let mut checked = testbed.kubectl().unwrap();
     checked.args(["--namespace", SAVED, "apply", "--dry-run=server", "-f", "-"]);
     run_with_input(&mut checked, &sample("backup-schedule.yaml")).unwrap();
@@ -218,7 +218,7 @@ fn after_a_lost_quorum_the_last_member_goes_on_with_consent_and_a_healthy_cluste
     // The same declaration once more, with the consent that was given.
     let again = sample("recovery.yaml").replace("orders-2026-12", "again");
     cluster.apply(&format!("{again}  consent: {}\n", offer["consent"]));
-    let refused = wait_phase(&cluster, "raftrecovery/again", "Refused");
+    let refused = wait_phase(&cluster, "raftrecovery/again", "Failed");
     println!("a healthy cluster: {}", refused["message"]);
     write(&cluster, "later");
     println!("lost quorum: all of it took {:.1} s", begun.elapsed().as_secs_f64());

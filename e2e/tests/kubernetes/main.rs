@@ -26,6 +26,7 @@ mod k_certificates;
 mod l_hosted;
 mod m_charts;
 mod m_lost_data;
+mod m_whole_cluster;
 mod n_pictures;
 mod p_ipv6;
 mod shared_state;

@@ -50,7 +50,7 @@ const BESIDE: [&str; 4] = ["e_bad_input::", "i_surroundings::", "m_charts::", "m
 
 /// The scenarios that a change of the members alone is most likely to break: installation, faults, metrics, shards, a full
 /// volume, restores, and Kubernetes' own state. Each is a part of a test's name.
-const OF_MEMBERS: [&str; 9] = [
+const OF_MEMBERS: [&str; 10] = [
     "a_install::",
     "c_faults::with_four_shards_a_killed",
     "c_faults::with_four_shards_a_leader_cut_off",
@@ -59,6 +59,7 @@ const OF_MEMBERS: [&str; 9] = [
     "g_shards::",
     "h_upkeep::a_full_volume",
     "m_lost_data::",
+    "m_whole_cluster::",
     NEEDS_ALTHING,
 ];
 

@@ -14,6 +14,7 @@ mod network;
 mod node;
 mod pki;
 mod pod_network;
+mod s3_server;
 mod small_volume;
 mod store;
 pub mod tools;
@@ -39,6 +40,7 @@ pub use hosted::HostedControlPlane;
 use layout::Node;
 use pki::Pki;
 pub use pod_network::PodNetwork;
+pub use s3_server::S3Server;
 pub use small_volume::SmallVolume;
 pub use store::{Store, StoreMember};
 

@@ -1,0 +1,303 @@
+//! All tenants come back from S3 after their namespace was deleted, and shards after they have lost their majority.
+
+use std::process::Command;
+use std::time::Instant;
+
+use althing_harness::command::{run, run_with_input, wait_until};
+use althing_harness::testbed::S3Server;
+use serde_json::{Value, json};
+
+use crate::fixtures::{CHANGE_LIMIT, Cluster, condition_of, insist, install_operator, kubectl, testbed, with_files};
+use crate::m_lost_data::{ALL, ANY_HOST, Keyspace, wait_phase, write};
+
+const TENANTS: u32 = 10;
+/// Of each tenant; fewer than a transaction may have.
+const KEYS: usize = 100;
+const SCHEDULE: &str = "raftbackupschedule/nightly";
+
+fn object(cluster: &Cluster<'_>, kind: &str, name: &str, spec: &Value) -> Value {
+    let metadata = json!({"name": name, "namespace": cluster.namespace});
+    json!({"apiVersion": "althing.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec})
+}
+
+fn apply(cluster: &Cluster<'_>, items: impl IntoIterator<Item = Value>) {
+    let items: Vec<Value> = items.into_iter().collect();
+    cluster.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string());
+}
+
+fn shards(tenant: u32) -> u32 {
+    2 + tenant % 2
+}
+
+fn port(tenant: u32) -> u32 {
+    2400 + tenant
+}
+
+fn layout(cluster: &Cluster<'_>, tenant: u32) -> Value {
+    let name = format!("t{tenant}");
+    let partitioning = match shards(tenant) {
+        2 => json!({"range": {"splitKeys": ["/050"]}}),
+        _ => json!({"hash": {"slots": 64}}),
+    };
+    let spec = json!({
+        "clusterRef": {"name": cluster.name}, "keyspace": name, "shards": shards(tenant), "port": port(tenant),
+        "partitioning": partitioning, "quota": "64Mi"
+    });
+    object(cluster, "ShardLayout", &name, &spec)
+}
+
+/// The namespace with its Secret, the cluster and its schedule.
+fn base(cluster: &Cluster<'_>, s3: &S3Server, restore_from: &Value) -> Vec<Value> {
+    let core = |kind: &str, name: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
+    let mut namespace = core("Namespace", &cluster.namespace);
+    namespace["metadata"]["labels"] = json!({"pod-security.kubernetes.io/enforce": "restricted"});
+    let mut secret = core("Secret", "s3");
+    secret["stringData"] = json!({
+        "AWS_ACCESS_KEY_ID": S3Server::KEY, "AWS_SECRET_ACCESS_KEY": S3Server::KEY,
+        "ca.crt": std::fs::read_to_string(&s3.ca).unwrap(), "key": format!("{:064x}", std::process::id())
+    });
+    let mut quota = core("ResourceQuota", "memory");
+    quota["spec"] = json!({"hard": {"limits.memory": "16Gi"}});
+    let spec = json!({
+        "members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "restoreFrom": restore_from,
+        "podTemplate": {"resources": resources()}
+    });
+    let mut schedule = source(s3);
+    schedule["clusterRef"] = json!({"name": cluster.name});
+    schedule["allKeyspaces"] = true.into();
+    schedule["continuous"] = true.into();
+    schedule["cron"] = "30 2 * * *".into();
+    schedule["timeZone"] = "Asia/Kolkata".into();
+    vec![
+        namespace,
+        secret,
+        quota,
+        core("ServiceAccount", "backups"),
+        object(cluster, "RaftCluster", &cluster.name, &spec),
+        object(cluster, "RaftBackupSchedule", "nightly", &schedule),
+    ]
+}
+
+fn resources() -> Value {
+    json!({"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "1Gi"}})
+}
+
+fn source(s3: &S3Server) -> Value {
+    let bucket = json!({"bucket": S3Server::BUCKET, "endpoint": s3.endpoint, "secretName": "s3", "caSecretName": "s3"});
+    json!({
+        "storage": {"s3": bucket, "keySecretName": "s3"},
+        "podTemplate": {"serviceAccountName": "backups", "resources": resources()}
+    })
+}
+
+/// etcdctl at a tenant's port. The cluster's certificate is no user there.
+fn client(cluster: &Cluster<'_>, address: &str, tenant: u32) -> Command {
+    let etcdctl = cluster.testbed.etcdctl(&format!("https://{address}:{}", port(tenant)));
+    let mut etcdctl = with_files(etcdctl.unwrap(), cluster.files.as_ref().unwrap());
+    etcdctl.args([ANY_HOST, "--dial-timeout=20s", "--command-timeout=20s"]);
+    etcdctl
+}
+
+fn login(tenant: u32) -> String {
+    format!("--user=reader:of-{tenant}")
+}
+
+/// Gives a tenant users, of which the backup knows no password, and keys.
+fn fill(cluster: &Cluster<'_>, address: &str, tenant: u32) -> Keyspace {
+    cluster.wait_layout(&format!("t{tenant}"), shards(tenant));
+    let client = || client(cluster, address, tenant);
+    insist("the port serves", || run(client().args(ALL)));
+    for line in [
+        &format!("user add root:root-{tenant}"),
+        &format!("user add reader:of-{tenant}"),
+        "role add root",
+        "role add reader",
+        "user grant-role root root",
+        "user grant-role reader reader",
+        "role grant-permission reader read / --prefix",
+        "auth enable",
+    ] {
+        run(client().args(line.split(' '))).unwrap();
+    }
+    let puts: String = (0..KEYS)
+        .map(|key| format!("put /{key:03} {key}-of-{tenant}\n"))
+        .collect();
+    let root = format!("--user=root:root-{tenant}");
+    insist("a transaction", || {
+        run_with_input(client().args(["txn", &root]), &format!("\n{puts}\n\n"))
+    });
+    read(cluster, address, tenant, tenant)
+}
+
+/// The first successful response, to the reader of tenant `owner`.
+fn read(cluster: &Cluster<'_>, address: &str, tenant: u32, owner: u32) -> Keyspace {
+    let args = ["get", "/", "--prefix", "--write-out=json", &login(owner)];
+    let found = Keyspace::of(&insist("a read", || run(client(cluster, address, tenant).args(args))));
+    assert_eq!(found.keys.len(), KEYS, "t{tenant}");
+    found
+}
+
+fn wait_covered(cluster: &Cluster<'_>) -> Value {
+    cluster.wait_object(SCHEDULE, "covers all keyspaces", |found| {
+        let holds = |kind| condition_of(found, kind).is_some_and(|(status, ..)| status == "True");
+        let status = &found["status"];
+        let covers = holds("Ready") && holds("KeyspacesCovered") && status["nextBackupAt"].is_string();
+        covers.then(|| status.clone()).ok_or_else(|| status.to_string())
+    })
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn ten_tenants_come_back_from_s3_by_one_apply_after_their_namespace_was_deleted() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let s3 = testbed.s3_server().unwrap();
+    let mut cluster = Cluster::named(&testbed, "whole");
+    apply(&cluster, base(&cluster, &s3, &Value::Null));
+    cluster.wait_ready(3, CHANGE_LIMIT);
+    cluster.files = Some(cluster.client_files());
+    let first = wait_covered(&cluster);
+    assert!(
+        first["nextBackupAt"].as_str().unwrap().ends_with("T21:00:00Z"),
+        "{first}"
+    );
+
+    // All tenants come after the schedule's full backup.
+    apply(&cluster, (0..TENANTS).map(|tenant| layout(&cluster, tenant)));
+    write(&cluster, "of-default");
+    let (address, default) = (cluster.address(), Keyspace::read(&cluster));
+    let before: Vec<Keyspace> = (0..TENANTS).map(|tenant| fill(&cluster, &address, tenant)).collect();
+    let mut refused = source(&s3);
+    refused["clusterRef"] = json!({"name": cluster.name});
+    apply(&cluster, [object(&cluster, "RaftRestore", "refused", &refused)]);
+    wait_phase(&cluster, "raftrestore/refused", "Failed");
+    for (tenant, keyspace) in before.iter().enumerate() {
+        let revision = keyspace.keys[0]["mod_revision"].as_i64().unwrap();
+        wait_saved(&cluster, &s3, &format!("t{tenant}"), revision);
+    }
+    wait_saved(&cluster, &s3, "default", default.revision);
+    let window = &wait_covered(&cluster)["restorable"];
+    assert!(
+        window["from"].is_string() && window["until"].as_str() > first["restorable"]["until"].as_str(),
+        "{window}"
+    );
+
+    kubectl(&testbed, &["delete", "namespace", &cluster.namespace, "--timeout=240s"]);
+    let begun = Instant::now();
+    // Only the backup knows the layouts of the other tenants.
+    let declared = (0..TENANTS / 2).map(|tenant| layout(&cluster, tenant));
+    apply(&cluster, base(&cluster, &s3, &source(&s3)).into_iter().chain(declared));
+    cluster.wait_object("pod/whole-0", "exists", |_| Ok(()));
+    cluster.files = Some(cluster.client_files());
+    // Asked from before the bootstrap on, so an empty response would come first.
+    Keyspace::read(&cluster).assert_same_keys(&default);
+    cluster.wait_ready(3, CHANGE_LIMIT);
+    println!(
+        "{TENANTS} tenants are back after {:.1} s",
+        begun.elapsed().as_secs_f64()
+    );
+    // The Service has only the ports of declared layouts.
+    let address = cluster.kubectl(&["get", "pod", "whole-0", "-o=jsonpath={.status.podIP}"]);
+    for (tenant, before) in (0..TENANTS).zip(&before) {
+        read(&cluster, &address, tenant, tenant).assert_same_keys(before);
+        let denied = run(client(&cluster, &address, tenant).args(["put", "/k", "v", &login(tenant)]));
+        assert!(denied.unwrap_err().to_string().contains("permission denied"));
+    }
+    assert_layouts(&cluster, &address);
+    wait_covered(&cluster);
+
+    // One more tenant starts from the backup of another.
+    let mut copy = layout(&cluster, TENANTS);
+    copy["spec"]["restoreFrom"] = source(&s3);
+    copy["spec"]["restoreFrom"]["savedKeyspace"] = "t1".into();
+    apply(&cluster, [copy]);
+    read(&cluster, &address, TENANTS, 1).assert_same_keys(&before[1]);
+    cluster.wait_layout(&format!("t{TENANTS}"), shards(TENANTS));
+    cluster.delete();
+}
+
+/// Waits until the bucket has a manifest that reaches a revision.
+fn wait_saved(cluster: &Cluster<'_>, s3: &S3Server, keyspace: &str, revision: i64) {
+    wait_until(&format!("{keyspace} is saved up to {revision}"), CHANGE_LIMIT, || {
+        let listed = s3
+            .request(cluster.testbed, "GET", &format!("?prefix={keyspace}"))
+            .map_err(|error| error.to_string())?;
+        let directories = listed
+            .split("<Key>")
+            .filter_map(|entry| entry.split_once("/manifest.json"));
+        let mut ends = directories
+            .filter_map(|(directory, _)| directory.rsplit('/').next()?.split('-').take(2).last()?.parse().ok());
+        ends.any(|end: i64| end >= revision)
+            .then_some(())
+            .ok_or_else(|| listed.clone())
+    })
+    .unwrap();
+}
+
+fn assert_layouts(cluster: &Cluster<'_>, member: &str) {
+    let mut curl = cluster.testbed.command("curl").unwrap();
+    curl.args([
+        "-fsSk",
+        "--noproxy",
+        "*",
+        &format!("https://{member}:2381/v1/keyspaces"),
+    ]);
+    for tenant in 0..TENANTS {
+        let spec = &layout(cluster, tenant)["spec"];
+        let wanted = json!([spec["shards"], spec["partitioning"], 64 << 20]);
+        wait_until("the tenant has its layout", CHANGE_LIMIT, || {
+            let all: Value = serde_json::from_str(&run(&mut curl).unwrap()).unwrap();
+            let mut all = all["keyspaces"].as_array().unwrap().iter();
+            let found = all.find(|found| found["name"] == spec["keyspace"]).unwrap();
+            let found = json!([found["currentShards"], found["partitioning"], found["quotaBytes"]]);
+            (found == wanted).then_some(()).ok_or_else(|| found.to_string())
+        })
+        .unwrap();
+    }
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn shards_that_have_lost_their_majority_go_on_while_the_cluster_has_its_quorum() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "partly", 5);
+    let spec = json!({"clusterRef": {"name": "partly"}, "shards": 4, "replicas": 3, "partitioning": {"range": {
+        "splitKeys": ["/orders/025", "/orders/050", "/orders/075"]
+    }}});
+    write(&cluster, "acknowledged");
+    let before = Keyspace::read(&cluster);
+    // After the writes: every replica of a shard that was split off has them.
+    apply(&cluster, [object(&cluster, "ShardLayout", "partly", &spec)]);
+    cluster.wait_layout("partly", 4);
+    let id = cluster.status()["status"]["clusterId"].clone();
+
+    cluster.edit(&json!({"paused": true}));
+    cluster.wait_condition("Progressing", "False", "Paused", CHANGE_LIMIT);
+    let shard = cluster.layout("partly")["status"]["shards"][0].clone();
+    let lost = [0, 1].map(|at| shard["voters"][at].as_str().unwrap());
+    for member in lost {
+        cluster.kubectl(&["delete", "pvc", &format!("data-{member}"), "--wait=false"]);
+    }
+    cluster.kubectl(&["delete", "pod", lost[0], lost[1], "--grace-period=1", "--timeout=120s"]);
+    cluster.edit(&json!({"paused": false}));
+    println!(
+        "{}",
+        cluster.wait_condition("QuorumHealthy", "False", "QuorumLost", CHANGE_LIMIT)
+    );
+    run(cluster.client().args(ALL).arg("--command-timeout=3s")).unwrap_err();
+
+    let spec = json!({"clusterRef": {"name": "partly"}, "lost": lost});
+    apply(&cluster, [object(&cluster, "RaftRecovery", "shards", &spec)]);
+    let offer = wait_phase(&cluster, "raftrecovery/shards", "AwaitsConsent");
+    println!("may be lost: {}", offer["mayBeLost"]);
+    assert!(cluster.kubectl(&["get", "raftrecoveries"]).contains("partly"));
+    cluster.edit_object("raftrecovery/shards", &json!({"consent": offer["consent"]}));
+    wait_phase(&cluster, "raftrecovery/shards", "Recovered");
+    Keyspace::read(&cluster).assert_same_keys(&before);
+    write(&cluster, "later");
+    cluster.wait_ready(5, CHANGE_LIMIT);
+    cluster.wait_layout("partly", 4);
+    assert_eq!(cluster.status()["status"]["clusterId"], id);
+    cluster.delete();
+}
