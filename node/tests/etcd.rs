@@ -278,6 +278,10 @@ async fn members_that_are_started_with_the_same_list_form_one_cluster_and_go_on_
     assert_eq!(listed, expected);
     let metrics = members[2].metrics().await;
     assert!(metrics.contains("\netcd_server_has_leader 1\n"), "{metrics}");
+    assert!(
+        metrics.contains("# TYPE grpc_server_handled_total counter\n"),
+        "{metrics}"
+    );
     for name in MIXIN {
         let is_there = metrics
             .lines()

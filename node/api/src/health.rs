@@ -5,13 +5,14 @@
 use crate::client_certificate::{CommonName, user_and_keyspace};
 use crate::errors::{access_refused, status_of};
 use crate::keyspace::{Alarm, Consistency, Keyspace, KeyspaceError};
+use crate::metrics_format::MetricsFormat;
 use crate::one_look::OneLook;
 use crate::render::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
 use althing_kv::AccessError;
 use althing_kv::ops::{KeyRange, OpError, Range};
 use axum::Router;
 use axum::extract::{RawQuery, State};
-use axum::http::{Extensions, StatusCode, header};
+use axum::http::{Extensions, HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use bytes::Bytes;
@@ -221,7 +222,7 @@ pub(crate) fn refuse(status: &Status) -> Response {
 
 /// The member's metrics, for scrapers of etcd's client port; the admin port serves the same text. They tell about all
 /// keyspaces, so clients whose certificate is for one of them do not get them.
-async fn metrics(State(probes): State<Arc<Probes>>, extensions: Extensions) -> Response {
+async fn metrics(State(probes): State<Arc<Probes>>, extensions: Extensions, headers: HeaderMap) -> Response {
     let common_name = extensions.get::<CommonName>();
     if common_name.is_some_and(|name| user_and_keyspace(name.as_str()).is_some()) {
         return refuse(&access_refused(AccessError::Denied));
@@ -232,7 +233,9 @@ async fn metrics(State(probes): State<Arc<Probes>>, extensions: Extensions) -> R
         Some((page.content_type, Bytes::from(page.text)))
     };
     match probes.metrics.share(look).await {
-        Some((content_type, page)) => ([(header::CONTENT_TYPE, content_type)], page).into_response(),
+        Some((content_type, page)) => MetricsFormat::accepted(&headers)
+            .unwrap_or(MetricsFormat::Text)
+            .respond(content_type, page),
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }

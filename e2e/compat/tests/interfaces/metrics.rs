@@ -36,8 +36,9 @@ fn add_scrape(facts: &mut Facts, scrape: &str) {
     let mut family = "";
     for line in scrape.lines() {
         if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
-            family = name;
-            facts.add(family, kind);
+            // The text format has other words than OpenMetrics for the same series.
+            family = name.strip_suffix("_total").filter(|_| kind == "counter").unwrap_or(name);
+            facts.add(family, if kind == "untyped" { "unknown" } else { kind });
         } else if let Some((_, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) {
             for label in labels.split('"').step_by(2).filter_map(|label| label.strip_suffix('=')) {
                 facts.add(family, format!("label {}", label.trim_start_matches(',')));
