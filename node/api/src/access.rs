@@ -408,6 +408,11 @@ impl Lease for Guarded {
         Ok((header, found))
     }
 
+    async fn local_leases(&self) -> Result<Vec<(LeaseId, i64)>, KeyspaceError> {
+        self.0.check(Consistency::Serializable, Asked::Administer).await?;
+        self.0.keyspace.local_leases().await
+    }
+
     async fn leases(&self) -> Result<(Header, Vec<LeaseId>), KeyspaceError> {
         let auth = self.0.check(Consistency::Linearizable, Asked::Enter).await?;
         let (header, leases) = self.0.keyspace.leases().await?;

@@ -125,6 +125,8 @@ pub enum MemberRefusal {
     Behind,
     /// No voter would be left.
     LastVoter,
+    /// The connected voters would be no quorum afterwards.
+    Unhealthy,
 }
 
 /// Metrics in the text format of a scraper.
@@ -240,6 +242,12 @@ pub trait Lease: Send + Sync + 'static {
 
     /// All leases, the one that expires first at the beginning.
     async fn leases(&self) -> Result<(Header, Vec<LeaseId>), KeyspaceError>;
+
+    /// The leases with their granted seconds, for a snapshot without a quorum. Fails unless this member has a consistent
+    /// copy of the whole keyspace.
+    async fn local_leases(&self) -> Result<Vec<(LeaseId, i64)>, KeyspaceError> {
+        Err(KeyspaceError::NoLeader)
+    }
 }
 
 /// `etcdserverpb.Cluster`.

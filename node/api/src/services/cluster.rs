@@ -36,6 +36,12 @@ async fn make_change(
     rpc: &str,
     change: MemberChange,
 ) -> Result<(u64, Header, Vec<MemberEntry>), Status> {
+    // A member that has removed itself can read nothing afterwards.
+    let before = if matches!(change, MemberChange::Remove(_)) {
+        keyspace.members(Consistency::Serializable).await.ok()
+    } else {
+        None
+    };
     let changed = keyspace.change_members(change).await;
     let member = changed.map_err(|error| status_of(&error))?;
     let member = member.map_err(|refusal| match refusal {
@@ -48,10 +54,15 @@ async fn make_change(
         MemberRefusal::Behind => {
             Status::failed_precondition("etcdserver: can only promote a learner member which is in sync with leader")
         }
+        MemberRefusal::Unhealthy => Status::unavailable("etcdserver: unhealthy cluster"),
         MemberRefusal::LastVoter => {
             Status::failed_precondition("etcdserver: re-configuration failed due to not enough started members")
         }
     })?;
+    if let Some((header, mut members)) = before.filter(|(header, _)| header.member_id == member) {
+        members.retain(|entry| entry.id != member);
+        return Ok((member, header, members));
+    }
     let members = keyspace.members(Consistency::Linearizable).await;
     let (header, members) = members.map_err(|error| status_of(&error))?;
     Ok((member, header, members))

@@ -108,11 +108,14 @@ struct Contents {
 
 impl Contents {
     /// Reads all keys at the present revision, and then what belongs to them.
-    async fn read(keyspace: &Arc<dyn Keyspace>) -> Result<(pb::ResponseHeader, Self), Failure> {
+    async fn read(
+        keyspace: &Arc<dyn Keyspace>,
+        consistency: Consistency,
+    ) -> Result<(pb::ResponseHeader, Self), Failure> {
         let mut sorter = Sorter::new(keyspace.scratch().await?, RUN_BYTES);
         let mut leased = BTreeSet::new();
         let everything = Range::of(KeyRange::From(Bytes::new()));
-        let mut chunks = Chunks::new(keyspace, everything, Consistency::Linearizable);
+        let mut chunks = Chunks::new(keyspace, everything, consistency);
         let header = loop {
             let pb::RangeResponse { header, kvs, .. } = chunks.next().await?;
             leased.extend(kvs.iter().map(|kv| kv.lease).filter(|lease| *lease != 0));
@@ -127,8 +130,23 @@ impl Contents {
                 break header;
             }
         };
-        let leases = leases(keyspace, leased).await?;
-        let users = keyspace.users_for(Asked::Administer).await?;
+        let (leases, users) = match consistency {
+            Consistency::Linearizable => (
+                leases(keyspace, leased).await?,
+                keyspace.users_for(Asked::Administer).await?,
+            ),
+            Consistency::Serializable => {
+                // The users first: the next call checks the client against them, or against newer ones.
+                let users = keyspace.users(consistency).await?;
+                let granted = keyspace
+                    .local_leases()
+                    .await?
+                    .into_iter()
+                    .map(|(lease, ttl)| (lease.0, ttl));
+                let ended = leased.into_iter().map(|lease| (lease, ENDED_TTL));
+                (ended.chain(granted).collect(), users)
+            }
+        };
         let revision = header.revision + 1;
         let contents = Self {
             keys: elsewhere(move || sorter.sorted()).await?,
@@ -225,9 +243,19 @@ struct Snapshot {
 
 impl Snapshot {
     async fn take(keyspace: Arc<dyn Keyspace>) -> Result<Self, Status> {
-        let mut tries = 1;
+        let (mut tries, mut consistency) = (1, Consistency::Linearizable);
         let (header, contents) = loop {
-            match Contents::read(&keyspace).await {
+            match Contents::read(&keyspace, consistency).await {
+                // The read has waited out an election. Runbooks for a lost quorum begin with a survivor's snapshot.
+                Err(Failure::Keyspace(
+                    KeyspaceError::NoLeader | KeyspaceError::Timeout | KeyspaceError::LeaderChanged,
+                )) if consistency == Consistency::Linearizable && !keyspace.has_leader() => {
+                    keyspace.local_leases().await.map_err(Failure::from)?;
+                    tracing::warn!(
+                        "there is no leader, so a snapshot has this member's copy, which may lack the newest writes"
+                    );
+                    consistency = Consistency::Serializable;
+                }
                 Err(failure) if failure.passes() && tries < TRIES_MAX => tries += 1,
                 read => break read?,
             }
