@@ -47,6 +47,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "althing-node",
         &[
+            "althing-bolt",
             "althing-auth",
             "althing-raft",
             "althing-wal",
@@ -517,7 +518,18 @@ const NODE_MODULES: [(&str, &[&str]); 23] = [
             "transport",
         ],
     ),
-    ("etcd", &["config", "formation", "node", "storage"]),
+    (
+        "etcd",
+        &[
+            "config",
+            "formation",
+            "log_output",
+            "node",
+            "routing",
+            "storage",
+            "telemetry",
+        ],
+    ),
 ];
 
 /// The Rust files in a folder and all folders in it.

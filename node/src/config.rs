@@ -21,21 +21,21 @@ use std::time::Duration;
 use tls::{TlsArgs, TlsSettings};
 
 /// Shortest time between two heartbeats: below it they would be most of the traffic.
-const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
+pub(crate) const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
 /// An election timeout has to outlast some lost heartbeats; etcd asks for the same factor.
-const ELECTION_FACTOR_MIN: u32 = 5;
+pub(crate) const ELECTION_FACTOR_MIN: u32 = 5;
 /// Longest election timeout; etcd's limit.
 const ELECTION_MAX: Duration = Duration::from_secs(50);
 /// Longest name: a Kubernetes pod's.
-const NAME_BYTES_MAX: usize = 253;
+pub(crate) const NAME_BYTES_MAX: usize = 253;
 
 /// Largest request that can be allowed: twelve MiB as a command ([`althing_routing::keyspace::COMMAND_BYTES_MAX`]), and what etcd recommends at most.
-const REQUEST_BYTES_MAX: usize = 10 << 20;
+pub(crate) const REQUEST_BYTES_MAX: usize = 10 << 20;
 /// Largest transaction that can be allowed: all others of its shard wait while it is applied, some ten milliseconds then.
-const TXN_OPS_MAX: usize = 10_000;
+pub(crate) const TXN_OPS_MAX: usize = 10_000;
 
 /// Shortest interval of progress notifications; etcd's.
-const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+pub(crate) const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Flags of `althing-node run`. Every flag is also read from `ALTHING_<FLAG>` and from the file, as a snake_case key.

@@ -18,6 +18,12 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static STDERR: Queue = Queue::new();
+static COPIES: Mutex<Vec<File>> = Mutex::new(Vec::new());
+
+/// Has all lines written to this file too. To be called before [`start`].
+pub(crate) fn copy_to(file: File) {
+    COPIES.lock().unwrap_or_else(PoisonError::into_inner).push(file);
+}
 
 /// Starts the thread. From now on panics are reported through the queue too: the standard library would write to stderr itself, and a thread
 /// that cannot finish its panic cannot end the process.
@@ -26,10 +32,11 @@ static STDERR: Queue = Queue::new();
 /// If the system gives no thread or no file descriptor.
 pub(crate) fn start() -> io::Result<()> {
     // A descriptor of its own: `Stderr` has a lock, and every other thread that writes there would wait for it.
-    let mut stderr = File::from(io::stderr().as_fd().try_clone_to_owned()?);
+    let mut outputs = vec![File::from(io::stderr().as_fd().try_clone_to_owned()?)];
+    outputs.append(&mut COPIES.lock().unwrap_or_else(PoisonError::into_inner));
     std::thread::Builder::new()
         .name("log output".to_owned())
-        .spawn(move || STDERR.write_to(&mut stderr))?;
+        .spawn(move || STDERR.write_to(&outputs))?;
     STDERR.lock().has_writer = true;
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
@@ -122,7 +129,7 @@ impl Queue {
         (std::mem::take(&mut waiting.lines), std::mem::take(&mut waiting.dropped))
     }
 
-    fn write_to(&self, out: &mut impl Write) {
+    fn write_to(&self, outputs: &[File]) {
         loop {
             let (lines, dropped) = self.take();
             if dropped > 0 {
@@ -133,7 +140,9 @@ impl Queue {
                 );
             }
             // If the reader has closed the pipe, there is no other place for them.
-            let _ = out.write_all(&lines);
+            for mut output in outputs {
+                let _ = output.write_all(&lines);
+            }
             self.lock().writing = false;
             self.written.notify_all();
         }

@@ -241,7 +241,11 @@ fn run_until_stopped(config: Config, etcd: Option<&Launch>) -> ExitCode {
             }
         };
         let data_dir = config.data_dir.clone();
-        let node = match Node::start(config, telemetry.tracer()).await {
+        let started = match etcd {
+            Some(launch) => launch.start(telemetry.tracer()).await,
+            None => Node::start(config, telemetry.tracer()).await,
+        };
+        let node = match started {
             Ok(node) => node,
             Err(error) => {
                 tracing::error!(%error, "the node cannot start");

@@ -4,9 +4,11 @@
 
 mod dismissal;
 mod repair;
+mod start_options;
 
 pub use dismissal::MemberDismissal;
 pub use repair::RepairError;
+pub(crate) use start_options::StartOptions;
 
 use crate::admin;
 use crate::client::endpoints::Endpoints;
@@ -38,7 +40,6 @@ use crate::routing::root_user::RootPassword;
 use crate::routing::{RequestLayer, Scheduler, quota};
 use crate::runtime::{Tasks, Workers, threads_wanted};
 use crate::setup::Setup;
-use crate::storage;
 use crate::storage::error::VolumeError;
 use crate::storage::identity::draw;
 use crate::storage::volume_status::VolumeStatus;
@@ -92,6 +93,9 @@ pub enum NodeError {
     /// The password of the user root cannot be used.
     #[error("root_password_file: {0}")]
     RootPassword(String),
+    /// The volume is whole, but not for this kind of start.
+    #[error("{0}")]
+    Refused(String),
     /// No thread could be had.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
@@ -110,6 +114,7 @@ impl NodeError {
             | Self::Tls(_)
             | Self::Tokens(_)
             | Self::RootPassword(_)
+            | Self::Refused(_)
             | Self::Thread(_) => None,
         }
     }
@@ -150,19 +155,32 @@ const READY_INTERVAL: Duration = Duration::from_millis(50);
 struct Ports {
     clients: Vec<Acceptor>,
     peers: Acceptor,
+    more_peers: Vec<Acceptor>,
     admin: Option<Acceptor>,
     /// Ports for metrics and checks of health alone.
     metrics: Vec<Acceptor>,
 }
 
 impl Ports {
-    async fn bind(config: &Config, tls: &Tls) -> Result<Self, NodeError> {
+    async fn bind(config: &Config, options: &StartOptions, tls: &Tls) -> Result<Self, NodeError> {
         let mut clients = Vec::new();
         for addr in &config.client_addrs {
             let tls = tls.client_port().filter(|_| config.tls.protects(addr));
             clients.push(listen(addr.clone(), &config.client_addrs, Caller::Client, tls, "clients").await?);
         }
-        let peers = listen(config.peer_addr.into(), &[], Caller::Peer, tls.peer_port(), "peers").await?;
+        let peer_addrs = [&[config.peer_addr.into()], &options.more_peer_addrs[..]].concat();
+        let peers = listen(
+            config.peer_addr.into(),
+            &peer_addrs,
+            Caller::Peer,
+            tls.peer_port(),
+            "peers",
+        )
+        .await?;
+        let mut more_peers = Vec::new();
+        for addr in &options.more_peer_addrs {
+            more_peers.push(listen(addr.clone(), &peer_addrs, Caller::Peer, tls.peer_port(), "peers").await?);
+        }
         let admin = match config.admin_addr {
             Some(addr) => Some(listen(addr.into(), &[], Caller::Admin, tls.admin_port(), "admin API").await?),
             None => None,
@@ -172,9 +190,16 @@ impl Ports {
             let tls = tls.metrics_port().filter(|_| config.tls.protects(addr));
             metrics.push(listen(addr.clone(), &config.metrics_addrs, Caller::Admin, tls, "metrics").await?);
         }
+        let addrs = config.client_addrs.iter().chain(&config.metrics_addrs);
+        for (port, addr) in clients.iter_mut().chain(&mut metrics).zip(addrs) {
+            if options.optional_tls_addrs.contains(addr) {
+                port.allow_plain_text();
+            }
+        }
         Ok(Self {
             clients,
             peers,
+            more_peers,
             admin,
             metrics,
         })
@@ -221,7 +246,8 @@ pub struct Node {
     clock: Clock,
     /// For a node that was started with the members of a new cluster.
     formation: Option<Formation>,
-    member: Arc<LocalMember>,
+    pub(crate) member: Arc<LocalMember>,
+    pub(crate) layer: Arc<RequestLayer>,
     transport: Arc<Transport>,
     /// Kept for as long as calls are answered.
     _peer_service: Arc<PeerService>,
@@ -238,6 +264,14 @@ impl Node {
     /// # Errors
     /// If the volume, a port, a file of TLS or the settings cannot be used.
     pub async fn start(config: Config, tracer: Tracer) -> Result<Self, NodeError> {
+        Self::start_with(config, &StartOptions::default(), tracer).await
+    }
+
+    pub(crate) async fn start_with(
+        mut config: Config,
+        options: &StartOptions,
+        tracer: Tracer,
+    ) -> Result<Self, NodeError> {
         let clock = Clock::start();
         let tls = tokio::task::block_in_place(|| Tls::load(&config.tls)).map_err(NodeError::Tls)?;
         let logins = tokio::task::block_in_place(|| config.logins.load()).map_err(NodeError::Tokens)?;
@@ -247,9 +281,9 @@ impl Node {
             .transpose();
         let root_password = root_password.map_err(NodeError::RootPassword)?;
         // Ports first: a second process on the same machine fails before it touches anything. None of them is served yet.
-        let ports = Ports::bind(&config, &tls).await?;
+        let ports = Ports::bind(&config, options, &tls).await?;
         // Then the volume: it says which member this is. A member that could break its promises ends here, before it says a word.
-        let (identity, volume) = tokio::task::block_in_place(|| storage::open(&config))?;
+        let (identity, volume) = tokio::task::block_in_place(|| options.open_volume(&mut config))?;
         let boot = draw().map_err(VolumeError::from)?;
         let net = Workers::start(threads_wanted()).map_err(NodeError::Thread)?;
         let node = ports.node_info(identity.member(), &config);
@@ -318,7 +352,9 @@ impl Node {
         let probe = ReadinessProbe::start(&setup, &replicas, Arc::clone(&disk), Arc::clone(&health));
         let connections = ConnectionLimits::of_this_process(setup.budgets.total);
         let client_slots = Arc::new(ConnectionSlots::new(connections.clients));
-        let member = LocalMember::new(&setup, &replicas, Arc::clone(&disk), health, Arc::clone(&client_slots));
+        let mut member = LocalMember::new(&setup, &replicas, Arc::clone(&disk), health, Arc::clone(&client_slots));
+        member.reconfiguration_check = options.checks_reconfiguration.then(|| Arc::clone(&transport));
+        member.takeover.set_pending(options.awaits_takeover);
         let member = Arc::new(member);
         let keyspace = RoutedKeyspace::by_id(Arc::clone(&member), Arc::clone(&layer));
         let default = keyspace(KeyspaceId::DEFAULT.0);
@@ -376,12 +412,15 @@ impl Node {
         tasks.spawn(Arc::clone(&member).count_connections(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
         let initial_peers = setup.config.initial_peers.clone();
-        tasks.spawn(listener::run(
-            ports.peers,
-            Arc::clone(&transport),
-            joiner,
-            connections.peers,
-        ));
+        let peers_each = connections.peers.div_ceil(1 + ports.more_peers.len());
+        for port in ports.more_peers.into_iter().chain([ports.peers]) {
+            tasks.spawn(listener::run(
+                port,
+                Arc::clone(&transport),
+                Arc::clone(&joiner),
+                peers_each,
+            ));
+        }
         tasks.spawn(peer_search::run(Arc::clone(&transport), initial_peers));
         tasks.spawn(measure_round_trips(Arc::clone(&transport.rpc)));
         let admins_each = connections.admins_of_each(usize::from(ports.admin.is_some()) + ports.metrics.len());
@@ -393,7 +432,7 @@ impl Node {
             tasks.spawn(admin::serve_probes(port, keyspace, admins_each));
         }
         if let Some(password) = root_password {
-            tasks.spawn(password.keep(Arc::clone(&member), Arc::clone(&default)));
+            tasks.spawn(Arc::clone(&member.takeover).then(password.keep(Arc::clone(&member), Arc::clone(&default))));
         }
         tasks.spawn(probe.run(Arc::clone(&shard_maps), default, clients.health.clone()));
         tasks.spawn(endpoints.run(Arc::clone(&shard_maps)));
@@ -413,12 +452,8 @@ impl Node {
         }
         if let Some(quota_bytes) = setup.config.quota_bytes {
             let (scheduler, shard_maps) = (Arc::clone(&scheduler), Arc::clone(&shard_maps));
-            tasks.spawn(quota::keep(
-                quota_bytes,
-                scheduler,
-                shard_maps,
-                Arc::clone(&replicas.status),
-            ));
+            let keep = quota::keep(quota_bytes, scheduler, shard_maps, Arc::clone(&replicas.status));
+            tasks.spawn(Arc::clone(&member.takeover).then(keep));
         }
         tasks.spawn(scheduler.run());
         tasks.spawn(forget_groups(shard_maps));
@@ -427,12 +462,13 @@ impl Node {
         tasks.spawn(Arc::clone(&layer.cross_shard).watch_locks());
         tasks.spawn(Arc::clone(&layer.lessors).run());
         if let Some(retention) = setup.config.auto_compaction {
-            tasks.spawn(AutoCompactor::new(&layer, retention).run());
+            tasks.spawn(Arc::clone(&member.takeover).then(AutoCompactor::new(&layer, retention).run()));
         }
         Ok(Self {
             clock,
             formation,
             member,
+            layer,
             transport,
             _peer_service: peer_service,
             integrity,
@@ -456,17 +492,25 @@ impl Node {
 
     /// Ends when the node serves clients, and the list of members says where they reach it.
     pub async fn ready(&self) {
-        while !(self.member.health.readiness().ready && self.is_listed()) {
+        while !((self.member.health.readiness().ready || self.follows_as_learner()) && self.is_listed()) {
             tokio::time::sleep(READY_INTERVAL).await;
         }
+    }
+
+    /// A supervisor must not wait for a promotion that a client orders after the start.
+    fn follows_as_learner(&self) -> bool {
+        let (me, meta) = (self.member.node.me, self.member.status.soft(GroupId::META));
+        let invitation = self.member.info_of(me).and_then(|info| info.invitation);
+        invitation.is_some_and(|invitation| !invitation.votes)
+            && meta.is_some_and(|meta| meta.leader.is_some() && meta.config.learners.contains(&me))
     }
 
     /// Whether the list of members has what this one says of itself.
     fn is_listed(&self) -> bool {
         let node = &self.member.node;
-        let members = self.member.stores.get(GroupId::META).map(|store| store.members());
-        let listed = members.as_ref().and_then(|members| members.get(&node.me));
-        listed.is_some_and(|context| MemberInfo::decode(context).corrected(&node.advertised).is_none())
+        self.member
+            .info_of(node.me)
+            .is_some_and(|listed| listed.corrected(&node.advertised).is_none())
     }
 
     /// Has the node's metrics exported over OTLP, for as long as the node runs.

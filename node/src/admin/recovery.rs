@@ -2,7 +2,7 @@
 
 use super::Context;
 use super::error::{ApiError, refuse};
-use crate::storage::recovery::{Decision, RecoveryError};
+use crate::storage::recovery::{Decision, RecoveryError, in_use};
 use crate::transport::frame_io::WireError;
 use crate::transport::handshake::{Place, Standing};
 use althing_admin::recovery::{RecoveryAnswer, RecoveryRequest};
@@ -10,8 +10,6 @@ use althing_admin::{Problem, ProblemReason, paths};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::member_info::MemberInfo;
-use althing_shard::map::{KeyspaceState, ShardRecord};
-use althing_shard::meta::MetaState;
 use axum::Json;
 use axum::extract::State;
 use rustix::process::{Signal, getpid, kill_process};
@@ -98,18 +96,6 @@ impl Survey {
             format!("member {leader} leads shard {group}: the shard has a quorum, or had one a moment ago")
         })
     }
-}
-
-/// The groups that a survivor must have. One that is still being made has nothing to lose: it may be at a lost member alone, and the
-/// scheduler makes another one.
-fn in_use(state: &MetaState) -> impl Iterator<Item = (GroupId, &ShardRecord)> {
-    let groups = state.shards.iter().map(|(group, record)| (*group, record));
-    groups.filter(move |(group, record)| {
-        let keyspace = state.keyspaces.get(&record.keyspace);
-        keyspace.is_some_and(|keyspace| {
-            keyspace.state == KeyspaceState::Active && (!record.sequencer || keyspace.sequencer == Some(*group))
-        })
-    })
 }
 
 /// Looks at this member's groups, and asks the other members whether they live.
@@ -254,7 +240,8 @@ pub(super) fn end_process() {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use althing_shard::map::{KeyspaceId, MemberRecord};
+    use althing_shard::map::{KeyspaceId, KeyspaceState, MemberRecord, ShardRecord};
+    use althing_shard::meta::MetaState;
 
     fn ids(members: &[u64]) -> BTreeSet<MemberId> {
         members.iter().copied().map(MemberId).collect()

@@ -54,8 +54,11 @@ pub(crate) struct ReadinessProbe {
     disk_patience: Duration,
 }
 
-/// Whether clients wait for a user of the keyspace, and which.
-fn rootless(keyspace: &RoutedKeyspace) -> Option<String> {
+/// What the keyspace lacks before clients may use it.
+fn unprepared(keyspace: &RoutedKeyspace) -> Option<String> {
+    if keyspace.awaits_takeover() {
+        return Some("takes over the data of etcd".to_owned());
+    }
     let waits = keyspace.awaits_root();
     waits.then(|| "waits for the user root, whose password the settings have".to_owned())
 }
@@ -220,7 +223,7 @@ impl ReadinessProbe {
                     Ok(()) => {
                         // What is not set by then is wished again.
                         let _ = tokio::time::timeout(EVENT_LOOP_TIMEOUT, self.wish_reads(&shard_map)).await;
-                        match self.leaderless(&shard_map).or_else(|| rootless(&keyspace)) {
+                        match self.leaderless(&shard_map).or_else(|| unprepared(&keyspace)) {
                             None => {
                                 failures = 0;
                                 Readiness {

@@ -1,10 +1,11 @@
 //! The schema of etcd's configuration file: which key stands for which flag, and the types of values. Pure.
 
-use super::flags::{Fate, Flag, find};
-use serde_json::{Map, Value};
+use super::flags::{Fate, Flag, find, is_known};
+use serde_json::{Map, Number, Value};
 
 const CLIENTS: &str = "client-transport-security";
 const PEERS: &str = "peer-transport-security";
+const DISCOVERY: &str = "discovery-config";
 const SOCKETS: &str = "socket-options";
 
 /// Section, key and flag. The top level has the other flags, under their own names.
@@ -35,16 +36,35 @@ const SECTION_KEYS: &[(&str, &str, &str)] = &[
     (PEERS, "allowed-hostname", "peer-cert-allowed-hostname"),
     (SOCKETS, "reuse-port", "socket-reuse-port"),
     (SOCKETS, "reuse-address", "socket-reuse-address"),
+    (DISCOVERY, "token", "discovery-token"),
+    (DISCOVERY, "endpoints", "discovery-endpoints"),
 ];
-/// Keys of etcd's section for clients that have no flag. They may only be unset.
-const WITHOUT_FLAG: [&str; 2] = ["allowed-cn", "skip-client-san-verification"];
 
-/// A flag's name and value, or what is wrong with a key.
+/// The name and value of a flag or an unknown key, or what is wrong with a key.
 type FileSetting = Result<(String, String), String>;
 
-pub(super) fn flags(mut top_level: Map<String, Value>) -> Vec<FileSetting> {
+/// Go matches keys in any letter case, in their sorted order. So the lower-case spelling wins, and sections merge.
+fn fold_case(keys: Map<String, Value>) -> Map<String, Value> {
+    let mut keys = Vec::from_iter(keys);
+    keys.sort_by(|one, other| one.0.cmp(&other.0));
+    let mut folded = Map::new();
+    for (key, value) in keys {
+        match (folded.entry(key.to_lowercase()).or_insert(Value::Null), value) {
+            (_, Value::Null) => {}
+            (Value::Object(section), Value::Object(more)) => {
+                section.extend(fold_case(more).into_iter().filter(|(_, value)| !value.is_null()))
+            }
+            (entry, Value::Object(section)) => *entry = Value::Object(fold_case(section)),
+            (entry, value) => *entry = value,
+        }
+    }
+    folded
+}
+
+pub(super) fn flags(top_level: Map<String, Value>) -> Vec<FileSetting> {
+    let mut top_level = fold_case(top_level);
     let mut settings = Vec::new();
-    for section in [CLIENTS, PEERS, SOCKETS] {
+    for section in [CLIENTS, PEERS, SOCKETS, DISCOVERY] {
         match top_level.remove(section) {
             Some(Value::Object(keys)) => settings.extend(
                 keys.into_iter()
@@ -76,7 +96,9 @@ pub(super) fn flags(mut top_level: Map<String, Value>) -> Vec<FileSetting> {
 fn in_section(section: &str, key: &str, value: Value) -> Option<FileSetting> {
     match SECTION_KEYS.iter().find(|known| (known.0, known.1) == (section, key)) {
         Some((_, _, flag)) => Some(typed(flag, value)),
-        None if WITHOUT_FLAG.contains(&key) && is_unset(&value) => None,
+        None if is_unset(&value) => None,
+        None if [SOCKETS, DISCOVERY].contains(&section) => Some(typed(&format!("{section}.{key}"), value)),
+        // It was meant to protect a port.
         None => Some(Err(format!("{key} is not supported in {section}"))),
     }
 }
@@ -92,6 +114,16 @@ fn is_text(flag: &Flag) -> bool {
 }
 
 fn typed(name: &str, value: Value) -> FileSetting {
+    if !is_known(name) {
+        return Ok((name.to_owned(), String::new()));
+    }
+    // Helm writes large integers as `2e+09`.
+    let digits = |number: Number| {
+        number
+            .as_f64()
+            .filter(|_| number.is_f64())
+            .map_or_else(|| number.to_string(), |float| float.to_string())
+    };
     let wrong_type = || format!("{name} must be a word, a number or a list of words");
     let text = match value {
         Value::Bool(_) | Value::Number(_) if !value.is_u64() && find(name).is_some_and(is_text) => {
@@ -103,8 +135,8 @@ fn typed(name: &str, value: Value) -> FileSetting {
         Value::Null => String::new(),
         Value::Bool(on) => on.to_string(),
         // In the file, times are numbers of nanoseconds.
-        Value::Number(number) if find(name).is_some_and(Flag::is_time) => format!("{number}ns"),
-        Value::Number(number) => number.to_string(),
+        Value::Number(number) if find(name).is_some_and(Flag::is_time) => format!("{}ns", digits(number)),
+        Value::Number(number) => digits(number),
         Value::String(text) => text,
         Value::Array(items) => {
             let words: Option<Vec<&str>> = items.iter().map(Value::as_str).collect();
@@ -137,10 +169,25 @@ mod tests {
     }
 
     #[test]
+    fn no_spelling_of_a_key_drops_the_trusted_ca() {
+        for file in [
+            "Client-Transport-Security: {Trusted-CA-File: ca.crt}",
+            "client-transport-security: {key-file: k, trusted-ca-file: }\nClient-transport-security: {trusted-ca-file: ca.crt}",
+            "client-transport-security:\nCLIENT-TRANSPORT-SECURITY: {trusted-ca-file: ca.crt}",
+        ] {
+            assert_eq!(
+                from_file(file).unwrap().get("trusted-ca-file"),
+                Some("ca.crt"),
+                "{file}"
+            );
+        }
+    }
+
+    #[test]
     fn a_key_in_the_wrong_place_or_of_the_wrong_type_is_refused_by_name() {
         for (file, problem) in [
             (
-                "client-transport-security: {peer-trusted-ca-file: ''}",
+                "client-transport-security: {peer-trusted-ca-file: ca.crt}",
                 "peer-trusted-ca-file is not supported in",
             ),
             (

@@ -53,7 +53,7 @@ const fn switch(flag: Flag) -> Flag {
     }
 }
 
-const SELF_SIGNED: &str = "clients cannot tell such a certificate from an attacker's; have a CA sign one";
+const NO_V2: &str = "there is no v2 API";
 const DISCOVERY: &str = "there is no discovery: name the members in `--initial-cluster`";
 const NO_BBOLT: &str = "the state store is not bbolt";
 const PACED: &str = "compactions delete in steps that leave room for requests";
@@ -62,30 +62,26 @@ const OLD: &str = "etcd ignores it too";
 /// All of them, in the order of etcd's own help.
 pub(super) const FLAGS: &[Flag] = &[
     // Member.
-    does(
-        "name",
-        "default",
-        "stays the same for as long as the data directory is used",
-    ),
-    does("data-dir", "${name}.etcd", "data of etcd itself is refused"),
-    no(
-        "wal-dir",
-        "",
-        "the log lies in the data directory; put that on the faster disk",
-    ),
+    does("name", "default", "no control characters, quotes or backslashes"),
+    does("data-dir", "${name}.etcd", "etcd's data in it is taken over"),
+    does("wal-dir", "", "only at the first start; its free space is not watched"),
     idle(
         "snapshot-count",
         "10000",
         "the log is truncated by size, once all members have what it holds",
     ),
-    does("heartbeat-interval", "100", "at least 10"),
+    does("heartbeat-interval", "100", "raised to 10"),
     does("election-timeout", "1000", ""),
     switch(idle(
         "initial-election-tick-advance",
         "true",
         "it only makes the first election quicker",
     )),
-    does("listen-peer-urls", "http://localhost:2380", "one URL, no Unix socket"),
+    does(
+        "listen-peer-urls",
+        "http://localhost:2380",
+        "all with TLS or all without; one must have a port",
+    ),
     does(
         "listen-client-urls",
         "http://localhost:2379",
@@ -102,7 +98,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "5",
         "the log is truncated by size, once all members have what it holds",
     ),
-    switch(no(
+    switch(idle(
         "memory-mlock",
         "false",
         "memory is not locked; switch swap off on the machine",
@@ -115,11 +111,11 @@ pub(super) const FLAGS: &[Flag] = &[
     idle("backend-bbolt-freelist-type", "map", NO_BBOLT),
     idle("backend-batch-interval", "0s", NO_BBOLT),
     idle("backend-batch-limit", "0", NO_BBOLT),
-    does("max-txn-ops", "128", "at most 10000"),
+    does("max-txn-ops", "128", "capped at 10000"),
     does(
         "max-request-bytes",
         "1572864",
-        "at most 10485760; the same at all members",
+        "capped at 10485760; the same at all members",
     ),
     does("max-concurrent-streams", "4294967295", "65536 unless it is set"),
     idle("grpc-keepalive-min-time", "5s", "no client is refused for its pings"),
@@ -133,16 +129,16 @@ pub(super) const FLAGS: &[Flag] = &[
         "20s",
         "a keep-alive ping times out after 20 s",
     ),
-    switch(no("socket-reuse-port", "false", "two processes never share a port")),
+    switch(idle("socket-reuse-port", "false", "two processes never share a port")),
     switch(idle(
         "socket-reuse-address",
         "false",
         "a restart always gets its port back at once",
     )),
-    switch(no(
+    switch(idle(
         "enable-grpc-gateway",
         "true",
-        "the JSON gateway cannot be switched off",
+        "the JSON gateway stays on, with the same authentication as gRPC",
     )),
     idle(
         "raft-read-timeout",
@@ -156,7 +152,11 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     does("feature-gates", "", "see below"),
     // Clustering.
-    does("initial-advertise-peer-urls", "http://localhost:2380", "one URL"),
+    does(
+        "initial-advertise-peer-urls",
+        "http://localhost:2380",
+        "peers use one of several; another URL at a later start moves the member",
+    ),
     does(
         "initial-cluster",
         "${name}=${initial-advertise-peer-urls}",
@@ -187,12 +187,8 @@ pub(super) const FLAGS: &[Flag] = &[
     no("discovery-proxy", "", DISCOVERY),
     no("discovery-srv", "", DISCOVERY),
     no("discovery-srv-name", "", DISCOVERY),
-    switch(idle(
-        "strict-reconfig-check",
-        "true",
-        "changes of the membership are always checked",
-    )),
-    switch(no("pre-vote", "true", "pre-vote is always on")),
+    switch(does("strict-reconfig-check", "true", "a new cluster need not wait 5 s")),
+    switch(idle("pre-vote", "true", "pre-vote is always on")),
     does("auto-compaction-retention", "0", "the same at all members"),
     does("auto-compaction-mode", "periodic", ""),
     idle("v2-deprecation", "write-only", OLD),
@@ -213,7 +209,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "",
         "like all files of TLS it is read again when it changes",
     ),
-    switch(no("auto-tls", "false", SELF_SIGNED)),
+    switch(does("auto-tls", "false", "")),
     does(
         "peer-cert-file",
         "",
@@ -234,8 +230,12 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     does("peer-cert-allowed-cn", "", ""),
     does("peer-cert-allowed-hostname", "", ""),
-    switch(no("peer-auto-tls", "false", SELF_SIGNED)),
-    idle("self-signed-cert-validity", "1", "only with `--auto-tls`"),
+    switch(does(
+        "peer-auto-tls",
+        "false",
+        "encrypts, and authenticates no peer; at all members or none",
+    )),
+    idle("self-signed-cert-validity", "1", "generated certificates do not expire"),
     does(
         "peer-crl-file",
         "",
@@ -257,7 +257,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "TLS1.2",
         "members always speak TLS 1.3 to each other",
     ),
-    does("tls-max-version", "", "only `TLS1.3`"),
+    does("tls-max-version", "", "TLS 1.3 is always offered"),
     switch(idle(
         "peer-skip-client-san-verification",
         "false",
@@ -265,7 +265,7 @@ pub(super) const FLAGS: &[Flag] = &[
     )),
     // Auth.
     does("auth-token", "simple", "`jwt` without `ES512`; the same at all members"),
-    does("bcrypt-cost", "10", "4 to 14"),
+    does("bcrypt-cost", "10", "capped at 14"),
     does("auth-token-ttl", "300", "of simple tokens"),
     // Profiling and monitoring.
     switch(idle("enable-pprof", "false", "there is no Go runtime to look into")),
@@ -273,14 +273,10 @@ pub(super) const FLAGS: &[Flag] = &[
     does("listen-metrics-urls", "", ""),
     // Logging.
     no("logger", "zap", "etcd has no other either"),
-    does(
-        "log-outputs",
-        "default",
-        "stderr, or else stdout or one file; under systemd, stderr goes to the journal",
-    ),
+    does("log-outputs", "default", "under systemd, stderr goes to the journal"),
     does("log-level", "info", ""),
     does("log-format", "json", ""),
-    switch(no(
+    switch(idle(
         "enable-log-rotation",
         "false",
         "have the log rotated by systemd, Kubernetes or logrotate (with `copytruncate`)",
@@ -294,12 +290,12 @@ pub(super) const FLAGS: &[Flag] = &[
     // Distributed tracing.
     switch(does("enable-distributed-tracing", "false", "")),
     does("distributed-tracing-address", "localhost:4317", ""),
-    no(
+    idle(
         "distributed-tracing-service-name",
         "etcd",
         "the service is named `althing-node`",
     ),
-    no(
+    idle(
         "distributed-tracing-instance-id",
         "",
         "the instance is named as the member",
@@ -318,7 +314,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     idle("compaction-batch-limit", "0", PACED),
     idle("compaction-sleep-interval", "0s", PACED),
-    does("watch-progress-notify-interval", "10m", "at least 100ms"),
+    does("watch-progress-notify-interval", "10m", "raised to 100ms"),
     idle(
         "warning-apply-duration",
         "100ms",
@@ -337,13 +333,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "the log keeps what a slow member lacks, up to 1 GiB",
     ),
     // Unsafe.
-    switch(no(
+    switch(does(
         "force-new-cluster",
         "false",
-        "after a lost quorum, one survivor can go on through its admin port (`ALTHING_ADMIN_ADDR`), \
-         as docs/operate/disaster-recovery.md describes",
+        "the cluster id changes, and revisions jump ahead",
     )),
-    switch(no("unsafe-no-fsync", "false", "what is acknowledged is on the disk")),
+    switch(idle("unsafe-no-fsync", "false", "what is acknowledged is on the disk")),
     // Not in the help.
     does("config-file", "", ""),
     switch(does("version", "false", "")),
@@ -360,48 +355,54 @@ pub(super) const FLAGS: &[Flag] = &[
     switch(idle("snapshot", "", OLD)),
     switch(idle("v", "", OLD)),
     switch(idle("vv", "", OLD)),
+    // Only in earlier versions.
+    switch(idle("enable-v2", "false", NO_V2)),
+    idle("experimental-enable-v2v3", "", NO_V2),
+    no(
+        "proxy",
+        "off",
+        "a member in place of a proxy would serve an empty store",
+    ),
+    idle("proxy-failure-wait", "5000", NO_V2),
+    idle("proxy-refresh-interval", "30000", NO_V2),
+    idle("proxy-dial-timeout", "1000", NO_V2),
+    idle("proxy-write-timeout", "5000", NO_V2),
+    idle("proxy-read-timeout", "0", NO_V2),
 ];
 
-/// A feature gate of etcd 3.7, etcd's default, and why the other value is refused (`Err`) or makes no difference (`Ok`).
-pub(super) type Gate = (&'static str, bool, Result<&'static str, &'static str>);
+/// A feature gate of etcd 3.7, etcd's default, and why the other value makes no difference, unless it does.
+pub(super) type Gate = (&'static str, bool, Option<&'static str>);
 
-/// In place of a reason: both values do what they do in etcd.
-pub(super) const HONOURED: Result<&str, &str> = Ok("as in etcd");
+const WHOLE_TTL: Option<&str> = Some("a new leader gives every lease its whole time again");
 
 /// All of them.
 pub(super) const GATES: &[Gate] = &[
-    ("CompactHashCheck", false, HONOURED),
-    ("FastLeaseKeepAlive", true, Ok("keep-alives never wait for writes")),
-    ("InitialCorruptCheck", false, HONOURED),
-    (
-        "LeaseCheckpoint",
-        false,
-        Err("a new leader gives every lease its whole time again"),
-    ),
-    (
-        "LeaseCheckpointPersist",
-        false,
-        Err("a new leader gives every lease its whole time again"),
-    ),
+    ("AllAlpha", false, Some("name each gate")),
+    ("AllBeta", false, Some("name each gate")),
+    ("CompactHashCheck", false, None),
+    ("FastLeaseKeepAlive", true, Some("keep-alives never wait for writes")),
+    ("InitialCorruptCheck", false, None),
+    ("LeaseCheckpoint", false, WHOLE_TTL),
+    ("LeaseCheckpointPersist", false, WHOLE_TTL),
     (
         "PriorityRequest",
         false,
-        Ok("expired leases are revoked however many writes there are"),
+        Some("expired leases are revoked however many writes there are"),
     ),
     (
         "SetMemberLocalAddr",
         false,
-        Err("the kernel chooses the address that a member calls from"),
+        Some("the kernel chooses the address that a member calls from"),
     ),
     (
         "StopGRPCServiceOnDefrag",
         false,
-        Ok("a member serves while it defragments"),
+        Some("a member serves while it defragments"),
     ),
     (
         "TxnModeWriteWithSharedBuffer",
         true,
-        Ok("it is about memory within etcd"),
+        Some("it is about memory within etcd"),
     ),
 ];
 
@@ -411,6 +412,7 @@ pub(super) const BECAME_GATES: &[(&str, &str)] = &[
     ("experimental-enable-lease-checkpoint", "LeaseCheckpoint"),
     ("experimental-enable-lease-checkpoint-persist", "LeaseCheckpointPersist"),
     ("experimental-initial-corrupt-check", "InitialCorruptCheck"),
+    ("experimental-set-member-localaddr", "SetMemberLocalAddr"),
     ("experimental-stop-grpc-service-on-defrag", "StopGRPCServiceOnDefrag"),
     (
         "experimental-txn-mode-write-with-shared-buffer",
@@ -422,6 +424,11 @@ pub(super) const BECAME_GATES: &[(&str, &str)] = &[
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
     let by_name = |name: &str| FLAGS.iter().find(|flag| flag.name == name);
     by_name(name).or_else(|| by_name(name.strip_prefix("experimental-")?))
+}
+
+/// Whether any supported version of etcd has such a flag.
+pub(super) fn is_known(name: &str) -> bool {
+    find(name).is_some() || BECAME_GATES.iter().any(|(old, _)| *old == name)
 }
 
 impl Flag {

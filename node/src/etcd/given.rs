@@ -1,13 +1,17 @@
 //! Reads settings in etcd's own syntax: flags, `ETCD_*` variables or a configuration file. Pure.
 
 use super::file_schema;
-use super::flags::{BECAME_GATES, FLAGS, Flag, find};
+use super::flags::{BECAME_GATES, FLAGS, Flag, find, is_known};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
 /// Values by the names of their flags.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Values(BTreeMap<&'static str, String>);
+pub(super) struct Values {
+    by_flag: BTreeMap<&'static str, String>,
+    /// Keys of the configuration file that etcd ignores.
+    pub(super) unknown_keys: Vec<String>,
+}
 
 /// What the arguments ask for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,7 +25,10 @@ pub(super) enum Command {
 impl Values {
     /// The value that was given; `None` also if it is empty, which means the default.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+        self.by_flag
+            .get(name)
+            .map(String::as_str)
+            .filter(|value| !value.is_empty())
     }
 
     /// Whether a switch is on.
@@ -35,15 +42,16 @@ impl Values {
         flags.filter_map(move |flag| Some((flag, self.get(flag.name)?)))
     }
 
-    /// Adds one. The last one of a name counts.
+    /// Adds one. The last one of a name counts, but gates add up.
     ///
     /// # Errors
     /// If there is no such flag, or a switch is neither on nor off.
     fn put(&mut self, name: &str, value: &str) -> Result<(), String> {
         if let Some((_, gate)) = BECAME_GATES.iter().find(|(old, _)| *old == name) {
-            let gates = self.0.entry("feature-gates").or_default();
-            let comma = if gates.is_empty() { "" } else { "," };
-            gates.push_str(&format!("{comma}{gate}={}", switched(name, value)?));
+            return self.put("feature-gates", &format!("{gate}={}", switched(name, value)?));
+        }
+        if let Some(gates) = self.by_flag.get_mut(name).filter(|_| name == "feature-gates") {
+            gates.push_str(&format!(",{value}"));
             return Ok(());
         }
         let flag = find(name).ok_or_else(|| format!("{name} is no flag of etcd 3.7"))?;
@@ -53,13 +61,13 @@ impl Values {
         } else {
             value.to_owned()
         };
-        self.0.insert(flag.name, value);
+        self.by_flag.insert(flag.name, value);
         Ok(())
     }
 }
 
 /// `true` or `false`, from all the words that Go has for them.
-fn switched(name: &str, value: &str) -> Result<&'static str, String> {
+pub(super) fn switched(name: &str, value: &str) -> Result<&'static str, String> {
     match value {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok("true"),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok("false"),
@@ -80,6 +88,9 @@ pub(super) fn from_arguments(arguments: &[String]) -> Result<Command, String> {
     let mut values = Values::default();
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
+        if argument == "--" && rest.as_slice().is_empty() {
+            break;
+        }
         let Some(flag) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
             return Err(match argument.as_str() {
                 "gateway" | "grpc-proxy" => {
@@ -128,12 +139,11 @@ pub(super) fn add_environment(
             continue;
         };
         let name = name.to_lowercase().replace('_', "-");
-        let is_gate = BECAME_GATES.iter().any(|(old, _)| *old == name);
         match find(&name) {
-            None if !is_gate => unknown.push(key),
+            None if !is_known(&name) => unknown.push(key),
             // Images have it, to say which etcd is in them.
             Some(flag) if flag.name == "version" => unknown.push(key),
-            Some(flag) if by_flags.0.contains_key(flag.name) => {
+            Some(flag) if by_flags.by_flag.contains_key(flag.name) => {
                 problems.push(format!("{key} is set beside --{}: leave one of them out", flag.name));
             }
             Some(_) | None => {
@@ -168,7 +178,13 @@ pub(super) fn from_file(text: &str) -> Result<Values, Vec<String>> {
     };
     let (mut values, mut problems) = (Values::default(), Vec::new());
     for setting in file_schema::flags(settings) {
-        let put = setting.and_then(|(name, text)| values.put(&name, &text));
+        let put = setting.and_then(|(name, text)| {
+            if is_known(&name) {
+                return values.put(&name, &text);
+            }
+            values.unknown_keys.push(name);
+            Ok(())
+        });
         problems.extend(put.err().map(|problem| format!("configuration file: {problem}")));
     }
     if problems.is_empty() { Ok(values) } else { Err(problems) }

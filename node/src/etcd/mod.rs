@@ -1,31 +1,38 @@
 //! A node in place of an etcd member: started under the name `etcd` or `althing-etcd`, it takes etcd's flags, `ETCD_*` variables and
 //! configuration file, forms or joins its cluster as etcd would, and tells supervisors what they wait for.
 //!
-//! Contract: every flag of etcd 3.7 has a row in `flags.rs`. What has no counterpart is refused by name, and what changes nothing here is
-//! accepted with a line in the log. `given.rs` reads etcd's syntax, `settings.rs` translates it; both are pure.
+//! Contract: every flag of etcd 3.7 has a row in `flags.rs`. What would endanger data or access is refused by name, and what changes
+//! nothing here gets a warning. `given.rs` reads etcd's syntax, `settings.rs` translates it; both are pure.
 //!
 //! What it is not: another node. From its settings on it is the same program as `althing-node`.
 
+mod auto_tls;
 mod file_schema;
 mod flags;
 mod given;
 mod settings;
 mod supervisor;
+mod takeover;
+mod wal_dir;
 
 use crate::config::{Config, ConfigError, RunArgs};
 use crate::formation::FormationError;
-use crate::node::Node;
-use crate::storage::identity::Identity;
+use crate::log_output;
+use crate::node::{Node, NodeError, StartOptions};
+use crate::storage::identity::{self, Identity};
+use crate::telemetry::Tracer;
 use althing_api::render::ETCD_API_VERSION;
 use flags::{FLAGS, Fate};
 use given::{Command, Values};
 use settings::{LogOutput, Machine, Settings};
 use std::ffi::OsStr;
-use std::fs::{DirBuilder, DirEntry, File};
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::net::{IpAddr, UdpSocket};
+use std::os::fd::AsFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use takeover::Takeover;
 
 /// The names that make the program a member in place of etcd's.
 const NAMES: [&str; 2] = ["etcd", "althing-etcd"];
@@ -46,6 +53,9 @@ pub struct Launch {
     pub config: Config,
     /// What the log should say first.
     notes: Vec<String>,
+    warnings: Vec<String>,
+    options: StartOptions,
+    takeover: Option<Takeover>,
 }
 
 /// Whether the program was started under one of etcd's names.
@@ -67,25 +77,29 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
         Command::Run(values) if values.is_on("version") => return Ok(Start::Print(version())),
         Command::Run(values) => values,
     };
-    let (values, mut notes) = gather(by_flags)?;
+    let (values, mut warnings) = gather(by_flags)?;
     let dir = settings::data_dir(&values);
-    if holds_files(&dir.join("member")) {
-        return Err(one(format!(
-            "{} holds the data of etcd, which this program does not read, and leaves as it is. Give it another --data-dir, and copy the keys \
-             while etcd still runs: docs/migrate/etcd.md",
-            dir.display()
-        )));
-    }
+    // What cannot be read is reported when the volume is opened.
+    let has_cluster = matches!(Identity::peek(&dir), Ok(Some((_, _, Some(_)))));
+    let etcd_data = takeover::find(&dir, has_cluster).map_err(one)?;
     let machine = Machine {
         address: address(),
-        // What cannot be read is reported when the volume is opened.
-        initialised: matches!(Identity::peek(&dir), Ok(Some((_, _, Some(_))))),
+        initialised: has_cluster || etcd_data.is_some(),
     };
     let Settings {
-        config,
-        log_output,
-        idle,
+        mut config,
+        log_outputs,
+        mut options,
+        auto_tls,
+        wal_dir,
+        mut idle,
     } = settings::translate(&values, base, machine)?;
+    let takeover = etcd_data.map(|found| {
+        Takeover::prepare(&found, wal_dir.as_deref(), has_cluster, &mut config, &mut options)
+            .map_err(|error| one(format!("cannot take over etcd's data in {}: {error}", found.display())))
+    });
+    let takeover = takeover.transpose()?;
+    let mut notes = Vec::new();
     if !machine.initialised && config.initial_cluster.is_none() {
         notes.push(format!(
             "waits for a member of the cluster to call: `etcdctl member add {} --peer-urls={}://{}`",
@@ -94,24 +108,37 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
             config.advertise_peer.as_deref().unwrap_or_default()
         ));
     }
-    notes.extend(
-        idle.into_iter()
-            .map(|setting| format!("a setting changes nothing here: {setting}")),
-    );
     // As etcd does: what it stores is not for every user of the machine.
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
     made.map_err(|error| one(format!("cannot create --data-dir {}: {error}", dir.display())))?;
-    send_log(&log_output).map_err(|error| one(format!("cannot log to {log_output:?}: {error}")))?;
-    Ok(Start::Run(Box::new(Launch { config, notes })))
-}
-
-/// Whether there is more than empty directories, which installers make. A directory that cannot be listed may hold anything.
-fn holds_files(dir: &Path) -> bool {
-    let Ok(mut entries) = std::fs::read_dir(dir) else {
-        return dir.is_dir();
-    };
-    let is_empty = |entry: DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir()) && !holds_files(&entry.path());
-    !entries.all(|entry| entry.is_ok_and(is_empty))
+    if let Some(wal_dir) = wal_dir {
+        let is_used = wal_dir::link(&dir, &wal_dir)
+            .map_err(|error| one(format!("cannot use --wal-dir {}: {error}", wal_dir.display())))?;
+        idle.extend((!is_used).then(|| "--wal-dir: the log stays where it was at the first start".to_owned()));
+    }
+    if let Some(old) = identity::rename(&dir, &config.name).map_err(|error| one(error.to_string()))? {
+        warnings.push(format!("the member {old:?} is now named {:?}", config.name));
+    }
+    auto_tls
+        .generate(&config)
+        .map_err(|error| one(format!("cannot generate a certificate in {}: {error}", dir.display())))?;
+    if auto_tls.peers {
+        warnings.push(
+            "--peer-auto-tls encrypts, but authenticates no caller of the peer port or the admin port".to_owned(),
+        );
+    }
+    warnings.extend(
+        idle.iter()
+            .map(|setting| format!("a setting changes nothing here: {setting}")),
+    );
+    send_log(&log_outputs).map_err(|error| one(format!("cannot log to {log_outputs:?}: {error}")))?;
+    Ok(Start::Run(Box::new(Launch {
+        config,
+        notes,
+        warnings,
+        options,
+        takeover,
+    })))
 }
 
 /// Joins flags and environment, or takes the configuration file alone, as etcd does.
@@ -130,6 +157,12 @@ fn gather(mut by_flags: Values) -> Result<(Values, Vec<String>), ConfigError> {
         return Ok((values, if void.is_empty() { Vec::new() } else { vec![note] }));
     }
     let unknown = given::add_environment(&mut by_flags, environment()).map_err(ConfigError)?;
+    // etcd does not ask this of a file.
+    if by_flags.get("listen-client-urls").is_some() && by_flags.get("advertise-client-urls").is_none() {
+        return Err(ConfigError(vec![
+            "--advertise-client-urls is required when --listen-client-urls is set explicitly".to_owned(),
+        ]));
+    }
     let notes = unknown
         .iter()
         .map(|key| format!("unrecognized environment variable {key}"));
@@ -144,27 +177,48 @@ fn address() -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
-/// The log writes to stderr, wherever that leads.
-fn send_log(to: &LogOutput) -> io::Result<()> {
-    match to {
-        LogOutput::Stderr => Ok(()),
-        LogOutput::Stdout => Ok(rustix::stdio::dup2_stderr(io::stdout())?),
-        LogOutput::File(path) => {
-            let file = File::options().create(true).append(true).open(path)?;
-            Ok(rustix::stdio::dup2_stderr(file)?)
+/// The first output takes the place of stderr, and the others get copies.
+fn send_log(outputs: &[LogOutput]) -> io::Result<()> {
+    for (at, output) in outputs.iter().enumerate() {
+        let file = match output {
+            LogOutput::Stderr => continue,
+            LogOutput::Stdout => File::from(io::stdout().as_fd().try_clone_to_owned()?),
+            LogOutput::File(path) => File::options().create(true).append(true).open(path)?,
+        };
+        if at == 0 {
+            rustix::stdio::dup2_stderr(file)?;
+        } else {
+            log_output::copy_to(file);
         }
     }
+    Ok(())
 }
 
 impl Launch {
+    /// As [`Node::start`], with the settings that only etcd has.
+    ///
+    /// # Errors
+    /// As [`Node::start`].
+    pub async fn start(&self, tracer: Tracer) -> Result<Node, NodeError> {
+        Node::start_with(self.config.clone(), &self.options, tracer).await
+    }
+
     /// Brings a member that has started into its cluster, and tells its supervisor when it serves. Ends only if the member must not take part
     /// in its cluster, and says why.
     pub async fn attend(&self, node: &Node) -> FormationError {
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
+        }
         for note in &self.notes {
             tracing::info!("{note}");
         }
         if let Err(error) = node.form_cluster().await {
             return error;
+        }
+        if let Some(takeover) = &self.takeover
+            && let Err(error) = takeover.run(node).await
+        {
+            return FormationError::Join(format!("the takeover of etcd's data failed: {error}"));
         }
         node.ready().await;
         // Supervisors and test frameworks look for these lines of etcd.

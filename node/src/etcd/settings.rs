@@ -2,17 +2,26 @@
 
 mod tls;
 
+use super::auto_tls::AutoTls;
 use super::flags::{Fate, Flag, GATES};
-use super::given::Values;
+use super::given::{Values, switched};
 use crate::config::listen_address::ListenAddress;
 use crate::config::logins::LoginArgs;
 use crate::config::tls::{TlsArgs, scheme};
-use crate::config::{Config, ConfigError, InitialCluster, LogFormat, RunArgs};
+use crate::config::{
+    Config, ConfigError, ELECTION_FACTOR_MIN, HEARTBEAT_MIN, InitialCluster, LogFormat, NAME_BYTES_MAX,
+    PROGRESS_INTERVAL_MIN, REQUEST_BYTES_MAX, RunArgs, TXN_OPS_MAX,
+};
+use crate::node::StartOptions;
 use althing_admin::address::{AddressError, host_port};
+use althing_api::HASH_COSTS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
+
+const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// What settings depend on besides what a person gives.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +33,7 @@ pub(super) struct Machine {
 }
 
 /// Where the log goes.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum LogOutput {
     /// To stderr.
     Stderr,
@@ -40,7 +49,10 @@ pub(super) struct Settings {
     /// Those of the node.
     pub(super) config: Config,
     /// Where its log goes.
-    pub(super) log_output: LogOutput,
+    pub(super) log_outputs: Vec<LogOutput>,
+    pub(super) options: StartOptions,
+    pub(super) auto_tls: AutoTls,
+    pub(super) wal_dir: Option<PathBuf>,
     /// Settings that change nothing here, each with the reason.
     pub(super) idle: Vec<String>,
 }
@@ -68,14 +80,19 @@ pub(super) fn translate(values: &Values, base: &RunArgs, machine: Machine) -> Re
         problems: Vec::new(),
         notes: Vec::new(),
         peers_have_tls: false,
+        auto_tls: AutoTls::default(),
     };
     let mut idle = reader.judge_all();
     let settings = reader.read(base);
+    let log_outputs = reader.log_outputs();
     idle.append(&mut reader.notes);
     match settings {
-        Some((config, log_output)) if reader.problems.is_empty() => Ok(Settings {
+        Some((config, options)) if reader.problems.is_empty() => Ok(Settings {
             config,
-            log_output,
+            log_outputs,
+            options,
+            auto_tls: reader.auto_tls,
+            wal_dir: values.get("wal-dir").map(PathBuf::from),
             idle,
         }),
         Some(_) | None => Err(ConfigError(reader.problems)),
@@ -90,6 +107,7 @@ struct Reader<'a> {
     notes: Vec<String>,
     /// What `--listen-peer-urls` says. It holds for all members.
     peers_have_tls: bool,
+    auto_tls: AutoTls,
 }
 
 /// A port to listen on.
@@ -97,22 +115,29 @@ struct Reader<'a> {
 struct Listen {
     addr: ListenAddress,
     has_tls: bool,
+    has_plain: bool,
 }
 
 impl<'a> Reader<'a> {
     /// Refuses what has no counterpart. Returns what is accepted and changes nothing.
     fn judge_all(&mut self) -> Vec<String> {
-        let mut idle = Vec::new();
+        let unknown = self.values.unknown_keys.iter();
+        let mut idle: Vec<_> = unknown
+            .map(|key| format!("{key}: etcd's configuration file has no such key"))
+            .collect();
         for (flag, value) in self.values.all() {
             match flag.fate {
                 Fate::Does(_) => {}
                 Fate::Idle(_) | Fate::Refused(_) if is_default(flag, value) => {}
                 Fate::Idle(why) => idle.push(format!("--{}: {why}", flag.name)),
+                Fate::Refused(_) if self.machine.initialised && flag.name.starts_with("discovery") => {
+                    idle.push(format!("--{}: only for the first start", flag.name));
+                }
                 Fate::Refused(why) => self.problems.push(format!("--{}={value} is refused: {why}", flag.name)),
             }
         }
         for gate in self.list("feature-gates") {
-            let (name, on) = gate.split_once('=').unwrap_or((gate, ""));
+            let (name, on) = read_gate(gate);
             let known = GATES.iter().find(|(known, ..)| *known == name);
             let Some((_, default, why)) = known else {
                 self.problems
@@ -120,10 +145,9 @@ impl<'a> Reader<'a> {
                 continue;
             };
             match (on, why) {
-                ("true" | "false", _) if on == default.to_string() || *why == super::flags::HONOURED => {}
-                ("true" | "false", Ok(why)) => idle.push(format!("--feature-gates={gate}: {why}")),
-                ("true" | "false", Err(why)) => self.problems.push(format!("--feature-gates={gate} is refused: {why}")),
-                (_, Ok(_) | Err(_)) => self
+                (Some(on), Some(why)) if on != *default => idle.push(format!("--feature-gates={gate}: {why}")),
+                (Some(_), _) => {}
+                (None, _) => self
                     .problems
                     .push(format!("--feature-gates: {gate:?} must be {name}=true or {name}=false")),
             }
@@ -131,43 +155,61 @@ impl<'a> Reader<'a> {
         idle
     }
 
-    fn read(&mut self, base: &RunArgs) -> Option<(Config, LogOutput)> {
+    fn read(&mut self, base: &RunArgs) -> Option<(Config, StartOptions)> {
         let values = self.values;
         let mut clients = self.listen("listen-client-urls", "http://localhost:2379");
         clients.extend(self.listen("listen-client-http-urls", ""));
-        let peers = self.listen("listen-peer-urls", "http://localhost:2380");
-        self.one("listen-peer-urls", peers.len());
-        if peers.iter().any(|port| port.addr.network().is_none()) {
-            self.problems
-                .push("--listen-peer-urls has a Unix socket, and other members need a host and a port".to_owned());
-        }
-        self.peers_have_tls = peers.first().is_some_and(|port| port.has_tls);
+        let peers = self.peer_ports();
         let metrics = self.listen("listen-metrics-urls", "");
         let tls = self.tls(&clients, &metrics, &base.tls);
-        if values.get("listen-client-urls").is_some() && values.get("advertise-client-urls").is_none() {
-            self.problems
-                .push("--advertise-client-urls is required when --listen-client-urls is set explicitly".to_owned());
-        }
         let urls = self.advertise("advertise-client-urls", "http://localhost:2379", false);
         let advertise_client = urls
             .iter()
             .map(|(scheme, address)| format!("{scheme}://{address}"))
             .collect();
-        let own = self.advertise("initial-advertise-peer-urls", "http://localhost:2380", true);
-        let own: Vec<String> = own.into_iter().map(|(_, address)| address).collect();
-        self.one("initial-advertise-peer-urls", own.len());
-        let initial_cluster = self.initial_cluster(own.first());
+        let peer_addr = peers.first().and_then(ListenAddress::network);
+        let given_url = values.get("initial-advertise-peer-urls");
+        // Files made from etcd's sample spell the default out.
+        let is_unset = given_url.is_none_or(|url| {
+            url == DEFAULT_PEER_URL && peer_addr.is_some_and(|addr| !same_place(&addr.to_string(), "localhost:2380"))
+        });
+        let keeps_peer_address = self.machine.initialised && is_unset;
+        let own = match peer_addr.filter(|addr| keeps_peer_address && addr.port() != 0) {
+            // Only until the volume has a record of it.
+            Some(addr) => self.reachable(&format!("http://{addr}"), false).ok(),
+            None => {
+                let urls = self.advertise("initial-advertise-peer-urls", DEFAULT_PEER_URL, true);
+                preferred(urls.into_iter().map(|(_, address)| address))
+            }
+        };
+        let initial_cluster = self.initial_cluster(own.as_ref());
+        let name = name(values);
+        if name.len() > NAME_BYTES_MAX || name.contains(|letter: char| letter.is_control() || "\"\\".contains(letter)) {
+            self.problems.push(format!("--name {name:?} must have at most {NAME_BYTES_MAX} bytes, and no control characters, quotes or backslashes"));
+        }
+        let heartbeat_min = HEARTBEAT_MIN.as_millis() as u64;
+        let heartbeat = self.clamped("heartbeat-interval", heartbeat_min..=u64::MAX);
+        let election = self.clamped(
+            "election-timeout",
+            heartbeat_min * u64::from(ELECTION_FACTOR_MIN)..=u64::MAX,
+        );
+        let max_request_bytes = self.clamped("max-request-bytes", 1..=REQUEST_BYTES_MAX as u64);
+        let max_txn_ops = self.clamped("max-txn-ops", 1..=TXN_OPS_MAX as u64);
+        let streams = self.number("max-concurrent-streams").filter(|streams| *streams > 0);
+        let bcrypt_cost = self.clamped("bcrypt-cost", 0..=u64::from(*HASH_COSTS.end()));
+        // etcd takes its default for a cost that is too low.
+        let bcrypt_cost = bcrypt_cost.filter(|cost| *cost >= u64::from(*HASH_COSTS.start()));
         let quota_bytes = self.number("quota-backend-bytes");
         let check_interval = self.time("corrupt-check-time").filter(|time| !time.is_zero());
         let (at_start, after_compaction) = (self.has_gate("InitialCorruptCheck"), self.compact_hash_check());
         let progress_interval = self.time("watch-progress-notify-interval");
         // 0 is the default.
         let token_ttl = self.number("auth-token-ttl").filter(|seconds| *seconds > 0);
-        let (log_output, log_format, log_filter) = (self.log_output(), self.log_format(), self.log_filter());
+        let (log_format, log_filter) = (self.log_format(), self.log_filter());
         let traces = values.is_on("enable-distributed-tracing");
         let collector = values.get("distributed-tracing-address").unwrap_or("localhost:4317");
         let samples = self.number("distributed-tracing-sampling-rate").unwrap_or(0);
-        let milliseconds = |name| values.get(name).map(|value| format!("{value}ms"));
+        let milliseconds = |value| format!("{value}ms");
         let text = |name| values.get(name).map(str::to_owned);
         let retention = text("auto-compaction-retention").map(|kept| match kept.parse::<u64>() {
             // Hours or revisions.
@@ -175,26 +217,31 @@ impl<'a> Reader<'a> {
             Err(_) => go_duration(&kept).map_or(kept, in_nanoseconds),
         });
         if clients.is_empty() {
+            self.problems
+                .push("--listen-client-urls has no URL that can be used".to_owned());
             return None;
         }
         // The settings are checked with such an address. It is not opened.
         let stand_in = || Some("127.0.0.1:0".to_owned());
         let args = RunArgs {
-            name: Some(name(values).to_owned()),
+            // etcd allows more names than pods have.
+            name: Some("default".to_owned()),
             data_dir: Some(data_dir(values).to_str()?.to_owned()),
             client_addr: stand_in(),
-            peer_addr: Some(peers.first()?.addr.network()?.to_string()),
+            peer_addr: Some(peer_addr?.to_string()),
             admin_addr: base.admin_addr.clone().or_else(stand_in),
             advertise_client: None,
-            advertise_peer: Some(own.first()?.clone()),
-            heartbeat_interval: milliseconds("heartbeat-interval"),
-            election_timeout: milliseconds("election-timeout"),
-            max_request_bytes: text("max-request-bytes"),
-            max_txn_ops: text("max-txn-ops"),
-            max_concurrent_streams: text("max-concurrent-streams"),
+            advertise_peer: Some(own?),
+            heartbeat_interval: heartbeat.map(milliseconds),
+            election_timeout: election.map(milliseconds),
+            max_request_bytes: max_request_bytes.map(|bytes| bytes.to_string()),
+            max_txn_ops: max_txn_ops.map(|ops| ops.to_string()),
+            max_concurrent_streams: streams.map(|streams| streams.to_string()),
             cors: text("cors"),
             // 0 is the default.
-            watch_progress_notify_interval: progress_interval.filter(|time| !time.is_zero()).map(in_nanoseconds),
+            watch_progress_notify_interval: progress_interval
+                .filter(|time| !time.is_zero())
+                .map(|time| in_nanoseconds(time.max(PROGRESS_INTERVAL_MIN))),
             auto_compaction_mode: text("auto-compaction-mode"),
             auto_compaction_retention: retention,
             otlp_endpoint: traces.then(|| format!("http://{collector}")),
@@ -206,7 +253,7 @@ impl<'a> Reader<'a> {
             logins: LoginArgs {
                 auth_token: values.get("auth-token").map(auth_token),
                 auth_token_ttl: token_ttl.map(|seconds| format!("{seconds}s")),
-                bcrypt_cost: text("bcrypt-cost"),
+                bcrypt_cost: bcrypt_cost.map(|cost| cost.to_string()),
                 root_password_file: base.logins.root_password_file.clone(),
             },
             ..base.clone()
@@ -218,6 +265,20 @@ impl<'a> Reader<'a> {
                 return None;
             }
         };
+        let options = StartOptions {
+            more_peer_addrs: peers[1..].to_vec(),
+            optional_tls_addrs: clients
+                .iter()
+                .chain(&metrics)
+                .filter(|port| port.has_tls && port.has_plain)
+                .map(|port| port.addr.clone())
+                .collect(),
+            keeps_peer_address,
+            forces_new_cluster: values.is_on("force-new-cluster"),
+            checks_reconfiguration: values.get("strict-reconfig-check") != Some("false"),
+            awaits_takeover: false,
+        };
+        config.name = name.to_owned();
         config.client_addrs = clients.into_iter().map(|port| port.addr).collect();
         config.metrics_addrs = metrics.into_iter().map(|port| port.addr).collect();
         config.advertise_client = advertise_client;
@@ -232,7 +293,7 @@ impl<'a> Reader<'a> {
         };
         config.quota_bytes = quota_bytes.filter(|bytes| *bytes > 0);
         config.log_format = log_format?;
-        Some((config, log_output?))
+        Some((config, options))
     }
 
     /// The parts of a list, without empty ones.
@@ -241,12 +302,24 @@ impl<'a> Reader<'a> {
         text.split(',').map(str::trim).filter(|part| !part.is_empty()).collect()
     }
 
-    fn one(&mut self, name: &str, count: usize) {
-        if count > 1 {
-            self.problems.push(format!(
-                "--{name} has {count} URLs, and a member has one address for its peers"
-            ));
+    /// Where to listen for peers, first the port that other machines can reach.
+    fn peer_ports(&mut self) -> Vec<ListenAddress> {
+        let mut ports = self.listen("listen-peer-urls", DEFAULT_PEER_URL);
+        ports.sort_by_key(|port| {
+            port.addr
+                .network()
+                .map_or((true, true), |addr| (false, addr.ip().is_loopback()))
+        });
+        if ports.iter().all(|port| port.addr.network().is_none()) {
+            self.problems
+                .push("--listen-peer-urls needs a URL with a host and a port, for the other members".to_owned());
         }
+        self.peers_have_tls = ports.iter().any(|port| port.has_tls);
+        if self.peers_have_tls && ports.iter().any(|port| port.has_plain) {
+            self.problems
+                .push("--listen-peer-urls has URLs with TLS and without it, and members speak one of them".to_owned());
+        }
+        ports.into_iter().map(|port| port.addr).collect()
     }
 
     /// Ports to listen on, each once.
@@ -255,11 +328,16 @@ impl<'a> Reader<'a> {
         let urls = self.values.get(name).unwrap_or(default).to_owned();
         for url in urls.split(',').map(str::trim).filter(|url| !url.is_empty()) {
             match listen_port(url) {
-                Ok(port) if ports.contains(&port) => {}
-                Ok(port) if ports.iter().any(|other| other.addr == port.addr) => self.problems.push(format!(
-                    "--{name}: {url} is there with TLS and without it, and a port speaks one of them"
-                )),
-                Ok(port) => ports.push(port),
+                Ok(port) => match ports.iter_mut().find(|other| other.addr == port.addr) {
+                    Some(other) if *other != port && port.addr.network().is_none() => self.problems.push(format!(
+                        "--{name}: {url} is there with TLS and without it, and a Unix socket speaks one of them"
+                    )),
+                    Some(other) => {
+                        other.has_tls |= port.has_tls;
+                        other.has_plain |= port.has_plain;
+                    }
+                    None => ports.push(port),
+                },
                 Err(problem) => self.problems.push(format!("--{name}: {url} {problem}")),
             }
         }
@@ -271,6 +349,10 @@ impl<'a> Reader<'a> {
         let urls = self.values.get(name).unwrap_or(default).to_owned();
         let mut addresses = Vec::new();
         for url in urls.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+            if !for_peers && url.starts_with("http") && url.ends_with(":0") {
+                // Without any URL, clients are told the ports that the kernel has chosen.
+                continue;
+            }
             let socket = unix_socket(url).filter(|(_, file)| !for_peers && !file.is_empty());
             if let Some((has_tls, file)) = socket {
                 addresses.push((if has_tls { "unixs" } else { "unix" }, file.to_owned()));
@@ -288,7 +370,10 @@ impl<'a> Reader<'a> {
     /// member with such an address for its peers can only be alone.
     fn reachable(&self, url: &str, for_peers: bool) -> Result<String, String> {
         let has_tls = url.starts_with("https://");
-        if for_peers && has_tls != self.peers_have_tls && (has_tls || url.starts_with("http://")) {
+        // A member that is alone calls no peer, and at later starts only the host and the port count.
+        let is_listed =
+            for_peers && !self.machine.initialised && self.values.get("initial-advertise-peer-urls").is_some();
+        if is_listed && has_tls != self.peers_have_tls && (has_tls || url.starts_with("http://")) {
             return Err(format!(
                 "--listen-peer-urls has {}://, and either all members speak TLS to each other or none does",
                 scheme(self.peers_have_tls)
@@ -328,18 +413,21 @@ impl<'a> Reader<'a> {
             let (listed, url) = entry.split_once('=').unwrap_or((entry, ""));
             match self.reachable(url, true) {
                 Ok(address) => {
-                    if members.insert(listed.to_owned(), address).is_some() {
-                        self.problems.push(format!(
-                            "--initial-cluster has {listed} twice, and a member has one address for its peers"
-                        ));
-                    }
+                    let both = members.remove(listed).into_iter().chain([address]);
+                    members.extend(preferred(both).map(|address| (listed.to_owned(), address)));
                 }
                 Err(problem) => self
                     .problems
                     .push(format!("--initial-cluster: {entry} cannot be used: {problem}")),
             }
         }
-        if self.values.get("initial-cluster").is_none() {
+        // etcd takes its default for no list.
+        if self
+            .values
+            .get("initial-cluster")
+            .is_none_or(|list| list == "default=http://localhost:2380" && name != "default")
+        {
+            members.clear();
             members.insert(name.clone(), own.clone());
         }
         match members.get(&name) {
@@ -370,11 +458,22 @@ impl<'a> Reader<'a> {
     fn number(&mut self, name: &str) -> Option<u64> {
         let text = self.values.get(name)?;
         // etcd takes a negative quota for none.
-        let number = text.parse::<i64>().map(|number| u64::try_from(number).unwrap_or(0));
-        if number.is_err() {
+        let number = go_integer(text).map(|number| u64::try_from(number).unwrap_or(0));
+        if number.is_none() {
             self.problems.push(format!("--{name} must be a number, not {text:?}"));
         }
-        number.ok()
+        number
+    }
+
+    /// A number of which etcd takes a wider range. 0 is left for the node to judge.
+    fn clamped(&mut self, name: &str, range: RangeInclusive<u64>) -> Option<u64> {
+        let given = self.number(name)?;
+        if given == 0 || range.contains(&given) {
+            return Some(given);
+        }
+        let used = given.clamp(*range.start(), *range.end());
+        self.notes.push(format!("--{name}={given}: the limit of {used} holds"));
+        Some(used)
     }
 
     fn time(&mut self, name: &str) -> Option<Duration> {
@@ -389,8 +488,10 @@ impl<'a> Reader<'a> {
 
     /// Whether a gate that is off by default is on. Its last value counts.
     fn has_gate(&mut self, name: &str) -> bool {
-        let mut gates = self.list("feature-gates").into_iter().rev();
-        gates.find_map(|gate| gate.strip_prefix(name)?.strip_prefix('=')) == Some("true")
+        let mut gates = self.list("feature-gates").into_iter().map(read_gate);
+        gates
+            .rfind(|(gate, _)| *gate == name)
+            .is_some_and(|(_, on)| on == Some(true))
     }
 
     fn compact_hash_check(&mut self) -> Option<Duration> {
@@ -404,18 +505,14 @@ impl<'a> Reader<'a> {
         is_on.then_some(interval)
     }
 
-    fn log_output(&mut self) -> Option<LogOutput> {
-        let outputs = self.list("log-outputs");
-        match outputs.as_slice() {
-            [] | ["default" | "stderr" | "systemd/journal"] => Some(LogOutput::Stderr),
-            ["stdout"] => Some(LogOutput::Stdout),
-            [file] => Some(LogOutput::File(PathBuf::from(file))),
-            [..] => {
-                self.problems
-                    .push("--log-outputs has several, and the log goes to one".to_owned());
-                None
-            }
-        }
+    /// Each once; none means stderr.
+    fn log_outputs(&self) -> Vec<LogOutput> {
+        let outputs = self.list("log-outputs").into_iter().map(|output| match output {
+            "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,
+            "stdout" => LogOutput::Stdout,
+            file => LogOutput::File(PathBuf::from(file)),
+        });
+        Vec::from_iter(outputs.collect::<BTreeSet<_>>())
     }
 
     fn log_format(&mut self) -> Option<LogFormat> {
@@ -432,10 +529,10 @@ impl<'a> Reader<'a> {
 
     /// Only the node's own lines come with `debug`: those of its libraries are about HTTP/2 frames.
     fn log_filter(&mut self) -> &'static str {
-        match self.values.get("log-level") {
+        match self.values.get("log-level").map(str::to_lowercase).as_deref() {
             None | Some("info") => "info",
             Some("debug") => "info,althing_node=debug,althing_api=debug,althing_routing=debug",
-            Some("warn") => "warn",
+            Some("warn" | "warning") => "warn",
             Some("error" | "dpanic" | "panic" | "fatal") => "error",
             Some(other) => {
                 self.problems.push(format!(
@@ -445,6 +542,27 @@ impl<'a> Reader<'a> {
             }
         }
     }
+}
+
+/// The one of a member's addresses that its peers use, whatever their order.
+pub(super) fn preferred(addresses: impl Iterator<Item = String>) -> Option<String> {
+    let is_local = |address: &str| {
+        address.starts_with("localhost:") || address.parse().is_ok_and(|addr: SocketAddr| addr.ip().is_loopback())
+    };
+    addresses.min_by_key(|address| (is_local(address), address.clone()))
+}
+
+/// Name and value of `NAME=BOOL`.
+fn read_gate(gate: &str) -> (&str, Option<bool>) {
+    let (name, on) = gate.split_once('=').unwrap_or((gate, ""));
+    (name.trim(), switched(name, on.trim()).ok().map(|on| on == "true"))
+}
+
+/// An integer as Go's flags take it. A leading 0 stays decimal, as in earlier releases.
+fn go_integer(text: &str) -> Option<i128> {
+    let text = text.replace('_', "").to_lowercase();
+    let mut bases = [("0x", 16), ("0o", 8), ("0b", 2), ("", 10)].into_iter();
+    bases.find_map(|(prefix, radix)| i128::from_str_radix(text.strip_prefix(prefix)?, radix).ok())
 }
 
 /// Whether a value is etcd's default, however it is written.
@@ -463,7 +581,11 @@ fn listen_port(url: &str) -> Result<Listen, &'static str> {
         Some((_, "")) => return Err("names no file"),
         Some((has_tls, file)) => {
             let addr = ListenAddress::Unix(PathBuf::from(file));
-            return Ok(Listen { addr, has_tls });
+            return Ok(Listen {
+                addr,
+                has_tls,
+                has_plain: !has_tls,
+            });
         }
         None => {}
     }
@@ -477,7 +599,11 @@ fn listen_port(url: &str) -> Result<Listen, &'static str> {
         "must be http://IP:PORT or https://IP:PORT, because names do not say which address of this machine is meant"
     })?;
     let addr = ListenAddress::Network(addr);
-    Ok(Listen { addr, has_tls })
+    Ok(Listen {
+        addr,
+        has_tls,
+        has_plain: !has_tls,
+    })
 }
 
 /// The file of a URL for a Unix socket, and whether TLS is spoken there. As in etcd, `unix://localhost:2379` is the file `localhost:2379` in

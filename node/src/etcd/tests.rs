@@ -85,8 +85,9 @@ fn only_etcds_names_make_the_program_an_etcd() {
 fn without_flags_it_is_one_member_on_this_machine_as_etcd_is() {
     let Settings {
         config,
-        log_output,
+        log_outputs,
         idle,
+        ..
     } = settings("").unwrap();
     assert_eq!(
         (config.name.as_str(), config.data_dir.to_str()),
@@ -101,7 +102,7 @@ fn without_flags_it_is_one_member_on_this_machine_as_etcd_is() {
         token: "etcd-cluster".to_owned(),
     };
     assert_eq!(config.initial_cluster, Some(alone));
-    assert_eq!((config.log_format, log_output), (LogFormat::Etcd, LogOutput::Stderr));
+    assert_eq!((config.log_format, log_outputs), (LogFormat::Etcd, vec![]));
     assert_eq!(idle, [""; 0]);
 }
 
@@ -209,8 +210,14 @@ peer-transport-security: {cert-file: /a.crt, key-file: /a.key, trusted-ca-file: 
     let peers = config.tls.peers.unwrap();
     assert_eq!(peers.own.key.to_str(), Some("/a.key"));
     assert_eq!(peers.trusted.names.common_names, ["member"]);
-    let unknown = from_file("colour: red\nname: {a: b}\n").unwrap_err();
-    assert_eq!(unknown.len(), 2, "{unknown:?}");
+    assert_eq!(from_file("colour: {a: b}").unwrap().unknown_keys, ["colour"]);
+    assert!(from_file("name: {a: b}").is_err());
+    assert_eq!(
+        from_file("quota-backend-bytes: 2e+09")
+            .unwrap()
+            .get("quota-backend-bytes"),
+        Some("2000000000")
+    );
 
     let flags = values("--config-file=/etc/etcd.yaml --name=a").unwrap();
     let void = made_void(&flags, variables(&[("ETCD_DATA_DIR", "/x"), ("ETCD_PORT", "1")]));
@@ -290,27 +297,24 @@ fn the_urls_decide_which_ports_speak_tls() {
             format!("{clients} {certificate} --client-cert-auth"),
             "--client-cert-auth needs --trusted-ca-file",
         ),
-        (
-            format!(
-                "--listen-client-urls=https://127.0.0.1:1,http://127.0.0.1:1 --advertise-client-urls=https://a:1 {certificate}"
-            ),
-            "is there with TLS and without it",
-        ),
         (peers.to_owned(), "--peer-trusted-ca-file are required for https://"),
         (
             "--initial-advertise-peer-urls=https://a:1".to_owned(),
             "--listen-peer-urls has http://, and either all members speak TLS",
         ),
         (
-            "--tls-max-version=TLS1.2".to_owned(),
-            "--tls-max-version=TLS1.2 is refused",
+            "--tls-max-version=TLS1.2 --tls-min-version=TLS1.3".to_owned(),
+            "at least --tls-min-version",
         ),
         ("--cipher-suites=RC4".to_owned(), "\"RC4\" is no cipher suite"),
         (
             "--cipher-suites=TLS_RSA_WITH_RC4_128_SHA".to_owned(),
             "--cipher-suites leaves none for TLS 1.2",
         ),
-        ("--auto-tls".to_owned(), "--auto-tls=true is refused"),
+        (
+            format!("{peers} --peer-auto-tls --peer-cert-allowed-cn=a"),
+            "--peer-cert-allowed-cn would protect nothing",
+        ),
     ] {
         let refused = settings(&arguments).unwrap_err();
         assert!(refused.contains(problem), "{arguments}: {refused}");
@@ -398,6 +402,12 @@ fn the_list_of_members_is_for_the_first_start_of_a_new_cluster() {
     // As in etcd, whatever it says by then.
     let restarted = settings_on(again, &format!("{urls}=b=http://b:2380")).unwrap();
     assert_eq!(restarted.config.initial_cluster, None);
+    assert!(!restarted.options.keeps_peer_address, "a given URL moves the member");
+    let bare = settings_on(
+        again,
+        "--listen-peer-urls=https://0.0.0.0:2380 --peer-auto-tls --discovery-srv=example.com",
+    );
+    assert!(bare.unwrap().options.keeps_peer_address);
     for (list, problem) in [
         (
             "b=http://b:2380",
@@ -411,7 +421,6 @@ fn the_list_of_members_is_for_the_first_start_of_a_new_cluster() {
             "a=http://a:2380,b=http://a:2380",
             "--initial-cluster has one URL for several members",
         ),
-        ("a=http://a:2380,a=http://b:2380", "--initial-cluster has a twice"),
         (
             "a=http://a:2380,b=https://b:2380",
             "--initial-cluster: b=https://b:2380 cannot be used: --listen-peer-urls has http://",
@@ -426,25 +435,13 @@ fn the_list_of_members_is_for_the_first_start_of_a_new_cluster() {
 fn what_has_no_counterpart_is_refused_by_name_unless_it_is_the_default() {
     for (arguments, problem) in [
         (
-            "--wal-dir=/fast",
-            "--wal-dir=/fast is refused: the log lies in the data directory",
-        ),
-        (
-            "--force-new-cluster",
-            "--force-new-cluster=true is refused: after a lost quorum, one survivor can go on",
-        ),
-        (
             "--discovery-srv=example.com",
             "--discovery-srv=example.com is refused: there is no discovery",
-        ),
-        (
-            "--feature-gates=LeaseCheckpoint=true",
-            "--feature-gates=LeaseCheckpoint=true is refused",
         ),
         ("--feature-gates=Colour=true", "\"Colour\" is no gate of etcd 3.7"),
         (
             "--listen-peer-urls=unix:///x",
-            "--listen-peer-urls has a Unix socket, and other members need a host and a port",
+            "--listen-peer-urls needs a URL with a host and a port",
         ),
         (
             "--initial-advertise-peer-urls=unix:///x",
@@ -457,14 +454,6 @@ fn what_has_no_counterpart_is_refused_by_name_unless_it_is_the_default() {
         (
             "--listen-client-urls=http://a:1 --advertise-client-urls=http://a:1",
             "http://a:1 must be http://IP:PORT",
-        ),
-        (
-            "--listen-client-urls=http://127.0.0.1:1",
-            "--advertise-client-urls is required",
-        ),
-        (
-            "--listen-peer-urls=http://127.0.0.1:1,http://127.0.0.1:2",
-            "--listen-peer-urls has 2 URLs",
         ),
         ("--election-timeout=100", "election_timeout must be at least"),
         ("--log-level=loud", "--log-level must be"),
@@ -486,13 +475,18 @@ fn limits_logs_and_traces_follow_their_flags() {
     let arguments = "--quota-backend-bytes=8589934592 --max-request-bytes=10000000 --max-txn-ops=1000 --log-outputs=stdout --log-format=console \
                      --log-level=warn --enable-distributed-tracing --distributed-tracing-address=otel:4317 \
                      --distributed-tracing-sampling-rate=20000";
-    let Settings { config, log_output, .. } = settings(arguments).unwrap();
+    let Settings {
+        config, log_outputs, ..
+    } = settings(arguments).unwrap();
     assert_eq!(config.quota_bytes, Some(8 << 30));
     assert_eq!(
         (config.limits.max_request_bytes, config.limits.max_txn_ops),
         (10_000_000, 1_000)
     );
-    assert_eq!((config.log_format, log_output), (LogFormat::Text, LogOutput::Stdout));
+    assert_eq!(
+        (config.log_format, log_outputs),
+        (LogFormat::Text, vec![LogOutput::Stdout])
+    );
     assert_eq!(config.log_filter, "warn");
     assert_eq!(config.otlp_endpoint.as_deref(), Some("http://otel:4317"));
     assert!((config.trace_sample_ratio - 0.02).abs() < 1e-9);
@@ -554,7 +548,8 @@ fn clients_log_in_as_the_flags_of_auth_say() {
     for (arguments, tokens, hash_cost) in [
         ("", simple(300), 10),
         ("--auth-token=simple --bcrypt-cost=4 --auth-token-ttl=60", simple(60), 4),
-        ("--auth-token-ttl=0", simple(300), 10),
+        ("--auth-token-ttl=0 --bcrypt-cost=3", simple(300), 10),
+        ("--bcrypt-cost=31", simple(300), 14),
         (
             "--auth-token jwt,pub-key=/a.pub,priv-key=/a.key,sign-method=RS256,ttl=1h30m",
             jwt("RS256", Some("/a.pub"), Some("/a.key"), 5400),
@@ -604,8 +599,6 @@ fn clients_log_in_as_the_flags_of_auth_say() {
             "ttl must be a time with a unit",
         ),
         ("--auth-token-ttl=5m", "--auth-token-ttl must be a number"),
-        ("--bcrypt-cost=31", "bcrypt_cost must be from 4 to 14"),
-        ("--bcrypt-cost=3", "bcrypt_cost must be from 4 to 14"),
     ] {
         let refused = settings(arguments).unwrap_err();
         assert!(refused.contains(problem), "{arguments}: {refused}");

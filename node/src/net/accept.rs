@@ -1,8 +1,10 @@
-//! Accepts connections, on all ports of a node: those of clients, of peers, and of the admin API. A port speaks either TLS or plain text,
+//! Accepts connections, on all ports of a node: those of clients, of peers, and of the admin API. A port speaks TLS, plain text or both,
 //! as the settings say.
 //!
 //! How many connections a port may have is for its caller to say, because the ports differ: clients wait for a slot
 //! (`net/connection_limits.rs`), the admin port ends its quietest connection, and peers have slots by member.
+
+mod first_byte;
 
 use crate::config::listen_address::ListenAddress;
 use crate::net::connection::Connection;
@@ -12,6 +14,7 @@ use crate::net::socket::Socket;
 use crate::net::socket_options::{Caller, tune_accepted};
 use crate::net::tls::PortTls;
 use crate::net::unix_port::UnixPort;
+use first_byte::SilentSockets;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -50,6 +53,8 @@ pub(crate) struct Acceptor {
     log: Arc<PortLog>,
     /// No connection could be accepted since the last one, and the log says so.
     failing: bool,
+    /// Only at a port that speaks both.
+    silent: Option<SilentSockets>,
 }
 
 impl Acceptor {
@@ -96,7 +101,13 @@ impl Acceptor {
             caller,
             tls,
             failing: false,
+            silent: None,
         })
+    }
+
+    /// Has a port with TLS serve plain text too.
+    pub(crate) fn allow_plain_text(&mut self) {
+        self.silent = Some(SilentSockets::default());
     }
 
     /// Where it listens: with the port that the system chose, if `bind` was given port 0.
@@ -130,10 +141,17 @@ impl Acceptor {
         }
     }
 
-    async fn try_accept(&self) -> io::Result<(Connection, SocketAddr)> {
-        let (socket, from) = self.listener.accept().await?;
+    async fn try_accept(&mut self) -> io::Result<(Connection, SocketAddr)> {
+        let (socket, from, may_be_tls) = match &mut self.silent {
+            Some(silent) => silent.next(&self.listener).await?,
+            None => self
+                .listener
+                .accept()
+                .await
+                .map(|(socket, from)| (socket, from, true))?,
+        };
         let log = Arc::clone(&self.log);
-        let connection = match &self.tls {
+        let connection = match self.tls.as_ref().filter(|_| may_be_tls) {
             None => Connection::Plain(socket, Some(log)),
             Some(tls) => Connection::Tls(Box::new(tls.accept(socket, log)?)),
         };

@@ -29,6 +29,8 @@ pub(crate) enum Question {
     Activity,
     /// What it remembers of a time.
     History(HistoryQuery),
+    /// How far its takeover of etcd's data is.
+    Takeover,
 }
 
 /// A question as it is sent.

@@ -73,6 +73,10 @@ impl RoutedKeyspace {
         self.id == KeyspaceId::DEFAULT && self.member.awaits_root.load(Ordering::Acquire)
     }
 
+    pub(crate) fn awaits_takeover(&self) -> bool {
+        self.member.takeover.is_pending()
+    }
+
     /// A removed member serves nothing while its process lasts.
     fn check_member(&self) -> Result<(), KeyspaceError> {
         if self.member.membership.is_removal_confirmed() {
@@ -106,7 +110,7 @@ impl RoutedKeyspace {
         let first = self.first_in(&self.layer.shard_maps.last_found());
         Header {
             cluster_id: self.member.node.cluster().unwrap_or_default(),
-            member_id: self.member.node.me.0,
+            member_id: self.member.listed_id(),
             revision,
             raft_term: self.member.status.term(first),
         }
@@ -189,7 +193,11 @@ impl Maintenance for RoutedKeyspace {
     }
 
     async fn move_leader(&self, target: u64) -> Result<Header, KeyspaceError> {
-        let (replicas, target) = (&self.member.replicas, MemberId(target));
+        let meant = membership::meant(&self.layer.local.store(GroupId::META)?.members(), target);
+        let (replicas, target) = (
+            &self.member.replicas,
+            meant.map_or(MemberId(target), |(member, _)| member),
+        );
         let (group, _) = self.shown_group().await?;
         if group == GroupId::META {
             self.check_administers()?;
@@ -321,6 +329,9 @@ impl Keyspace for RoutedKeyspace {
     }
 
     fn withholds_data(&self) -> bool {
+        if self.awaits_takeover() {
+            return true;
+        }
         let stores = &self.member.stores;
         if !stores.damage.withholds() {
             return false;

@@ -13,14 +13,18 @@ use crate::routing::memory::MemoryParts;
 use crate::routing::recorder::Recorder;
 use crate::routing::scrape::Scraper;
 use crate::routing::scratch_places::ScratchPlaces;
+use crate::routing::takeover_gate::TakeoverGate;
 use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;
+use crate::transport::Transport;
+use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::group_status::GroupStatus;
+use althing_routing::member_info::MemberInfo;
 use althing_routing::tenants::Tenants;
 use althing_shard::lessor::shortest_ttl;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const CONNECTION_COUNT_INTERVAL: Duration = Duration::from_millis(250);
@@ -56,9 +60,34 @@ pub(crate) struct LocalMember {
     pub(crate) peer_scheme: &'static str,
     /// Whether the default keyspace may lack the user root, which the settings ask for (`root_user`).
     pub(crate) awaits_root: AtomicBool,
+    pub(crate) takeover: Arc<TakeoverGate>,
+    /// Knows the connected peers, if clients' changes of the membership must leave a connected quorum.
+    pub(crate) reconfiguration_check: Option<Arc<Transport>>,
+    listed_id: OnceLock<u64>,
+}
+
+/// The id by which etcd's API knows a member: the one that `MemberAdd` has returned, or else that of its volume.
+pub(crate) fn listed_id(member: MemberId, info: &MemberInfo) -> u64 {
+    info.invitation.map_or(member.0, |invitation| invitation.id)
 }
 
 impl LocalMember {
+    pub(crate) fn info_of(&self, member: MemberId) -> Option<MemberInfo> {
+        Some(MemberInfo::decode(
+            self.stores.get(GroupId::META)?.members().get(&member)?,
+        ))
+    }
+
+    /// This member's [`listed_id`], for the header of every response.
+    pub(crate) fn listed_id(&self) -> u64 {
+        let me = self.node.me;
+        let look_up = || {
+            self.info_of(me)
+                .map(|info| self.listed_id.get_or_init(|| listed_id(me, &info)))
+        };
+        self.listed_id.get().or_else(look_up).map_or(me.0, |id| *id)
+    }
+
     /// Takes what client connections need out of the budget for responses, until the task is aborted.
     pub(crate) async fn count_connections(self: Arc<Self>, tenants: Arc<Tenants>) {
         loop {
@@ -115,6 +144,9 @@ impl LocalMember {
             progress_interval: setup.config.watch_progress_notify_interval,
             lease_ttl_min: shortest_ttl(setup.config.election_timeout),
             peer_scheme: setup.config.tls.peer_scheme(),
+            takeover: Arc::default(),
+            reconfiguration_check: None,
+            listed_id: OnceLock::new(),
             awaits_root: AtomicBool::new(setup.config.logins.root_password_file.is_some()),
         }
     }

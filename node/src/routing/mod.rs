@@ -15,6 +15,7 @@ pub(crate) mod revision_client;
 pub(crate) mod root_user;
 pub(crate) mod scrape;
 pub(crate) mod scratch_places;
+pub(crate) mod takeover_gate;
 
 use member::Member;
 

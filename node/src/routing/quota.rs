@@ -4,7 +4,7 @@ use crate::routing::{Scheduler, ShardMapCache};
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
-use althing_shard::map::KeyspaceId;
+use althing_shard::map::{KeyspaceId, KeyspaceRecord};
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,20 +37,28 @@ pub(crate) async fn keep(
 fn change(state: &MetaState, quota_bytes: u64) -> Option<MetaChange> {
     let record = state.keyspaces.get(&KeyspaceId::DEFAULT)?;
     let spec = KeyspaceSpec {
+        quota_bytes: Some(quota_bytes),
+        ..spec_of(record)
+    };
+    let change = state.put_keyspace(&record.name, &spec).ok()?;
+    (!change.is_empty()).then_some(change)
+}
+
+/// The spec that leaves a keyspace as it is.
+pub(crate) fn spec_of(record: &KeyspaceRecord) -> KeyspaceSpec {
+    KeyspaceSpec {
         shards: record.shards,
         replicas: record.replicas,
         partitioning: Some(record.partitioning),
         split_keys: record.split_keys.clone(),
         port: record.port,
-        quota_bytes: Some(quota_bytes),
+        quota_bytes: record.quota_bytes,
         reads: record.reads.clone(),
         limits: record.limits,
         loading: false,
         client_authorities: record.client_authorities.clone(),
         retention_seconds: record.retained.as_ref().map(|past| past.seconds),
-    };
-    let change = state.put_keyspace(&record.name, &spec).ok()?;
-    (!change.is_empty()).then_some(change)
+    }
 }
 
 #[cfg(test)]

@@ -272,6 +272,17 @@ impl Identity {
     }
 }
 
+/// Gives the volume's member another name, and returns the old one. An identity that cannot be read is left for the start to report.
+pub(crate) fn rename(dir: &Path, name: &str) -> Result<Option<String>, IdentityError> {
+    let Some((old, ..)) = Identity::peek(dir).ok().flatten().filter(|(old, ..)| old != name) else {
+        return Ok(None);
+    };
+    let mut identity = Claim::take(dir, &old)?.identity()?;
+    identity.name = name.to_owned();
+    identity.write()?;
+    Ok(Some(old))
+}
+
 fn has_checksum(bytes: &[u8]) -> bool {
     checked_json::verify(bytes).unwrap_or(false)
 }

@@ -6,6 +6,8 @@ pub(crate) mod damage_status;
 mod digest_points;
 pub(crate) mod disk_space;
 pub mod error;
+pub(crate) mod etcd_guard;
+pub(crate) mod forced_recovery;
 pub mod formats;
 pub(crate) mod groups;
 pub mod identity;

@@ -13,6 +13,8 @@ use althing_raft::entry::Payload;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::sole_survivor::Survival;
 use althing_routing::revision_jump;
+use althing_shard::map::{KeyspaceState, ShardRecord};
+use althing_shard::meta::MetaState;
 use althing_wal::{GroupWrite, WalError};
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -147,6 +149,18 @@ impl Decision {
             lost: self.lost.iter().map(ToString::to_string).collect(),
         }
     }
+}
+
+/// The groups that a survivor must have. One that is still being made has nothing to lose: it may be at a lost member alone, and the
+/// scheduler makes another one.
+pub(crate) fn in_use(state: &MetaState) -> impl Iterator<Item = (GroupId, &ShardRecord)> {
+    let groups = state.shards.iter().map(|(group, record)| (*group, record));
+    groups.filter(move |(group, record)| {
+        let keyspace = state.keyspaces.get(&record.keyspace);
+        keyspace.is_some_and(|keyspace| {
+            keyspace.state == KeyspaceState::Active && (!record.sequencer || keyspace.sequencer == Some(*group))
+        })
+    })
 }
 
 /// Reads a file with a checksum; `None` if there is none.

@@ -183,15 +183,26 @@ async fn kubeadms_manifest_starts_a_member_and_another_control_plane_joins() {
         }
     })
     .await;
-    // Twice: if the first answer is lost, kubeadm asks again.
-    for _ in 0..2 {
-        eventually("the learner is promoted", || async {
-            let request = MemberPromoteRequest { id: learner };
-            let promoted = cluster.clone().member_promote(request).await;
-            promoted.map(drop).map_err(|status| status.to_string())
-        })
-        .await;
-    }
+    let promote = || async {
+        let promoted = cluster
+            .clone()
+            .member_promote(MemberPromoteRequest { id: learner })
+            .await;
+        promoted.map(drop).map_err(|status| status.message().to_owned())
+    };
+    // If the response is lost, kubeadm finds the voter in the list, under the same id.
+    eventually("the learner is promoted", || async {
+        let listed = members(&cluster).await;
+        if listed.iter().any(|member| member.id == learner && !member.is_learner) {
+            return Ok(());
+        }
+        promote().await
+    })
+    .await;
+    assert_eq!(
+        promote().await.unwrap_err(),
+        "etcdserver: can only promote a learner member"
+    );
     second.is_ready().await;
     let voters = members(&cluster)
         .await

@@ -1,11 +1,12 @@
 //! Translates etcd's flags of TLS. As in etcd, the URLs decide what a port speaks: `https` with the certificate of the flags, `http` without.
 //! What protects nothing because of that is noted, and Althing's own variables are refused instead of ignored.
 
-use super::{Listen, Reader};
+use super::{Listen, Reader, data_dir};
 use crate::config::tls::{
     AdminReads, AllowedNames, CIPHER_SUITES, CertificateFiles, ClientTls, PeerTls, TlsArgs, TlsSettings, TlsVersion,
     TrustFiles,
 };
+use crate::etcd::auto_tls;
 use std::path::PathBuf;
 
 impl Reader<'_> {
@@ -23,7 +24,7 @@ impl Reader<'_> {
         let ports = || clients.iter().chain(metrics);
         let client_tls = self.client_tls(ports().any(|port| port.has_tls));
         let needs_certificates = client_tls.as_ref().is_some_and(|tls| tls.trusted.is_some());
-        for port in clients.iter().filter(|port| needs_certificates && !port.has_tls) {
+        for port in clients.iter().filter(|port| needs_certificates && port.has_plain) {
             let note = format!("--trusted-ca-file: clients need no certificate at {}", port.addr);
             self.notes.push(note);
         }
@@ -37,10 +38,14 @@ impl Reader<'_> {
                 TlsVersion::default()
             }
         };
-        if let Some(newest) = self.values.get("tls-max-version").filter(|newest| *newest != "TLS1.3") {
-            self.problems.push(format!(
-                "--tls-max-version={newest} is refused: a client that has TLS 1.3 always gets it"
-            ));
+        match self.values.get("tls-max-version") {
+            None | Some("TLS1.3") => {}
+            Some("TLS1.2") if oldest == TlsVersion::Tls12 => self
+                .notes
+                .push("--tls-max-version: a client that has TLS 1.3 always gets it".to_owned()),
+            Some(other) => self.problems.push(format!(
+                "--tls-max-version must be TLS1.2 or TLS1.3, and at least --tls-min-version, not {other:?}"
+            )),
         }
         let reads = base.admin_reads.as_deref();
         let reads = reads.map_or(Some(AdminReads::Open), AdminReads::parse);
@@ -53,6 +58,11 @@ impl Reader<'_> {
                 "ALTHING_ADMIN_READS can be closed only with https:// in --listen-peer-urls: without TLS, callers of the admin API show no \
                  certificate, and may do everything"
                     .to_owned(),
+            );
+        }
+        if reads == Some(AdminReads::Closed) && self.auto_tls.peers {
+            self.problems.push(
+                "ALTHING_ADMIN_READS cannot be closed with --peer-auto-tls, which authenticates no caller".to_owned(),
             );
         }
         TlsSettings {
@@ -69,9 +79,10 @@ impl Reader<'_> {
     }
 
     fn client_tls(&mut self, is_wanted: bool) -> Option<ClientTls> {
-        let own = self.certificate("cert-file", "key-file");
+        let mut own = self.certificate("cert-file", "key-file");
         if !is_wanted {
             let flags = [
+                "auto-tls",
                 "cert-file",
                 "client-cert-auth",
                 "trusted-ca-file",
@@ -81,7 +92,12 @@ impl Reader<'_> {
             self.protects_nothing(&flags, "no URL for clients begins with https://");
             return None;
         }
-        if own.is_none() {
+        if own.is_some() {
+            self.protects_nothing(&["auto-tls"], "--cert-file is used");
+        } else if self.values.is_on("auto-tls") {
+            self.auto_tls.clients = true;
+            own = Some(auto_tls::client_files(&data_dir(self.values)));
+        } else {
             self.problems
                 .push("--cert-file and --key-file are required for URLs with https:// or unixs://".to_owned());
         }
@@ -109,6 +125,7 @@ impl Reader<'_> {
         let calls_with = self.certificate("peer-client-cert-file", "peer-client-key-file");
         if !self.peers_have_tls {
             let flags = [
+                "peer-auto-tls",
                 "peer-cert-file",
                 "peer-client-cert-auth",
                 "peer-trusted-ca-file",
@@ -126,6 +143,26 @@ impl Reader<'_> {
             Some("peer-cert-allowed-cn"),
             "peer-cert-allowed-hostname",
         );
+        if own.is_some() {
+            self.protects_nothing(&["peer-auto-tls"], "--peer-cert-file is used");
+        } else if self.values.is_on("peer-auto-tls") {
+            for flag in [
+                "peer-client-cert-auth",
+                "peer-trusted-ca-file",
+                "peer-crl-file",
+                "peer-cert-allowed-cn",
+                "peer-cert-allowed-hostname",
+            ] {
+                if self.values.get(flag).is_some_and(|value| value != "false") {
+                    self.problems.push(format!(
+                        "--{flag} would protect nothing: --peer-auto-tls authenticates no peer"
+                    ));
+                }
+            }
+            self.protects_nothing(&["peer-client-cert-file"], "--peer-auto-tls is used");
+            self.auto_tls.peers = true;
+            return Some(auto_tls::peer_files(&data_dir(self.values)));
+        }
         if own.is_none() || trusted.is_none() {
             let flags = "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
             self.problems.push(format!(

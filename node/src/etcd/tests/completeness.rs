@@ -172,7 +172,7 @@ const IN_SECTIONS: &[(&str, &str, &str)] = &[
     ),
     ("socket-options", "reuse-port", "socket-reuse-port"),
     ("socket-options", "reuse-address", "socket-reuse-address"),
-    ("discovery-config", "token", ""),
+    ("discovery-config", "token", "discovery-token"),
 ];
 
 #[test]

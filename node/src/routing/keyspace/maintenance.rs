@@ -3,6 +3,7 @@
 use super::RoutedKeyspace;
 use super::membership::{listed, meant};
 use crate::replica::defrag::DefragError;
+use crate::routing::local_member::listed_id;
 use crate::routing::member::{broken, elsewhere};
 use crate::routing::scratch_places::ScratchPlace;
 use crate::storage::volume_status::VolumeStatus;
@@ -80,7 +81,9 @@ impl RoutedKeyspace {
             db_size: i64::try_from(size.on_disk).unwrap_or(i64::MAX),
             db_size_in_use: i64::try_from(size.without_retained()).unwrap_or(i64::MAX),
             db_size_quota: i64::try_from(self.quota_bytes(size.on_disk)).unwrap_or(i64::MAX),
-            leader: soft.leader.map(|leader| leader.0).unwrap_or_default(),
+            leader: soft.leader.map_or(0, |leader| {
+                listed_id(leader, &member.info_of(leader).unwrap_or_default())
+            }),
             raft_index: view.raft.commit.0,
             raft_term: soft.term.0,
             raft_applied_index: view.applied.index.0,
@@ -114,10 +117,12 @@ impl RoutedKeyspace {
                 name: info.name,
                 peer_urls: vec![format!("{}://{}", self.member.peer_scheme, info.peer_address)],
                 client_urls: info.client_urls,
-                is_learner: config.learners.contains(&member),
+                // One that gets its vote by itself is a voter that has not caught up.
+                is_learner: config.learners.contains(&member)
+                    && !info.invitation.is_some_and(|invitation| invitation.votes),
             }
         };
-        let members = listed(&store.members(), &config.learners);
+        let members = listed(&store.members());
         Ok((self.header(), members.into_iter().map(entry).collect()))
     }
 

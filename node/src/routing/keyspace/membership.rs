@@ -5,6 +5,7 @@
 
 use super::RoutedKeyspace;
 use crate::routing::Scheduler;
+use crate::routing::local_member::listed_id;
 use crate::storage::identity::draw;
 use crate::transport::rpc::CALL_TIMEOUT_MAX;
 use althing_admin::address::host_port;
@@ -26,6 +27,8 @@ use std::time::{Duration, Instant};
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a change is tried: as long as a client of etcd waits for it.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a peer that has just started may take to be connected: members call every second.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Invitations whose members have not come yet: more than are started at a time. All members call the address of each until it answers.
 const AWAITED_MAX: usize = 8;
 
@@ -44,12 +47,8 @@ pub(super) fn meant(members: &BTreeMap<MemberId, Bytes>, id: u64) -> Option<(Mem
     came.or_else(|| infos.find(|(member, _)| member.0 == id))
 }
 
-/// The members as clients see them: by which id, and what is known of each. A learner that was invited has the id of its invitation, until it
-/// gets its vote. kubeadm waits until the member that it has added is there under that id, and then promotes it.
-pub(super) fn listed(
-    members: &BTreeMap<MemberId, Bytes>,
-    learners: &BTreeSet<MemberId>,
-) -> Vec<(u64, MemberId, MemberInfo)> {
+/// The members as clients see them: by which id, and what is known of each.
+pub(super) fn listed(members: &BTreeMap<MemberId, Bytes>) -> Vec<(u64, MemberId, MemberInfo)> {
     let infos: Vec<(MemberId, MemberInfo)> = members
         .iter()
         .map(|(member, context)| (*member, MemberInfo::decode(context)))
@@ -58,11 +57,18 @@ pub(super) fn listed(
     let closed: BTreeSet<u64> = came.filter_map(|(_, info)| Some(info.invitation?.id)).collect();
     // For a moment the row of the invitation is still there.
     let rows = infos.into_iter().filter(|(member, _)| !closed.contains(&member.0));
-    rows.map(|(member, info)| {
-        let invitation = info.invitation.filter(|_| learners.contains(&member));
-        (invitation.map_or(member.0, |invitation| invitation.id), member, info)
-    })
-    .collect()
+    rows.map(|(member, info)| (listed_id(member, &info), member, info))
+        .collect()
+}
+
+/// etcd's strict check: whether the connected voters are still a quorum once `leaving` has left, or else with one voter more.
+fn keeps_quorum(voters: &BTreeSet<MemberId>, connected: &BTreeSet<MemberId>, leaving: Option<MemberId>) -> bool {
+    let active = voters.intersection(connected).count();
+    match leaving {
+        None => voters.len() == 1 || 2 * active > voters.len() + 1,
+        Some(member) if voters.contains(&member) && connected.contains(&member) => 2 * (active - 1) > voters.len() - 1,
+        Some(_) => true,
+    }
 }
 
 /// Whether a member may be invited to an address; `id` is the invitation's.
@@ -95,11 +101,39 @@ impl RoutedKeyspace {
         }
     }
 
-    async fn invite(&self, peer_url: &str, votes: bool) -> Changed<u64> {
-        let peer_address = match host_port(peer_url) {
-            Ok(address) => address.to_owned(),
+    async fn is_healthy_for(&self, leaving: Option<MemberId>) -> Result<bool, KeyspaceError> {
+        let Some(transport) = &self.member.reconfiguration_check else {
+            return Ok(true);
+        };
+        let end = Instant::now() + CONNECT_TIMEOUT;
+        while Instant::now() < end {
+            let peers = transport
+                .peers
+                .connected()
+                .into_iter()
+                .filter(|peer| !transport.peers.is_silent(*peer));
+            let connected = peers.chain([self.member.node.me]).collect();
+            if keeps_quorum(
+                &self.layer.local.store(GroupId::META)?.applied().config.voters,
+                &connected,
+                leaving,
+            ) {
+                return Ok(true);
+            }
+            tokio::time::sleep(TRY_INTERVAL).await;
+        }
+        Ok(false)
+    }
+
+    /// Of several URLs the first one is called. The member says later which one it prefers.
+    async fn invite(&self, peer_urls: &str, votes: bool) -> Changed<u64> {
+        let peer_address = match peer_urls.split(',').map(host_port).collect::<Result<Vec<_>, _>>() {
+            Ok(addresses) => addresses[0].to_owned(),
             Err(error) => return Ok(Err(MemberRefusal::BadUrl(error.to_string()))),
         };
+        if !self.is_healthy_for(None).await? {
+            return Ok(Err(MemberRefusal::Unhealthy));
+        }
         let id = draw().map_err(|_| KeyspaceError::Stopped)?.max(1);
         let info = MemberInfo {
             peer_address,
@@ -119,14 +153,7 @@ impl RoutedKeyspace {
             return Ok(Err(MemberRefusal::Behind));
         }
         if !store.applied().config.learners.contains(&member) {
-            // A client that only knows the id of the invitation does not find that in the list any more. So it cannot see that an earlier try
-            // took effect.
-            let knows = member.0 == id;
-            return Ok(if knows {
-                Err(MemberRefusal::NotLearner)
-            } else {
-                Ok(member.0)
-            });
+            return Ok(Err(MemberRefusal::NotLearner));
         }
         let promoted = self.configure(StepDto::Promote(member.0), &Bytes::new()).await?;
         Ok(promoted.map(|()| member.0))
@@ -141,6 +168,9 @@ impl RoutedKeyspace {
         if voters.len() == 1 && voters.contains(&member) {
             return Ok(Err(MemberRefusal::LastVoter));
         }
+        if !self.is_healthy_for(Some(member)).await? {
+            return Ok(Err(MemberRefusal::Unhealthy));
+        }
         if !info.is_awaited(member) {
             self.empty(member).await?;
         }
@@ -153,8 +183,34 @@ impl RoutedKeyspace {
             };
             let _ = self.tell_leader(&transfer).await;
         }
-        let removed = self.configure(StepDto::Remove(member.0), &Bytes::new()).await?;
-        Ok(removed.map(|()| member.0))
+        let removed = if member == self.member.node.me {
+            self.leave().await?
+        } else {
+            self.configure(StepDto::Remove(member.0), &Bytes::new()).await?
+        };
+        Ok(removed.map(|()| listed_id(member, &info)))
+    }
+
+    /// Removes this member. Its peers drop its connections then, so it may hear of its removal and never get the response.
+    async fn leave(&self) -> Changed<()> {
+        let asked = async {
+            let outcome = self
+                .configure(StepDto::Remove(self.member.node.me.0), &Bytes::new())
+                .await;
+            if outcome.is_err() {
+                tokio::time::sleep(CHANGE_TIMEOUT).await;
+            }
+            outcome
+        };
+        let heard = async {
+            while !self.member.membership.is_removed() {
+                tokio::time::sleep(TRY_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            outcome = asked => outcome,
+            () = heard => Ok(Ok(())),
+        }
     }
 
     /// Has a member's replicas moved elsewhere. If that takes longer than a client waits, it goes on, and the client asks again.
@@ -258,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invited_member_is_listed_by_the_id_of_its_invitation_until_it_has_its_vote() {
+    fn an_invited_member_is_listed_by_the_id_of_its_invitation() {
         let invitation = Some(Invitation { id: 7, votes: false });
         let row = |member, invitation| {
             let info = MemberInfo {
@@ -267,18 +323,36 @@ mod tests {
             };
             (MemberId(member), info.encode())
         };
-        let ids = |members: &BTreeMap<_, _>, learners: &[u64]| -> Vec<(u64, u64)> {
-            let learners: BTreeSet<MemberId> = learners.iter().copied().map(MemberId).collect();
-            let listed = listed(members, &learners).into_iter();
+        let ids = |members: &BTreeMap<_, _>| -> Vec<(u64, u64)> {
+            let listed = listed(members).into_iter();
             listed.map(|(id, member, _)| (id, member.0)).collect()
         };
         let mut members = BTreeMap::from([row(1, None), row(7, invitation)]);
-        assert_eq!(ids(&members, &[7]), [(1, 1), (7, 7)]);
+        assert_eq!(ids(&members), [(1, 1), (7, 7)]);
         members.extend([row(9, invitation)]);
-        assert_eq!(ids(&members, &[7, 9]), [(1, 1), (7, 9)]);
+        assert_eq!(ids(&members), [(1, 1), (7, 9)]);
         members.remove(&MemberId(7));
-        assert_eq!(ids(&members, &[9]), [(1, 1), (7, 9)]);
-        assert_eq!(ids(&members, &[]), [(1, 1), (9, 9)]);
+        assert_eq!(ids(&members), [(1, 1), (7, 9)]);
+    }
+
+    #[test]
+    fn a_change_must_leave_a_connected_quorum() {
+        let first = |count| (1..=count).map(MemberId).collect();
+        for (voters, connected, leaving, allowed) in [
+            (1, 1, None, true),
+            (2, 2, None, true),
+            (3, 2, None, false),
+            (5, 4, None, true),
+            (2, 2, Some(1), true),
+            (3, 2, Some(2), false),
+            (3, 2, Some(3), true),
+        ] {
+            assert_eq!(
+                keeps_quorum(&first(voters), &first(connected), leaving.map(MemberId)),
+                allowed,
+                "{connected} of {voters}, without {leaving:?}"
+            );
+        }
     }
 
     #[test]

@@ -95,6 +95,14 @@ impl Lease for RoutedKeyspace {
         Ok((self.header_at(revision), found))
     }
 
+    async fn local_leases(&self) -> Result<Vec<(LeaseId, i64)>, KeyspaceError> {
+        // Replicas of several shards may have stopped at different revisions.
+        match self.table()?.shards() {
+            [only] => Ok(self.layer.local.store(only.group)?.leases()),
+            _ => Err(KeyspaceError::NoLeader),
+        }
+    }
+
     async fn leases(&self) -> Result<(Header, Vec<LeaseId>), KeyspaceError> {
         let home = self.layer.local.store(self.first());
         let _memory = self

@@ -1,0 +1,156 @@
+//! Takes over the data directories of a stopped etcd cluster, or those that `etcdutl snapshot restore` has written.
+//!
+//! 1. Each member locks and reads etcd's database, and replays the rest of etcd's WAL in memory. It exits if the result is uncertain.
+//! 2. The members that etcd has recorded form a new cluster, which serves no client. Up to here etcd can simply be started again.
+//! 3. Each one sets etcd's files aside, so that they cannot change any more, and offers the position of its last entry.
+//! 4. When **all** have offered, the one with the highest term and index loads its data. It would have won an election in etcd, and
+//!    committed its whole log, so it has every acknowledged write.
+//!
+//! After a crash the same files give the same offers, and loading a row again changes nothing.
+
+mod database;
+mod load;
+mod replay;
+mod source;
+mod wal;
+
+use super::settings::preferred;
+use crate::config::{Config, InitialCluster};
+use crate::node::{Node, StartOptions};
+use crate::storage::etcd_guard::{self, KEPT, LOADING, MEMBER, PLANNED, holds_files};
+use althing_admin::address::host_port;
+use database::EtcdMember;
+use source::EtcdData;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The remedy for whatever only etcd can settle.
+const SETTLE: &str =
+    "start etcd on all members again, wait until it is healthy, stop its clients, and stop it with SIGTERM";
+
+fn refuse<T>(why: impl Into<String>) -> io::Result<T> {
+    Err(io::Error::other(why.into()))
+}
+
+/// The directory of etcd that is still to be taken over.
+pub(super) fn find(dir: &Path, has_cluster: bool) -> Result<Option<PathBuf>, String> {
+    let (member, kept) = (dir.join(MEMBER), dir.join(KEPT));
+    if holds_files(&member) {
+        if kept.is_dir() || dir.join(LOADING).exists() || has_cluster && !dir.join(PLANNED).exists() {
+            return Err(format!(
+                "{} holds the data of etcd in `member`, and that of Althing beside it. To go on with etcd's, move everything else away; to \
+                 go on with Althing's, move `member` away",
+                dir.display()
+            ));
+        }
+        return Ok(Some(member));
+    }
+    Ok(etcd_guard::has_takeover(dir).then_some(if has_cluster { kept } else { member }))
+}
+
+#[derive(Debug)]
+pub(super) struct Takeover {
+    dir: PathBuf,
+    data: EtcdData,
+}
+
+impl Takeover {
+    /// Reads etcd's files, and has the member form a cluster with etcd's members.
+    pub(super) fn prepare(
+        found: &Path,
+        wal_dir: Option<&Path>,
+        has_cluster: bool,
+        config: &mut Config,
+        options: &mut StartOptions,
+    ) -> io::Result<Self> {
+        let dir = config.data_dir.clone();
+        if !holds_files(found) {
+            return refuse("it is gone, and the takeover has not ended; put it back, or empty the data directory");
+        }
+        let data = EtcdData::read(found, wal_dir)?;
+        let is_alone = std::mem::take(&mut options.forces_new_cluster) || data.members.len() == 1;
+        if !has_cluster {
+            let Some(me) = data.members.iter().find(|member| member.id == data.member) else {
+                return refuse(format!(
+                    "its member {:x} was removed, or has never caught up",
+                    data.member
+                ));
+            };
+            if options.keeps_peer_address && !is_alone {
+                config.advertise_peer = Some(address(me)?);
+            }
+            let members = if is_alone {
+                BTreeMap::from([(config.name.clone(), config.advertise_peer.clone().unwrap_or_default())])
+            } else if me.name == config.name {
+                founders(&data.members)?
+            } else {
+                return refuse(format!("it is that of the member {:?}; give that --name", me.name));
+            };
+            let token = format!("takeover-{:x}", data.cluster);
+            config.initial_cluster = Some(InitialCluster { members, token });
+            File::create(dir.join(PLANNED))?;
+            File::open(&dir)?.sync_all()?;
+        }
+        options.awaits_takeover = true;
+        Ok(Self { dir, data })
+    }
+
+    /// Steps 3 and 4, once the cluster is formed.
+    pub(super) async fn run(&self, node: &Node) -> io::Result<()> {
+        let (dir, loading) = (&self.dir, self.dir.join(LOADING));
+        tokio::task::block_in_place(|| {
+            etcd_guard::set_aside(dir)?;
+            if !loading.exists() {
+                fs::rename(dir.join(PLANNED), &loading)?;
+            }
+            File::open(dir)?.sync_all()
+        })?;
+        let offer = self.data.offer;
+        tracing::info!(
+            term = offer.position.0,
+            index = offer.position.1,
+            revision = offer.revision,
+            replayed = self.data.replayed,
+            "etcd's data is read"
+        );
+        node.member.takeover.offer(offer);
+        load::complete(node, &self.data).await?;
+        tokio::task::block_in_place(|| {
+            fs::remove_file(loading)?;
+            File::open(dir)?.sync_all()
+        })?;
+        self.data.release();
+        node.member.takeover.set_pending(false);
+        tracing::info!(kept = %dir.join(KEPT).display(), "etcd's data is taken over");
+        Ok(())
+    }
+}
+
+fn address(member: &EtcdMember) -> io::Result<String> {
+    let usable = member.peer_urls.iter().filter_map(|url| host_port(url).ok());
+    preferred(usable.map(str::to_owned)).map_or_else(
+        || refuse(format!("member {:x} has no peer URL with a host and a port", member.id)),
+        Ok,
+    )
+}
+
+fn founders(members: &[EtcdMember]) -> io::Result<BTreeMap<String, String>> {
+    let mut founders = BTreeMap::new();
+    for member in members {
+        if member.is_learner || member.name.is_empty() {
+            return refuse(format!(
+                "member {:x} is a learner, or has not started; start etcd again, and promote or remove it",
+                member.id
+            ));
+        }
+        if founders.insert(member.name.clone(), address(member)?).is_some() {
+            return refuse(format!(
+                "two members are named {:?}; start etcd again, with different names",
+                member.name
+            ));
+        }
+    }
+    Ok(founders)
+}

@@ -1,0 +1,76 @@
+//! What only etcd's flags can ask of a start.
+
+use super::NodeError;
+use crate::config::Config;
+use crate::config::listen_address::ListenAddress;
+use crate::storage;
+use crate::storage::identity::Identity;
+use crate::storage::volume::Volume;
+use crate::storage::{etcd_guard, forced_recovery};
+use althing_raft::entry::{ConfigStep, Payload};
+use althing_raft::ids::{GroupId, MemberId};
+use althing_routing::member_info::MemberInfo;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StartOptions {
+    /// Beside `Config::peer_addr`.
+    pub(crate) more_peer_addrs: Vec<ListenAddress>,
+    /// Ports with TLS that serve plain text too.
+    pub(crate) optional_tls_addrs: Vec<ListenAddress>,
+    /// The address in the list of members wins over `Config::advertise_peer`.
+    pub(crate) keeps_peer_address: bool,
+    pub(crate) forces_new_cluster: bool,
+    /// etcd's `--strict-reconfig-check`.
+    pub(crate) checks_reconfiguration: bool,
+    /// Clients wait until etcd's data is loaded.
+    pub(crate) awaits_takeover: bool,
+}
+
+impl StartOptions {
+    pub(super) fn open_volume(&self, config: &mut Config) -> Result<(Identity, Volume), NodeError> {
+        let dir = &config.data_dir;
+        // A member that an earlier release has started beside etcd's data goes on.
+        let has_own_data = !matches!(Identity::peek(dir), Ok(None)) && !etcd_guard::has_takeover(dir);
+        if !self.awaits_takeover && !has_own_data && etcd_guard::has_etcd_data(dir) {
+            return Err(NodeError::Refused(format!(
+                "{} holds the data of etcd. To take it over, start this binary under the name `etcd`: docs/migrate/etcd.md",
+                dir.display()
+            )));
+        }
+        let (mut identity, mut volume) = storage::open(config)?;
+        if !etcd_guard::has_etcd_data(dir)
+            && let Err(error) = etcd_guard::place(dir)
+        {
+            tracing::warn!(%error, "cannot create the file `member`, which keeps etcd from starting on this directory");
+        }
+        if self.forces_new_cluster {
+            forced_recovery::go_on_alone(&mut identity, &mut volume)
+                .map_err(|error| NodeError::Refused(format!("--force-new-cluster: {error}")))?;
+        }
+        if self.keeps_peer_address
+            && identity.cluster().is_some()
+            && let Some(address) = recorded_address(&volume, identity.member())
+        {
+            config.advertise_peer = Some(address);
+        }
+        Ok((identity, volume))
+    }
+}
+
+/// A member's newest peer address. After a crash, it may be in the log alone.
+fn recorded_address(volume: &Volume, member: MemberId) -> Option<String> {
+    let meta = volume.groups.get(&GroupId::META)?;
+    let unapplied = meta
+        .start
+        .entries
+        .iter()
+        .filter(|entry| entry.index > meta.start.applied.position.index);
+    let logged = unapplied.filter_map(|entry| match &entry.payload {
+        Payload::Config(change) if change.step == ConfigStep::AddLearner(member) => Some(change.context.clone()),
+        Payload::Config(_) | Payload::Noop | Payload::Command(_) | Payload::Reads(_) => None,
+    });
+    let records = meta.store.members().remove(&member).into_iter().chain(logged);
+    records
+        .map(|context| MemberInfo::decode(&context).peer_address)
+        .rfind(|address| !address.is_empty())
+}
