@@ -1,0 +1,11 @@
+//! The binary under the name `etcd`, beside the real one: the same settings, runbooks and data directories.
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests wait in real time, and a failing step is the test's failure"
+)]
+
+mod runbooks;
+mod server;
+mod settings;
+mod takeover;

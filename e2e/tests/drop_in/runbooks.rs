@@ -1,0 +1,55 @@
+//! Each script in `runbooks` passes with both servers, and does not know which one it has.
+
+use althing_harness::command::run;
+use althing_harness::paths::checkout;
+use althing_harness::system::System;
+use althing_launcher::{bound, reserve_host};
+
+use crate::server::{binary, tool};
+
+fn passes_with_both(script: &str) {
+    for system in [System::Etcd, System::Althing] {
+        let dir = tempfile::tempdir().unwrap();
+        let hosts = [(); 3].map(|()| reserve_host().unwrap().to_string());
+        let mut bash = bound();
+        bash.arg("bash")
+            .arg(checkout().join("e2e/tests/drop_in/runbooks").join(script));
+        bash.arg(binary(system, dir.path()))
+            .arg(tool("etcdctl"))
+            .arg(tool("etcdutl"))
+            .args(hosts);
+        if let Err(error) = run(bash.current_dir(dir.path())) {
+            panic!("{system:?}: {error}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_snapshot_is_restored_for_three_members_and_for_one() {
+    passes_with_both("restore.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_survivor_saves_a_snapshot_and_forces_a_new_cluster() {
+    passes_with_both("lost-quorum.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn members_are_replaced() {
+    passes_with_both("replace-member.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn members_restart_without_their_bootstrap_flags() {
+    passes_with_both("rolling-restart.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_cluster_moves_to_tls() {
+    passes_with_both("move-to-tls.sh");
+}

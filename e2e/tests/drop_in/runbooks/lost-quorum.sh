@@ -1,0 +1,35 @@
+# Two of three members are lost for good.
+source "$(dirname "$0")/common.sh"
+bootstrap 1 2 3
+lease=$(ctl 1 lease grant 900 | cut -d' ' -f2)
+ctl 1 put leased value --lease "$lease"
+has 1 leased value
+stop 2 KILL
+stop 3 KILL
+is_leaderless() { ctl 1 endpoint status -w fields | grep '"Leader" : 0$'; }
+retry is_leaderless
+
+has 1 key value --consistency s
+ctl 1 member list --consistency s
+ctl 1 endpoint hashkv
+ctl 1 defrag
+ctl 1 snapshot save survivor.db
+
+# Either the survivor goes on, and gets a new peer,
+stop 1
+start 1 --force-new-cluster
+retry has 1 key value
+retry voters 1 1
+stop 1
+start 1
+retry ctl 1 put key forced
+retry ctl 1 member add m2 --peer-urls "$(peer 2)"
+join 2 1
+retry has 2 key forced
+
+# or its snapshot is restored.
+rm -rf m3
+"$etcdutl" snapshot restore survivor.db --data-dir m3 2>>restore.log
+start 3
+retry has 3 leased value
+ctl 3 lease timetolive "$lease" | grep 'granted with TTL(900s)'

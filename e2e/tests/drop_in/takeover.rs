@@ -1,0 +1,363 @@
+//! Althing starts on the data directories of a real etcd.
+
+use std::fs;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use althing_harness::binaries::{OWN_PROFILE, build_node};
+use althing_harness::command::run;
+use althing_harness::system::System;
+use althing_proto::etcdserverpb::compare::TargetUnion;
+use althing_proto::etcdserverpb::request_op::Request as Op;
+use althing_proto::etcdserverpb::{self as pb, kv_client::KvClient, lease_client::LeaseClient};
+use althing_proto::mvccpb::KeyValue;
+use rand::prelude::*;
+use tokio::runtime::Runtime;
+
+use crate::server::{Server, seed, tool};
+
+fn list(servers: &[Server]) -> String {
+    let members = servers
+        .iter()
+        .map(|server| format!("{}={}", server.host, server.url(2380)));
+    members.collect::<Vec<_>>().join(",")
+}
+
+fn start(server: &mut Server, system: System, list: &str) {
+    let (name, client, peer) = (&server.host, server.url(2379), server.url(2380));
+    let flags = format!(
+        "--name={name} --data-dir=data --listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer} \
+         --initial-advertise-peer-urls={peer} --initial-cluster={list} --backend-batch-interval=1h --backend-batch-limit=100"
+    );
+    server.start(system, |command| {
+        command.args(flags.split_whitespace());
+    });
+}
+
+/// Starts all, and returns whether all serve.
+fn serve(servers: &mut [Server], system: System) -> bool {
+    let list = list(servers);
+    servers.iter_mut().for_each(|server| start(server, system, &list));
+    servers.iter_mut().all(Server::serves)
+}
+
+fn stop(server: &mut Server) {
+    server.process.take().unwrap().terminate().unwrap();
+}
+
+fn wait(what: &str, condition: impl Fn() -> bool) {
+    let end = Instant::now() + Duration::from_secs(90);
+    while !condition() {
+        assert!(Instant::now() < end, "{what}");
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+fn etcdctl(server: &Server, arguments: &str) -> String {
+    let mut command = Command::new(tool("etcdctl"));
+    run(command
+        .args(["--command-timeout=60s", "--endpoints", &server.url(2379)])
+        .args(arguments.split(' ')))
+    .unwrap()
+}
+
+/// The present revision and the keys at another; `None` if that is compacted.
+async fn keys(server: &Server, revision: i64) -> Option<(i64, Vec<KeyValue>)> {
+    let mut kv = KvClient::connect(server.url(2379))
+        .await
+        .unwrap()
+        .max_decoding_message_size(usize::MAX);
+    let all = pb::RangeRequest {
+        key: "\0".into(),
+        range_end: "\0".into(),
+        revision,
+        ..Default::default()
+    };
+    let found = kv
+        .range(all)
+        .await
+        .inspect_err(|status| assert!(status.message().contains("compacted"), "{status}"));
+    let found = found.ok()?.into_inner();
+    Some((found.header.unwrap().revision, found.kvs))
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed_too() {
+    let mut servers = [(); 3].map(|()| Server::new());
+    let (runtime, list) = (Runtime::new().unwrap(), list(&servers));
+    assert!(serve(&mut servers, System::Etcd));
+    let value = |key: &str| key.repeat(1_000);
+    let acknowledged = Arc::new(Mutex::new(Vec::new()));
+    let writers = [0, 1, 2, 3, 4, 5].map(|writer| {
+        let (url, acknowledged) = (servers[writer % 2].url(2379), Arc::clone(&acknowledged));
+        runtime.spawn(async move {
+            let mut kv = KvClient::connect(url).await.unwrap();
+            for key in (0..10_000).map(|number| format!("{writer}/{number}")) {
+                let put = kv.put(pb::PutRequest {
+                    key: key.clone().into(),
+                    value: value(&key).into(),
+                    ..Default::default()
+                });
+                if let Ok(Ok(done)) = tokio::time::timeout(Duration::from_secs(2), put).await {
+                    acknowledged
+                        .lock()
+                        .unwrap()
+                        .push((key, done.into_inner().header.unwrap().revision));
+                }
+            }
+        })
+    });
+    // One member is far behind the others.
+    for (writes, killed) in [(500, 2..3), (1_550, 0..2)] {
+        wait("etcd takes writes", || acknowledged.lock().unwrap().len() >= writes);
+        servers[killed].iter_mut().for_each(|server| server.process = None);
+    }
+    for writer in writers {
+        writer.abort();
+        drop(runtime.block_on(writer));
+    }
+    let has_all = |server: &Server| {
+        let (_, found) = runtime.block_on(keys(server, 0)).unwrap();
+        for (key, revision) in acknowledged.lock().unwrap().iter() {
+            let kv = &found[found
+                .binary_search_by_key(&key.as_bytes(), |kv| &kv.key[..])
+                .expect(key)];
+            assert!(kv.mod_revision == *revision && kv.value == value(key), "{key}");
+        }
+    };
+
+    let loads = "this member loads";
+    for (step, delay) in [
+        ("the volume is open", 0),
+        ("etcd's data is read", 0),
+        (loads, 0),
+        (loads, 100),
+    ] {
+        servers
+            .iter_mut()
+            .for_each(|server| start(server, System::Althing, &list));
+        wait(step, || {
+            servers
+                .iter()
+                .map(Server::log)
+                .any(|log| log.contains(step) || log.contains("ready to serve"))
+        });
+        std::thread::sleep(Duration::from_millis(delay));
+        servers.iter_mut().for_each(|server| server.process = None);
+    }
+    assert!(serve(&mut servers, System::Althing));
+    servers.iter().for_each(has_all);
+    etcdctl(&servers[2], "put after takeover");
+
+    for server in &mut servers {
+        start(server, System::Etcd, &list);
+        assert!(!server.serves(), "etcd runs on Althing's directory");
+    }
+    // The way back.
+    for dir in servers.iter().map(|server| server.dir.path()) {
+        fs::rename(dir.join("data"), dir.join("aside")).unwrap();
+        fs::create_dir(dir.join("data")).unwrap();
+        fs::rename(dir.join("aside/member.etcd"), dir.join("data/member")).unwrap();
+    }
+    assert!(serve(&mut servers, System::Etcd));
+    has_all(&servers[0]);
+}
+
+fn pick<T: Copy>(random: &mut StdRng, among: &[T]) -> T {
+    *among.choose(random).unwrap()
+}
+
+fn random_op(random: &mut StdRng, revision: i64, depth: u32) -> Op {
+    let key = pick(random, &["a", "b", "c", "d", "e", "f"]).into();
+    let range_end = pick(random, &["", "", "", "c", "\0"]).into();
+    let (value, lease, near) = (
+        pick(random, &["x", "y", "z"]),
+        pick(random, &[0, 0, 1, 2]),
+        revision + random.random_range(-8..2),
+    );
+    match random.random_range(0..if depth < 2 { 12 } else { 7 }) {
+        0 => Op::RequestDeleteRange(pb::DeleteRangeRequest {
+            key,
+            range_end,
+            prev_kv: false,
+        }),
+        1 => Op::RequestRange(pb::RangeRequest {
+            key,
+            revision: near.max(0),
+            ..Default::default()
+        }),
+        2 => Op::RequestPut(pb::PutRequest {
+            key,
+            lease,
+            ignore_value: true,
+            ..Default::default()
+        }),
+        3 => Op::RequestPut(pb::PutRequest {
+            key,
+            value: value.into(),
+            ignore_lease: true,
+            ..Default::default()
+        }),
+        4..7 => Op::RequestPut(pb::PutRequest {
+            key,
+            value: value.into(),
+            lease,
+            ..Default::default()
+        }),
+        _ => {
+            let operands = [
+                TargetUnion::Version(lease),
+                TargetUnion::CreateRevision(near),
+                TargetUnion::ModRevision(near),
+                TargetUnion::Value(value.into()),
+                TargetUnion::Lease(lease),
+            ];
+            let (target, operand) = (0..).zip(operands).choose(random).unwrap();
+            let compare = vec![pb::Compare {
+                result: random.random_range(0..4),
+                target,
+                key,
+                range_end,
+                target_union: Some(operand),
+            }];
+            let mut branch = || {
+                [(); 2]
+                    .map(|()| pb::RequestOp {
+                        request: Some(random_op(random, revision, depth + 1)),
+                    })
+                    .to_vec()
+            };
+            Op::RequestTxn(pb::TxnRequest {
+                compare,
+                success: branch(),
+                failure: branch(),
+            })
+        }
+    }
+}
+
+/// Many of them are refused, and are in the WAL all the same.
+async fn random_writes(server: &Server, random: &mut StdRng, count: usize) {
+    let mut kv = KvClient::connect(server.url(2379)).await.unwrap();
+    let mut leases = LeaseClient::connect(server.url(2379)).await.unwrap();
+    for number in 0..count {
+        let (revision, id) = (keys(server, 0).await.unwrap().0, random.random_range(1..3));
+        match random_op(random, revision, 0) {
+            _ if number == 30 => drop(
+                kv.compact(pb::CompactionRequest {
+                    revision,
+                    physical: false,
+                })
+                .await,
+            ),
+            Op::RequestPut(put) => drop(kv.put(put).await),
+            Op::RequestDeleteRange(delete) => drop(kv.delete_range(delete).await),
+            Op::RequestTxn(txn) => drop(kv.txn(txn).await),
+            Op::RequestRange(_) if random.random_bool(0.3) => {
+                drop(leases.lease_revoke(pb::LeaseRevokeRequest { id }).await)
+            }
+            Op::RequestRange(_) => drop(leases.lease_grant(pb::LeaseGrantRequest { id, ttl: 900 }).await),
+        }
+    }
+    // History keeps only the leases that live.
+    for id in 1..3 {
+        drop(leases.lease_grant(pb::LeaseGrantRequest { id, ttl: 900 }).await);
+    }
+}
+
+/// Has etcd do something, and sets its database back, so that only its WAL has that.
+fn only_in_wal<T>(servers: &mut [Server; 1], work: impl FnOnce(&Server) -> T) -> T {
+    let path = servers[0].dir.path().join("data/member/snap/db");
+    stop(&mut servers[0]);
+    let database = fs::read(&path).unwrap();
+    assert!(serve(servers, System::Etcd));
+    let outcome = work(&servers[0]);
+    servers[0].process = None;
+    fs::write(path, database).unwrap();
+    outcome
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn random_requests_in_the_wal_give_the_history_that_etcd_had() {
+    let (mut servers, runtime, mut random) = ([Server::new()], Runtime::new().unwrap(), StdRng::seed_from_u64(seed()));
+    let history = |server: &Server| {
+        let at = |revision| runtime.block_on(keys(server, revision));
+        (1..=at(0).unwrap().0).map(at).collect::<Vec<_>>()
+    };
+    assert!(serve(&mut servers, System::Etcd));
+    runtime.block_on(random_writes(&servers[0], &mut random, 100));
+    let expected = only_in_wal(&mut servers, |server| {
+        runtime.block_on(random_writes(server, &mut random, 1_000));
+        history(server)
+    });
+    assert!(expected.iter().flatten().count() > 300);
+    assert!(serve(&mut servers, System::Althing));
+    for (at, (found, expected)) in history(&servers[0]).iter().zip(&expected).enumerate() {
+        assert_eq!(found, expected, "revision {}", at + 1);
+    }
+    assert_eq!(Some(&runtime.block_on(keys(&servers[0], 0))), expected.last());
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn an_uncertain_takeover_is_refused_and_works_after_its_remedy() {
+    let mut servers = [Server::new()];
+    let data = servers[0].dir.path().join("data");
+    let refused = |servers: &mut [Server; 1], words: &str| {
+        assert!(
+            !serve(servers, System::Althing) && servers[0].log().contains(words),
+            "{words}"
+        );
+    };
+    assert!(serve(&mut servers, System::Etcd));
+    let mut second = [Server::new()];
+    std::os::unix::fs::symlink(&data, second[0].dir.path().join("data")).unwrap();
+    refused(&mut second, "stop etcd first");
+    let mut native = althing_launcher::bound();
+    native
+        .args(["timeout", "60"])
+        .arg(build_node(OWN_PROFILE).unwrap())
+        .args(["run", "--name=m", "--data-dir"])
+        .arg(&data);
+    native.args(["client", "peer", "admin"].map(|port| format!("--{port}-addr=127.0.0.1:0")));
+    assert!(
+        run(&mut native)
+            .unwrap_err()
+            .to_string()
+            .contains("holds the data of etcd")
+    );
+
+    only_in_wal(&mut servers, |server| {
+        ["put key value", "user add root:password", "auth enable"].map(|command| etcdctl(server, command))
+    });
+    refused(&mut servers, "a request about users");
+    assert!(serve(&mut servers, System::Etcd));
+    only_in_wal(&mut servers, |server| {
+        etcdctl(server, "--user=root:password put key newer")
+    });
+    assert!(serve(&mut servers, System::Althing));
+    assert_eq!(
+        etcdctl(&servers[0], "--user=root:password get key --print-value-only").trim(),
+        "newer"
+    );
+    assert!(etcdctl(&servers[0], "--user=root:password auth status").contains("true"));
+
+    stop(&mut servers[0]);
+    fs::remove_file(data.join("member")).unwrap();
+    fs::rename(data.join("member.etcd"), data.join("member")).unwrap();
+    refused(&mut servers, "and that of Althing beside it");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn etcd_refuses_a_directory_that_althing_has_created() {
+    let mut servers = [Server::new()];
+    assert!(serve(&mut servers, System::Althing));
+    etcdctl(&servers[0], "put key value");
+    assert!(!serve(&mut servers, System::Etcd));
+    assert!(serve(&mut servers, System::Althing));
+    assert_eq!(etcdctl(&servers[0], "get key --print-value-only").trim(), "value");
+}
