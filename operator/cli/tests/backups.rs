@@ -55,6 +55,12 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
 
     let said = run(&format!("import 127.0.0.1:{PORT} --keyspace live")).unwrap();
     assert!(said.contains("2 keys are the same in both"), "{said}");
+
+    // The storage cannot list a file of this name, and so cannot delete its backup.
+    std::fs::write(folder.path().join(format!("backups/default/full/{:020}/\n", 5)), "").unwrap();
+    let said = run("backup backups --keep 1 --output json").unwrap();
+    assert!(said.contains("deleteFailed"), "{said}");
+    run("backup backups --check").unwrap();
 }
 
 #[test]

@@ -182,7 +182,9 @@ impl Reach {
         if found.uri().scheme_str() == Some("https") {
             found = found.tls_config(self.tls.for_clients())?;
         }
-        found.connect().await
+        found
+            .connect_with_connector(althing_admin::http::HostResolver::connector())
+            .await
     }
 
     /// The keyspace to load.

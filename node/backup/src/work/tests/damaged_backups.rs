@@ -1,6 +1,7 @@
 //! Backups of which a part is damaged or gone.
 
 use super::*;
+use crate::catalog::Retention;
 
 fn restore_of<'a>(storage: &'a Storage, note: &'a (dyn Fn(&restore::Place) + Send + Sync)) -> Restore<'a> {
     Restore {
