@@ -67,7 +67,7 @@ fn a_cluster_is_backed_up_and_its_orphans_are_adopted() {
         "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {{name: backups, labels: {{team: shop}}}}\n\
          spec: {{accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}\n---\n\
          apiVersion: althing.dev/v1alpha1\nkind: RaftBackup\nmetadata: {{name: once}}\n\
-         spec: {{cluster: {{name: orders}}, storage: {{volume: {{claimName: backups}}}}, podTemplate: {POD_TEMPLATE}}}\n"
+         spec: {{clusterRef: {{name: orders}}, storage: {{volume: {{claimName: backups}}}}, podTemplate: {POD_TEMPLATE}}}\n"
     ));
     cluster.kubectl(&["wait", "--for=condition=Ready", "raftbackup/once", "--timeout=180s"]);
     assert_eq!(
