@@ -69,7 +69,12 @@ fn a_cluster_is_backed_up_and_its_orphans_are_adopted() {
          apiVersion: althing.dev/v1alpha1\nkind: RaftBackup\nmetadata: {{name: once}}\n\
          spec: {{clusterRef: {{name: orders}}, storage: {{volume: {{claimName: backups}}}}, podTemplate: {POD_TEMPLATE}}}\n"
     ));
-    cluster.kubectl(&["wait", "--for=condition=Ready", "raftbackup/once", "--timeout=180s"]);
+    cluster.kubectl(&[
+        "wait",
+        "--for=jsonpath={.status.phase}=Complete",
+        "raftbackup/once",
+        "--timeout=180s",
+    ]);
     assert_eq!(
         cluster.kubectl(&["get", "pods,pvc,secrets,services,jobs,pdb", "-l=team!=shop", "-o=name"]),
         ""
