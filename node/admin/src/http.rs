@@ -46,7 +46,11 @@ pub fn install_crypto_provider() {
 #[cfg(feature = "tls")]
 #[must_use]
 pub fn system_cas() -> Vec<CertificateDer<'static>> {
-    let mut found = rustls_native_certs::load_native_certs().certs;
+    usable_or_mozillas(rustls_native_certs::load_native_certs().certs)
+}
+
+#[cfg(feature = "tls")]
+fn usable_or_mozillas(mut found: Vec<CertificateDer<'static>>) -> Vec<CertificateDer<'static>> {
     found.retain(|certificate| rustls::RootCertStore::empty().add(certificate.clone()).is_ok());
     if found.is_empty() {
         return webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec();
@@ -87,4 +91,26 @@ pub fn with_causes(error: &dyn Error) -> String {
             format!("{text}: {cause}")
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[cfg(feature = "tls")]
+    #[test]
+    fn only_a_machine_without_usable_cas_trusts_mozillas() {
+        let mozillas = webpki_root_certs::TLS_SERVER_ROOT_CERTS;
+        let garbage = CertificateDer::from_slice(b"no certificate");
+        assert_eq!(usable_or_mozillas(vec![garbage.clone()]).len(), mozillas.len());
+        assert_eq!(usable_or_mozillas(vec![garbage, mozillas[0].clone()]).len(), 1);
+    }
+
+    #[test]
+    fn a_body_is_read_up_to_its_bound() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let read = |bytes_max| runtime.block_on(read_body(http::Response::new("four").into(), bytes_max));
+        assert_eq!(read(4).unwrap(), b"four");
+        assert_eq!(read(3).unwrap_err(), "the response is longer than 3 bytes");
+    }
 }
