@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use althing_crds::{MemberStatus, RaftCluster, names};
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use kube::core::{Selector, SelectorExt};
@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::DrainCheck;
+use super::volume_affinity;
 use crate::args::Output;
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
@@ -39,9 +40,19 @@ struct Drain {
     command: String,
     /// Pods that would go, `namespace/name`.
     evicted: Vec<String>,
+    /// Those of them whose volumes no other node reaches.
+    stranded: Vec<String>,
     held: Vec<Held>,
     /// What clients would notice.
     notes: Vec<String>,
+}
+
+/// What a budget allows after the evictions so far.
+struct Allowance {
+    /// Pods that may still go.
+    left: i32,
+    /// Evicted pods that come back on other nodes, and so make room for the next ones.
+    returning: i32,
 }
 
 fn full_name(object: &impl ResourceExt) -> String {
@@ -91,21 +102,28 @@ fn cluster_of<'a>(pod: &Pod, clusters: &'a [RaftCluster]) -> Option<&'a RaftClus
     clusters.iter().find(is_ours)
 }
 
-/// Judges a drain. Pure.
-fn judge(node: &str, pods: &[Pod], budgets: &[PodDisruptionBudget], clusters: &[RaftCluster]) -> Drain {
+/// Judges a drain. `pinned` has the claim of each pod that cannot run elsewhere. Pure.
+fn judge(
+    node: &str,
+    pods: &[Pod],
+    budgets: &[PodDisruptionBudget],
+    clusters: &[RaftCluster],
+    pinned: &BTreeMap<String, String>,
+) -> Drain {
     let mut drain = Drain {
         node: node.to_owned(),
         command: command(node, pods),
         evicted: Vec::new(),
+        stranded: Vec::new(),
         held: Vec::new(),
         notes: Vec::new(),
     };
-    // How many pods each budget can still spare.
-    let mut spare: BTreeMap<String, i32> = BTreeMap::new();
+    let mut spare: BTreeMap<String, Allowance> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| is_evicted(pod)) {
         let counting: Vec<&PodDisruptionBudget> = budgets.iter().filter(|budget| counts(budget, pod)).collect();
         let cluster = cluster_of(pod, clusters);
-        match refusal(pod, &counting, cluster, &mut spare) {
+        let claim = pinned.get(&full_name(pod));
+        match refusal(pod, &counting, cluster, claim.is_some(), &mut spare) {
             Some((why, next)) => drain.held.push(Held {
                 pod: full_name(pod),
                 why,
@@ -113,11 +131,15 @@ fn judge(node: &str, pods: &[Pod], budgets: &[PodDisruptionBudget], clusters: &[
             }),
             None => {
                 drain.evicted.push(full_name(pod));
-                drain
-                    .notes
-                    .extend(cluster.and_then(|cluster| note(cluster, &pod.name_any())));
+                match claim {
+                    Some(_) => drain.stranded.push(full_name(pod)),
+                    None => drain
+                        .notes
+                        .extend(cluster.and_then(|cluster| note(cluster, &pod.name_any()))),
+                }
             }
         }
+        drain.notes.extend(claim.map(|claim| pinned_note(pod, claim, cluster)));
     }
     drain
 }
@@ -143,7 +165,8 @@ fn refusal(
     pod: &Pod,
     budgets: &[&PodDisruptionBudget],
     cluster: Option<&RaftCluster>,
-    spare: &mut BTreeMap<String, i32>,
+    is_pinned: bool,
+    spare: &mut BTreeMap<String, Allowance>,
 ) -> Option<(String, String)> {
     let has_ended = matches!(phase(pod), "Succeeded" | "Failed");
     if controller(pod).is_none() && !has_ended {
@@ -179,16 +202,25 @@ fn refusal(
             return None;
         }
     }
-    let left = spare.entry(full_name(*budget)).or_insert(allowed);
-    if *left > 0 {
-        *left -= 1;
+    let allowance = spare.entry(full_name(*budget)).or_insert(Allowance {
+        left: allowed,
+        returning: 0,
+    });
+    if allowance.left > 0 {
+        allowance.left -= 1;
+        allowance.returning += i32::from(!is_pinned);
         return None;
     }
     let name = budget.name_any();
     if allowed > 0 {
         let why = format!("budget {name} lets only {allowed} go at a time");
-        let next = "nothing: the drain waits until the others run on other nodes, and goes on".to_owned();
-        return Some((why, next));
+        let next = if allowance.returning > 0 {
+            allowance.returning -= i32::from(is_pinned);
+            "nothing: the drain waits until the others run on other nodes, and goes on"
+        } else {
+            "the drain does not end by itself: the pods that go first cannot run on another node"
+        };
+        return Some((why, next.to_owned()));
     }
     let why = format!("budget {name} lets none go: {healthy} of its pods are ready, and {needed} must be");
     let namespace = pod.namespace().unwrap_or_default();
@@ -230,12 +262,25 @@ fn note(cluster: &RaftCluster, member: &str) -> Option<String> {
         .then(|| format!("{member} is the only member of {name}: its clients wait until it runs on another node"))
 }
 
+/// What becomes of a pod whose volume no other node reaches.
+fn pinned_note(pod: &Pod, claim: &str, cluster: Option<&RaftCluster>) -> String {
+    let (name, namespace) = (full_name(pod), pod.namespace().unwrap_or_default());
+    let cure = match cluster {
+        Some(cluster) if cluster.spec.members > 1 => format!(
+            "; after `kubectl cordon` and before the drain, `kubectl delete pvc {claim} -n {namespace} --wait=false` moves its data elsewhere"
+        ),
+        Some(_) => "; it is the only member, so its clients wait that long".to_owned(),
+        None => String::new(),
+    };
+    format!("{name} would stay Pending until the node is uncordoned: no other node reaches its volume{cure}")
+}
+
 /// The text for people: that it goes through, or what holds it.
 fn told(drain: &Drain) -> Result<String, String> {
     let command = &drain.command;
     let notes = drain.notes.iter().map(|note| format!("  {note}\n"));
     if drain.held.is_empty() {
-        let pods = drain.evicted.len();
+        let pods = drain.evicted.len() - drain.stranded.len();
         let plural = if pods == 1 { "" } else { "s" };
         let text = format!("`{command}` would go through now: {pods} pod{plural} would move\n");
         return Ok(text + &notes.collect::<String>());
@@ -244,7 +289,11 @@ fn told(drain: &Drain) -> Result<String, String> {
         .held
         .iter()
         .map(|held| format!("\n  {}: {}\n    {}", held.pod, held.why, held.next));
-    Err(format!("`{command}` would wait now{}", held.collect::<String>()))
+    let notes = drain.notes.iter().map(|note| format!("\n  {note}"));
+    Err(format!(
+        "`{command}` would wait now{}",
+        held.chain(notes).collect::<String>()
+    ))
 }
 
 pub(super) async fn run(args: &DrainCheck, kubernetes: &Kubernetes) -> Result<(), Error> {
@@ -267,7 +316,24 @@ pub(super) async fn run(args: &DrainCheck, kubernetes: &Kubernetes) -> Result<()
     let (pods, budgets, objects) = tokio::join!(pods.list(&here), budgets.list(&everything), kubernetes.objects(true));
     let pods = pods.map_err(|error| kubernetes.failed("cannot list pods of all namespaces", error))?;
     let budgets = budgets.map_err(|error| kubernetes.failed("cannot list poddisruptionbudgets", error))?;
-    let drain = judge(&args.node, &pods.items, &budgets.items, &objects?.0);
+    let mut pinned = Ok(BTreeMap::new());
+    if pods.iter().flat_map(volume_affinity::claims).next().is_some() {
+        let volumes: Api<PersistentVolume> = Api::all(kubernetes.client());
+        pinned = tokio::try_join!(volumes.list(&everything), nodes.list(&everything))
+            .map(|(volumes, nodes)| volume_affinity::pinned(&args.node, &pods.items, &volumes.items, &nodes.items));
+    }
+    let unchecked = pinned
+        .as_ref()
+        .err()
+        .map(|error| format!("volumes may tie pods to this node; they were not checked: {error}"));
+    let mut drain = judge(
+        &args.node,
+        &pods.items,
+        &budgets.items,
+        &objects?.0,
+        &pinned.unwrap_or_default(),
+    );
+    drain.notes.extend(unchecked);
     match (args.output, told(&drain)) {
         (Output::Table | Output::Wide, Ok(text)) => print(&text),
         (Output::Table | Output::Wide, Err(text)) => Err(Error::DayTwo(text)),
@@ -329,6 +395,11 @@ mod tests {
         .unwrap()
     }
 
+    /// With volumes that every node reaches.
+    fn judge(node: &str, pods: &[Pod], budgets: &[PodDisruptionBudget], clusters: &[RaftCluster]) -> Drain {
+        super::judge(node, pods, budgets, clusters, &BTreeMap::new())
+    }
+
     fn member(name: &str) -> Pod {
         pod(name, "RaftCluster", &Value::Null)
     }
@@ -379,6 +450,26 @@ mod tests {
         );
         assert_eq!(drain.evicted, ["shop/orders-0"]);
         assert!(drain.held[0].next.contains("waits until the others run"), "{drain:?}");
+    }
+
+    #[test]
+    fn members_with_local_volumes_do_not_move_and_the_cure_is_named() {
+        let names = ["orders-0", "orders-1"];
+        let pinned = names
+            .map(|name| (format!("shop/{name}"), format!("data-{name}")))
+            .into();
+        let pods = names.map(member);
+        let judged = |pods| told(&super::judge("n", pods, &[budget("orders", 1)], &[cluster(5)], &pinned));
+        let one = judged(&pods[..1]).unwrap();
+        assert!(
+            one.contains("0 pods would move") && one.contains("stay Pending"),
+            "{one}"
+        );
+        let two = judged(&pods).unwrap_err();
+        assert!(
+            two.contains("does not end by itself") && two.contains("delete pvc data-orders-0 -n shop"),
+            "{two}"
+        );
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod recover;
 mod split;
 mod top;
 mod transfer;
+mod volume_affinity;
 pub(crate) mod wait;
 mod why;
 
