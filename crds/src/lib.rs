@@ -12,6 +12,7 @@ mod backup_storage;
 mod cron_schedule;
 pub mod generate;
 mod job_pod_template;
+mod last_valid;
 pub mod names;
 mod object_templates;
 mod otlp;
@@ -58,8 +59,8 @@ pub use shard_layout::{
     RangePartitioning, ReadMode, ReadResponders, ReadRevisions, Reads, ShardLayout, ShardLayoutSpec,
 };
 pub use status::{
-    LayoutOperation, MemberStatus, RaftClusterStatus, ServedMembers, ShardLayoutStatus, ShardState, SuggestedSplit,
-    Trial,
+    KeyspaceSummary, LayoutOperation, MemberStatus, RaftClusterStatus, RejectedImage, ServedMembers, ShardLayoutStatus,
+    ShardState, SuggestedSplit, Trial,
 };
 pub use validated::{
     CertificateSource, InvalidResource, MemberCount, Partitioned, Problem, TlsPolicy, ValidatedCluster,

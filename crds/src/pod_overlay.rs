@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::PodSpec;
 use serde_json::{Map, Value, json};
 
 use crate::names;
+use crate::quantity::check_resources;
 
 /// The field's path, for messages.
 const PATH: &str = "spec.podTemplate.spec";
@@ -53,7 +54,9 @@ pub(crate) fn read(overlay: &Map<String, Value>) -> Result<PodSpec, String> {
             "{PATH}.volumes: {name} is a volume of the operator's; use another name"
         ));
     }
-    parse(overlay)
+    let spec = parse(overlay)?;
+    check_containers(&spec)?;
+    Ok(spec)
 }
 
 /// Parses the overlay of any pod, and refuses fields that a pod does not have.
@@ -69,6 +72,23 @@ pub(crate) fn parse(overlay: &Map<String, Value>) -> Result<PodSpec, String> {
         Some((path, _)) => Err(format!("{path} is no field of a pod; see `kubectl explain pod.spec`")),
         None => Ok(spec),
     }
+}
+
+/// Refuses containers of which the API server's own message would not show the cause.
+fn check_containers(spec: &PodSpec) -> Result<(), String> {
+    for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
+        let (name, own) = (&container.name, names::CONTAINER);
+        if name != own && container.image.is_none() {
+            return Err(format!(
+                "{PATH}: container {name} is a new one, and needs an image; the members' own is called {own}"
+            ));
+        }
+        check_resources(
+            &format!("{PATH}: container {name}: resources"),
+            container.resources.as_ref(),
+        )?;
+    }
+    Ok(())
 }
 
 /// The first path that would be dropped, with its value.
@@ -142,6 +162,14 @@ mod tests {
                 "image of container member is set by the operator; write spec.image",
             ),
             (json!({"containers": [{"image": "x"}]}), "a container needs a name"),
+            (
+                json!({"containers": [{"name": "althing"}]}),
+                "the members' own is called member",
+            ),
+            (
+                json!({"containers": [{"name": "member", "resources": {"limits": {"memory": "1GB"}}}]}),
+                "resources.limits.memory must be a quantity",
+            ),
             (json!({"tolerations": "all"}), "is not a part of a pod's spec"),
             (json!({"securityContext": {"fsGroup": null}}), "fsGroup is null"),
             (

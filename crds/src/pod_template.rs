@@ -9,9 +9,12 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Affinity, ResourceRequirements, Toleration, TopologySpreadConstraint};
 use kube::KubeSchema;
+use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+
+use crate::quantity::QUANTITY_PATTERN;
 
 /// An overlay for the members' pods. Common fields are listed here; `spec` takes any other field of a pod. A change
 /// causes a rolling restart.
@@ -32,6 +35,7 @@ pub struct PodTemplate {
     pub annotations: BTreeMap<String, String>,
     /// CPU and memory of a member. Without it, a member requests 100m of CPU and 256Mi of memory and has no limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = RecursiveTransform(with_quantity_pattern))]
     pub resources: Option<ResourceRequirements>,
     /// Node and pod affinity. Without it, members prefer different nodes and zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -61,4 +65,11 @@ pub struct PodTemplate {
 /// The schema of a pod is larger than an object of the API server may be. `ValidatedCluster` checks the content.
 pub(crate) fn any_object(_: &mut SchemaGenerator) -> Schema {
     json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
+}
+
+/// Kubernetes' own schema takes any text for a quantity.
+fn with_quantity_pattern(schema: &mut Schema) {
+    if schema.get("x-kubernetes-int-or-string").is_some() {
+        schema.insert("pattern".to_owned(), QUANTITY_PATTERN.into());
+    }
 }

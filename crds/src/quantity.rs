@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use k8s_openapi::api::core::v1::ResourceRequirements;
+
 /// A storage size in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Bytes(pub u64);
@@ -62,6 +64,38 @@ impl FromStr for Bytes {
     }
 }
 
+/// The form of every Kubernetes quantity, for schemas.
+pub(crate) const QUANTITY_PATTERN: &str =
+    "^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,9})?$";
+
+/// Whether the text matches [`QUANTITY_PATTERN`].
+fn is_quantity(text: &str) -> bool {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let suffix = unsigned.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+    let number = &unsigned[..unsigned.len() - suffix.len()];
+    let is_exponent = suffix
+        .strip_prefix(['e', 'E'])
+        .is_some_and(|digits| digits.parse::<i32>().is_ok());
+    let is_unit = ["", "n", "u", "m"].contains(&suffix) || SUFFIXES.iter().any(|(unit, _)| *unit == suffix);
+    number.parse::<f64>().is_ok() && (is_unit || is_exponent)
+}
+
+/// Names the first value that is no quantity. The API server would refuse the pod, and name no field.
+pub(crate) fn check_resources(path: &str, resources: Option<&ResourceRequirements>) -> Result<(), String> {
+    let lists = resources
+        .into_iter()
+        .flat_map(|all| [("limits", &all.limits), ("requests", &all.requests)]);
+    for (list, values) in lists {
+        if let Some((name, value)) = values.iter().flatten().find(|(_, value)| !is_quantity(&value.0)) {
+            return Err(format!(
+                "{path}.{list}.{name} must be a quantity such as 1Gi or 500m, not `{}`",
+                value.0
+            ));
+        }
+    }
+    Ok(())
+}
+
 impl fmt::Display for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0)
@@ -106,7 +140,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn units_of_other_programs_are_no_quantities() {
+        for text in ["1GB", "1gi", "1K", "1 Gi", "Gi", "", ".", "1.2.3", "1e", "--1"] {
+            assert!(!is_quantity(text), "{text}");
+        }
+    }
+
     proptest! {
+        #[test]
+        fn what_the_schema_accepts_is_a_quantity(text in QUANTITY_PATTERN.trim_matches(['^', '$'])) {
+            prop_assert!(is_quantity(&text));
+        }
+
         #[test]
         fn any_text_is_read_or_refused_without_panic(text in ".{0,24}") {
             let _ = text.parse::<Bytes>();

@@ -1,15 +1,17 @@
 //! The status that the operator reports.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::pod_template::{PodTemplate, any_object};
 
-/// Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`
-/// and `trial`; the rest can be observed again.
+/// Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
+/// `trial`, `lastValidSpec` and `rejectedImage`; the rest can be observed again.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[schemars(transform = without_default_count)]
 pub struct RaftClusterStatus {
     /// The generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -25,9 +27,9 @@ pub struct RaftClusterStatus {
     /// The leader's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// Members that have a pod: what the scale subresource reports.
+    /// Members that had a pod when pods were last listed: what the scale subresource reports.
     pub current_members: i32,
-    /// Members that serve.
+    /// Members that serve; absent if they could not be observed.
     pub ready_members: i32,
     /// Selects the members' pods, for the scale subresource.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -54,6 +56,57 @@ pub struct RaftClusterStatus {
     /// What is being done or waited for, one sentence each; empty when all is as declared.
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
     pub activity: Vec<String>,
+    /// The last spec that passed all rules, as JSON. The operator follows it while the present one is invalid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_valid_spec: Option<String>,
+    /// The declared image, if it cannot read a member's volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejected_image: Option<RejectedImage>,
+    /// Keyspaces without a ShardLayout, such as restored or retained ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub undeclared_keyspaces: Vec<KeyspaceSummary>,
+}
+
+/// With a default, the API server would show an unknown number of members as 0.
+fn without_default_count(schema: &mut Schema) {
+    if let Some(Value::Object(count)) = schema.pointer_mut("/properties/readyMembers") {
+        count.remove("default");
+    }
+}
+
+impl RaftClusterStatus {
+    /// Members that serve; `None` if they could not be observed.
+    #[must_use]
+    pub fn serving(&self) -> Option<i32> {
+        let is_unknown = |condition: &Condition| condition.type_ == "Available" && condition.status == "Unknown";
+        (!self.conditions.iter().any(is_unknown)).then_some(self.ready_members)
+    }
+}
+
+/// An image that cannot read a member's volume.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RejectedImage {
+    /// The image.
+    pub image: String,
+    /// The member.
+    pub member: String,
+    /// UID of its claim. The rejection ends with that claim.
+    pub claim_uid: String,
+}
+
+/// A keyspace, as the shard map has it.
+#[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct KeyspaceSummary {
+    /// Its name.
+    pub name: String,
+    /// Shards that exist.
+    pub current_shards: i32,
+    /// The shards; at most 128 of all keyspaces together.
+    #[serde(default)]
+    pub shards: Vec<ShardState>,
 }
 
 /// What members served with last, apart from their image.

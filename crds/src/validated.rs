@@ -12,7 +12,7 @@ use crate::auto_compaction::AutoCompaction;
 use crate::object_templates::{CertificateTemplate, ExtraMetadata, ServiceTemplate};
 use crate::pod_overlay;
 use crate::pod_template::PodTemplate;
-use crate::quantity::Bytes;
+use crate::quantity::{Bytes, check_resources};
 use crate::raft_cluster::{ImageOverride, IssuerRef, Limits, RaftCluster, Retention, Telemetry, Tls, TlsMode};
 use crate::rules;
 use crate::shard_layout::{DeletionPolicy, KeyspaceLimits, Partitioning, Reads, ShardLayout};
@@ -226,6 +226,10 @@ impl TryFrom<&RaftCluster> for ValidatedCluster {
             let message =
                 format!("spec.telemetry.otlp.endpoint must be a URL such as http://otel-collector:4317: {error}");
             note(&mut problems, "spec.telemetry.otlp.endpoint", &message);
+        }
+        let resources = "spec.podTemplate.resources";
+        if let Err(message) = check_resources(resources, spec.pod_template.resources.as_ref()) {
+            note(&mut problems, resources, &message);
         }
         let overlay = spec.pod_template.spec.as_ref().map(pod_overlay::read).transpose();
         if let Err(message) = &overlay {

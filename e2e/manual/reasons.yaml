@@ -15,7 +15,7 @@ sections:
     names:
       AsDeclared NoDamage: Healthy.
       NotAsDeclared: The message says what differs from the spec.
-      Invalid: The spec is refused. Correct it at once; lost pods of an invalid RaftCluster are not recreated.
+      Invalid: The spec is refused. A cluster or layout goes on with its last valid one.
       Paused: The cluster or schedule is paused.
       Hibernating: "`spec.members` is 0."
       NotBootstrapped: The cluster has not formed yet.
@@ -56,6 +56,8 @@ sections:
       VolumeGrowing VolumeTerminating: A volume is being expanded, or deleted.
       VolumesDeleted: Claims were deleted while their members still hold the data.
       VersionRefused VersionPending: The declared version cannot follow the running one, or waits for the current rollout.
+      PodRefused: The API server refuses the new pod in a dry run, so no member restarts.
+      PlannedChange Settling: A declared change, or an election or resharding, is under way. `Unknown` lasts for a grace period.
       PodSpecRefused: "`spec.podTemplate.spec` is ignored because of `allowPodSpec: false`."
       WritesRefused: A member is out of space or memory, or a keyspace is at its quota.
       FullSoon: A volume is forecast to fill within a day.
@@ -84,7 +86,7 @@ sections:
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port.
       PartitioningDiffers: The existing keyspace has another partitioning, which cannot change.
       ClientCARefused: The Secret of `spec.tls.clientCA` cannot be used.
-      PortNotServed: No member listens on `spec.port`. Only with `althing up`.
+      PortNotServed: Members do not listen on `spec.port`; another process may have it.
   - title: Backups and restores
     names:
       Waiting Running Complete Failed: The phases of a run; the last two are final.

@@ -5,14 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_crds::{RaftCluster, RaftClusterStatus, TlsMode, ValidatedCluster};
+use althing_crds::{RaftCluster, RaftClusterStatus, RejectedImage, TlsMode, ValidatedCluster};
+use althing_plan::Reason;
+use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::ownership::{LayoutClaim, ports};
+use althing_plan::layout::undeclared;
 use althing_plan::model::{Desired, Held, Observed, Plan, Workload};
 use althing_plan::release::Program;
-use althing_plan::{ConditionKind, ConditionState, ConditionStatus, assess, explain, plan, release, spare, voters};
-use kube::ResourceExt;
+use althing_plan::{
+    ConditionKind, ConditionState, ConditionStatus, assess, explain, plan, release, spare, spare_now, voters,
+};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
+use kube::{Api, ResourceExt};
 
 use crate::apply::namespace_of;
 use crate::backup::initial;
@@ -29,7 +36,9 @@ use crate::outcome::{NAME_TAKEN, Outcome, Refusal, TAKE_NAME};
 use crate::served::Served;
 use crate::settings::NodeImage;
 use crate::update_status::{StatusReport, is_told, unreadable, update};
-use crate::{apply, build, certificates, events, installation, layout, placement, served, turn, upkeep};
+use crate::{
+    apply, build, certificates, dry_run, events, installation, layout, placement, rejected_image, served, turn, upkeep,
+};
 
 /// After steps. Short, so that scaling takes seconds.
 const AFTER_STEPS: Duration = Duration::from_millis(300);
@@ -40,14 +49,15 @@ const WHILE_BLOCKED: Duration = Duration::from_secs(5);
 /// Reasons of waits that may take hours: a full node, an image that cannot be pulled, a member that keeps the last
 /// rollout from ending, a volume that grows, or one that is deleted and cannot be replaced. The watches report changes of
 /// pods and claims earlier, and progress has other waits beside these.
-const LASTING: [&str; 7] = [
-    "NodeLost",
-    "MemberPending",
-    "MemberFailing",
-    "VersionPending",
-    "VolumeGrowing",
-    "VolumeTerminating",
-    "VolumesDeleted",
+const LASTING: [Reason; 8] = [
+    Reason::Restoring,
+    Reason::NodeLost,
+    Reason::MemberPending,
+    Reason::MemberFailing,
+    Reason::VersionPending,
+    Reason::VolumeGrowing,
+    Reason::VolumeTerminating,
+    Reason::VolumesDeleted,
 ];
 /// While the cluster is as declared. Failures that change no Kubernetes object are noticed within this time.
 const SETTLED: Duration = Duration::from_secs(10);
@@ -93,18 +103,19 @@ struct Look {
     served: Option<Served>,
     /// How the members' certificates stand; `None` without TLS.
     standing: Option<Standing>,
+    rejected_image: Option<RejectedImage>,
     desired: Desired,
     plan: Plan,
 }
 
 impl Look {
-    /// `held_tls`: what the operator does not follow of `spec.tls`. The cluster is as its members run.
+    /// `held_spec`: what the operator does not follow of the spec. The cluster is as its members run.
     async fn new(
         context: &Context,
         raw: &RaftCluster,
         cluster: &ValidatedCluster,
         objects: Objects,
-        held_tls: Option<Held>,
+        held_spec: Vec<Held>,
         answers: MemberAnswers,
     ) -> Self {
         let key = format!("{}/{}", apply::namespace(cluster), cluster.name);
@@ -117,6 +128,11 @@ impl Look {
         let mut image = context.settings.image_of(cluster);
         let ran = raw.status.as_ref().and_then(|status| status.image.as_deref());
         let held = ran.and_then(|ran| release::held(&image.reference, ran, &programs(raw, &world.observed)));
+        let rejected_image = raw.status.as_ref().and_then(|status| {
+            let declared_hash = build::workload_hash(cluster, &image);
+            rejected_image::find(&cluster.name, status, &image.reference, &declared_hash, &world)
+        });
+        let held = held.or_else(|| Some(rejected_image::held(rejected_image.as_ref()?, ran?)));
         // Lost members restart with the image that they ran.
         if let (Some(ran), Some(_)) = (ran, &held) {
             ran.clone_into(&mut image.reference);
@@ -132,18 +148,18 @@ impl Look {
         let served = status.and_then(|status| Served::new(&context.settings, status, cluster, &image, &workload_hash));
         let mut desired = Desired::new(cluster, workload_hash.clone());
         desired.served_hash = served.as_ref().map(|served| served.workload_hash.clone());
-        if let (Some(running), Some(held)) = (release::tag(&image.reference), held) {
+        if let (Some(running), Some(_)) = (release::tag(&image.reference), &held) {
             running.clone_into(&mut desired.version);
-            desired.held.push(held);
         }
+        desired.held.extend(held);
         desired.held.extend(upkeep::unfinished_growth(cluster, &world.claims));
-        desired.held.extend(held_tls);
+        desired.held.extend(held_spec);
         desired
             .held
             .extend(standing.iter().filter_map(|standing| standing.held.clone()));
         if raw.spec.pod_template.spec.is_some() && !context.settings.allow_pod_spec {
             desired.held.push(Held {
-                reason: "PodSpecRefused",
+                reason: Reason::PodSpecRefused.word(),
                 message: "the operator's settings do not allow spec.podTemplate.spec, so members run without it; use the other fields of \
                           spec.podTemplate, or ask the operator's administrator for allowPodSpec"
                     .to_owned(),
@@ -158,8 +174,22 @@ impl Look {
             workload_hash,
             served,
             standing,
+            rejected_image,
             desired,
             plan,
+        }
+    }
+
+    /// Plans again, without restarts, if the API server would not take the new pod.
+    async fn try_new_pod(&mut self, context: &Context, cluster: &ValidatedCluster) {
+        let Some(ordinal) = dry_run::candidate(&self.desired, &self.world.observed, &self.plan) else {
+            return;
+        };
+        let pods = Api::namespaced(context.client.clone(), apply::namespace(cluster));
+        let new = build::pod(cluster, ordinal, &self.image, &self.workload_hash);
+        if let Some(held) = dry_run::refusal(&pods, &new, self.world.pods.get(&ordinal)).await {
+            self.desired.held.push(held);
+            self.plan = plan(&self.desired, &self.world.observed);
         }
     }
 
@@ -251,14 +281,23 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
         context.metrics.forget(&namespace, &name);
         return Ok(Action::requeue(ELSEWHERE));
     };
-    let cluster = match ValidatedCluster::try_from(&raw) {
-        Ok(cluster) => context.settings.restricted(cluster),
+    let (raw, cluster, invalid) = match ValidatedCluster::try_from(&raw) {
+        Ok(cluster) => (raw, cluster, None),
         Err(error) => {
-            let told = with_certificates(context, &raw, &key, StatusReport::invalid(&error.to_string()));
-            report(context, &raw, &told).await?;
-            return Err(error.into());
+            let Some((raw, cluster)) = raw.last_valid() else {
+                let told = with_certificates(context, &raw, &key, StatusReport::invalid(&error.to_string()));
+                report(context, &raw, &told).await?;
+                return Err(error.into());
+            };
+            let held = Held {
+                reason: Reason::Invalid.word(),
+                message: format!("{error}. Until that is corrected, the last valid spec applies"),
+                passes: false,
+            };
+            (raw, cluster, Some(held))
         }
     };
+    let cluster = context.settings.restricted(cluster);
     let objects = match read(&context.client, &raw).await {
         Ok(objects) => objects,
         Err(error) => {
@@ -268,6 +307,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
         }
     };
     let (cluster, held_tls) = certificates::as_members_run(cluster, &objects.pods);
+    let held: Vec<Held> = invalid.into_iter().chain(held_tls).collect();
     let mut outcome = Outcome::default();
     let layouts = match layout::claims(context, &namespace, &name).await {
         Ok(layouts) => Some(layouts),
@@ -285,10 +325,11 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
         return Err(error);
     }
     let answers = ask(&context.admin(&key), &cluster, &objects.pods).await;
-    let look = Look::new(context, &raw, &cluster, objects.clone(), held_tls.clone(), answers).await;
+    let mut look = Look::new(context, &raw, &cluster, objects.clone(), held.clone(), answers).await;
+    look.try_new_pod(context, &cluster).await;
     act(context, &raw, &cluster, &look, layouts.as_deref(), &mut outcome).await;
     tell_refusals(context, &raw, &key, &outcome).await;
-    let status_report = status_report(&cluster, &look, &outcome);
+    let status_report = status_report(&raw, &cluster, &look, layouts.as_deref(), &outcome);
     let unchanged = report(context, &raw, &status_report).await?;
     let is_settled = outcome.is_idle() && !must_read_certificates();
     if let (Some(status), Some(layouts)) = (unchanged, layouts) {
@@ -298,7 +339,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
                 ..raw
             },
             valid: cluster,
-            held_tls,
+            held,
             objects,
             layouts,
             valid_layouts: ValidLayouts::default(),
@@ -332,8 +373,8 @@ async fn idle(context: &Context, key: &str, known: &Known) -> Option<Duration> {
     if let Some(next) = known.last_look.next(&seen) {
         return Some(next);
     }
-    let (objects, held_tls) = (known.objects.clone(), known.held_tls.clone());
-    let look = Look::new(context, raw, cluster, objects, held_tls, seen.answers.clone()).await;
+    let (objects, held) = (known.objects.clone(), known.held.clone());
+    let look = Look::new(context, raw, cluster, objects, held, seen.answers.clone()).await;
     // Why a member that ran is silent, only the API server can tell: its pod may be gone, or its node lost. One that does
     // not start may stay so for days, and the watches report when it does.
     let mut slots = look.world.observed.slots.values();
@@ -345,19 +386,22 @@ async fn idle(context: &Context, key: &str, known: &Known) -> Option<Duration> {
     });
     let is_current =
         !look.acts() || apply::is_applied(context, cluster, &look.resources(context, cluster, &known.layouts));
-    if !look.plan.steps.is_empty()
-        || !as_remembered
-        || !is_current
-        || !is_told(raw, &status_report(cluster, &look, &Outcome::default()))
-    {
+    let told = status_report(raw, cluster, &look, Some(&known.layouts), &Outcome::default());
+    if !look.plan.steps.is_empty() || !as_remembered || !is_current || !is_told(raw, &told) {
         return None;
     }
+    context
+        .metrics
+        .health(apply::namespace(cluster), &cluster.name, &told.conditions, told.spare);
     let has_news = placement::tell(context, cluster, &look.world).await;
     let next = next_look(&look.plan);
     // The plan for a silent member depends on its node too, and on the time.
     let mut slots = look.world.observed.slots.values();
     let all_answer = slots.all(|slot| slot.report.is_some() || slot.workload == Workload::Absent);
-    if all_answer && !has_news {
+    // So does a grace period.
+    let is_in_grace =
+        |state: &ConditionState| (state.kind, state.status) == (ConditionKind::Degraded, ConditionStatus::Unknown);
+    if all_answer && !has_news && !told.conditions.iter().any(is_in_grace) {
         known.last_look.set(seen, next);
     }
     Some(next)
@@ -452,17 +496,17 @@ async fn report(
     status_report: &StatusReport,
 ) -> Result<Option<RaftClusterStatus>, Error> {
     let namespace = raw.namespace().unwrap_or_default();
-    context
-        .metrics
-        .cluster(&namespace, &raw.name_any(), &raw.spec, &status_report.conditions);
+    let (metrics, name) = (&context.metrics, raw.name_any());
+    metrics.cluster(&namespace, &name, &raw.spec);
+    metrics.health(&namespace, &name, &status_report.conditions, status_report.spare);
     update(context, raw, status_report).await
 }
 
 fn next_look(plan: &Plan) -> Duration {
-    let waits = || plan.waits.iter().filter(|wait| wait.reason != "Paused");
+    let waits = || plan.waits.iter().filter(|wait| wait.reason != Reason::Paused);
     if !plan.steps.is_empty() {
         AFTER_STEPS
-    } else if waits().any(|wait| !LASTING.contains(&wait.reason)) {
+    } else if waits().any(|wait| !Reason::includes(&LASTING, wait.reason)) {
         WHILE_WAITING
     } else if waits().next().is_some() || !plan.blocked.is_empty() {
         WHILE_BLOCKED
@@ -471,7 +515,13 @@ fn next_look(plan: &Plan) -> Duration {
     }
 }
 
-fn status_report(cluster: &ValidatedCluster, look: &Look, outcome: &Outcome) -> StatusReport {
+fn status_report(
+    raw: &RaftCluster,
+    cluster: &ValidatedCluster,
+    look: &Look,
+    layouts: Option<&[LayoutClaim]>,
+    outcome: &Outcome,
+) -> StatusReport {
     let (desired, world, plan) = (&look.desired, &look.world, &look.plan);
     let standing = look.standing.iter();
     let standing = standing.map(|standing| standing.condition(certificates::now()));
@@ -480,10 +530,17 @@ fn status_report(cluster: &ValidatedCluster, look: &Look, outcome: &Outcome) -> 
         told.conditions.extend(standing);
         return told;
     }
-    let assessment = assess(desired, &world.observed, plan);
+    let observed = world.with_silent_groups();
+    let assessment = assess(desired, &observed, plan);
     let refused: Vec<&Refusal> = outcome.lasting().collect();
     let mut activity = explain(desired, &world.observed, &without_refused(look, &refused));
     let mut conditions = assessment.conditions.clone();
+    let history = ConditionHistory {
+        conditions: raw.status.as_ref().map_or(&[], |status| &status.conditions),
+        generation: raw.metadata.generation,
+        now: &Time(Timestamp::now()),
+    };
+    history.soften_cluster(&mut conditions, desired, &observed, plan);
     if let Some(first) = refused
         .iter()
         .find(|one| one.reason() == NAME_TAKEN)
@@ -518,6 +575,10 @@ fn status_report(cluster: &ValidatedCluster, look: &Look, outcome: &Outcome) -> 
         volume_size: upkeep::volume_size(cluster, &world.claims),
         image: look.serves().then(|| look.image.reference.clone()),
         served: look.serves().then(|| served::members(cluster, &look.workload_hash)),
+        valid_spec: serde_json::to_string(&raw.spec).ok(),
+        rejected_image: look.rejected_image.clone(),
+        undeclared_keyspaces: layouts.map_or_else(Vec::new, |claims| undeclared(&world.keyspaces, claims)),
+        spare: spare_now(&observed.groups),
     }
 }
 
@@ -545,7 +606,7 @@ fn with_certificates(context: &Context, raw: &RaftCluster, key: &str, mut report
     let unknown = || ConditionState {
         kind: ConditionKind::CertificatesValid,
         status: ConditionStatus::Unknown,
-        reason: "NotObserved".to_owned(),
+        reason: Reason::NotObserved.to_string(),
         message: "the cluster could not be observed since this operator started".to_owned(),
     };
     let has_tls = raw.spec.tls.mode != TlsMode::Disabled;

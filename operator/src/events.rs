@@ -119,9 +119,6 @@ fn worth_telling<'a>(old: &[Condition], new: &'a [Condition]) -> Vec<(&'a str, (
                 ("Degraded", "True") | ("QuorumHealthy", "False") => {
                     Some((condition.type_.as_str(), (EventType::Warning, condition)))
                 }
-                ("Ready", "False") if condition.reason == "Invalid" => {
-                    Some((condition.type_.as_str(), (EventType::Warning, condition)))
-                }
                 _ => None,
             },
         )

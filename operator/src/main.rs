@@ -20,6 +20,7 @@ mod build;
 mod certificates;
 mod cluster_controller;
 mod context;
+mod dry_run;
 mod error;
 mod events;
 mod execute;
@@ -37,6 +38,7 @@ mod platform;
 #[cfg(test)]
 mod rbac;
 mod recovery;
+mod rejected_image;
 mod run;
 mod serve;
 mod served;

@@ -29,8 +29,8 @@ pub(crate) struct Known {
     pub(crate) cluster: RaftCluster,
     /// The same after all rules, as its members run.
     pub(crate) valid: ValidatedCluster,
-    /// What the operator does not follow of `spec.tls`.
-    pub(crate) held_tls: Option<Held>,
+    /// What the operator does not follow of the spec, whatever members answer.
+    pub(crate) held: Vec<Held>,
     /// Pods and volume claims of the members.
     pub(crate) objects: Objects,
     /// Keyspaces and ports that the layouts claim.
@@ -159,7 +159,7 @@ mod tests {
         Known {
             cluster: raw(json!({"members": 3, "version": "0.1.0", "storage": {"size": "10Gi"}})),
             valid: cluster(),
-            held_tls: None,
+            held: Vec::new(),
             objects: Objects::default(),
             layouts: vec![],
             valid_layouts: ValidLayouts::default(),

@@ -50,6 +50,16 @@ struct StepLabels {
     step: String,
 }
 
+/// A condition of a `ShardLayout` of the cluster `name`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct LayoutLabels {
+    namespace: String,
+    name: String,
+    layout: String,
+    r#type: &'static str,
+    status: &'static str,
+}
+
 /// What a `RaftBackupSchedule` does for a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct BackupLabels {
@@ -77,6 +87,10 @@ pub(crate) struct Metrics {
     durations: Family<KindLabel, Histogram, fn() -> Histogram>,
     leader: Gauge,
     conditions: Family<ConditionLabels, Gauge>,
+    layout_conditions: Family<LayoutLabels, Gauge>,
+    /// The series of each layout, by `namespace/layout`.
+    layouts: Arc<Mutex<BTreeMap<String, Vec<LayoutLabels>>>>,
+    spare: Family<ClusterLabels, Gauge>,
     declared: Family<ClusterLabels, Gauge>,
     paused: Family<ClusterLabels, Gauge>,
     taken: Family<StepLabels, Counter>,
@@ -97,6 +111,9 @@ impl Metrics {
             durations: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             leader: Gauge::default(),
             conditions: Family::default(),
+            layout_conditions: Family::default(),
+            layouts: Arc::default(),
+            spare: Family::default(),
             declared: Family::default(),
             paused: Family::default(),
             taken: Family::default(),
@@ -125,6 +142,16 @@ impl Metrics {
             "althing_cluster_condition",
             "1 for the status that the cluster's condition has, 0 for the others",
             metrics.conditions.clone(),
+        );
+        registry.register(
+            "althing_layout_condition",
+            "1 for the status that the ShardLayout's condition has, 0 for the others",
+            metrics.layout_conditions.clone(),
+        );
+        registry.register(
+            "althing_cluster_members_spare",
+            "Members that may fail before the weakest shard loses its quorum; absent if unknown",
+            metrics.spare.clone(),
         );
         registry.register(
             "althing_cluster_members_declared",
@@ -171,8 +198,14 @@ impl Metrics {
             .observe(took.as_secs_f64());
     }
 
-    /// Exports a cluster's conditions, and the parts of its spec that alerts compare with them.
-    pub(crate) fn cluster(&self, namespace: &str, name: &str, spec: &RaftClusterSpec, conditions: &[ConditionState]) {
+    /// Exports a cluster's conditions and spare members. An unknown number has no series.
+    pub(crate) fn health(&self, namespace: &str, name: &str, conditions: &[ConditionState], spare: Option<i64>) {
+        let labels = cluster_labels(namespace, name);
+        if let Some(spare) = spare {
+            self.spare.get_or_create(&labels).set(spare);
+        } else {
+            self.spare.remove(&labels);
+        }
         for kind in ConditionKind::ALL {
             let condition = conditions.iter().find(|condition| condition.kind == kind);
             for status in ConditionStatus::ALL {
@@ -186,6 +219,48 @@ impl Metrics {
                 }
             }
         }
+    }
+
+    /// Exports a layout's conditions in place of its last ones; none if it is gone.
+    pub(crate) fn layout(&self, namespace: &str, cluster: &str, layout: &str, conditions: &[ConditionState]) {
+        let mut series = Vec::new();
+        for condition in conditions {
+            for status in ConditionStatus::ALL {
+                let labels = LayoutLabels {
+                    namespace: namespace.to_owned(),
+                    name: cluster.to_owned(),
+                    layout: layout.to_owned(),
+                    r#type: condition.kind.word(),
+                    status: status.word(),
+                };
+                self.layout_conditions
+                    .get_or_create(&labels)
+                    .set(i64::from(condition.status == status));
+                series.push(labels);
+            }
+        }
+        let key = format!("{namespace}/{layout}");
+        let mut layouts = self.layouts.lock().unwrap_or_else(PoisonError::into_inner);
+        for old in layouts
+            .remove(&key)
+            .iter()
+            .flatten()
+            .filter(|old| !series.contains(old))
+        {
+            self.layout_conditions.remove(old);
+        }
+        if !series.is_empty() {
+            layouts.insert(key, series);
+        }
+    }
+
+    /// Removes the metrics of a layout that is gone or belongs to another installation.
+    pub(crate) fn forget_layout(&self, namespace: &str, layout: &str) {
+        self.layout(namespace, "", layout, &[]);
+    }
+
+    /// Exports the parts of a cluster's spec that alerts compare with its state.
+    pub(crate) fn cluster(&self, namespace: &str, name: &str, spec: &RaftClusterSpec) {
         for (steps, words) in [(&self.refused, &OFTEN_REFUSED[..]), (&self.taken, &MARKED[..])] {
             for step in words {
                 let _ = self.count(steps, namespace, name, step);
@@ -278,6 +353,7 @@ impl Metrics {
         }
         self.remove_schedule(namespace, name, "");
         let labels = cluster_labels(namespace, name);
+        self.spare.remove(&labels);
         self.declared.remove(&labels);
         self.paused.remove(&labels);
         for step in self.steps().iter() {
@@ -349,10 +425,15 @@ mod tests {
             message: String::new(),
         };
         let spec = raw(json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "paused": true})).spec;
-        metrics.cluster("shop", "orders", &spec, std::slice::from_ref(&degraded));
+        let degraded = [degraded];
+        for name in ["orders", "gone"] {
+            metrics.cluster("shop", name, &spec);
+            metrics.health("shop", name, &degraded, Some(1));
+            metrics.layout("shop", "orders", name, &degraded);
+        }
+        metrics.forget_layout("shop", "gone");
         metrics.refused("shop", "orders", "GrowVolume");
         metrics.took("shop", "orders", "StopMember");
-        metrics.cluster("shop", "gone", &spec, &[degraded]);
         metrics.refused("shop", "gone", "ApplyConfigMap");
         metrics.took("shop", "gone", "Promote");
         metrics.forget("shop", "gone");
@@ -384,6 +465,8 @@ mod tests {
             r#"althing_operator_reconcile_total{kind="RaftCluster",outcome="ok"} 1"#,
             r#"althing_operator_reconcile_duration_seconds_count{kind="RaftCluster"} 1"#,
             "althing_operator_leader 1",
+            r#"althing_cluster_members_spare{namespace="shop",name="orders"} 1"#,
+            r#"althing_layout_condition{namespace="shop",name="orders",layout="orders",type="Degraded",status="True"} 1"#,
             r#"althing_cluster_condition{namespace="shop",name="orders",type="Degraded",status="True"} 1"#,
             r#"althing_cluster_condition{namespace="shop",name="orders",type="Degraded",status="False"} 0"#,
             r#"althing_cluster_members_declared{namespace="shop",name="orders"} 3"#,

@@ -1,6 +1,8 @@
 //! The outcome of a reconciliation. A refused request stops only its own step, so that a full quota never keeps a lost
 //! member from being replaced. The refusals are reported together at the end.
 
+use althing_plan::Reason;
+
 use crate::error::{Error, ErrorAction};
 
 /// A step that failed.
@@ -16,9 +18,9 @@ pub(crate) struct Refusal {
 /// The refused step of a cluster that cannot be created, because another application has one of its names.
 pub(crate) const TAKE_NAME: &str = "TakeName";
 /// The reason of conditions and events that report refusals.
-pub(crate) const STEP_FAILED: &str = "StepFailed";
+pub(crate) const STEP_FAILED: &str = Reason::StepFailed.word();
 /// The same for an object of another owner that has the cluster's name.
-pub(crate) const NAME_TAKEN: &str = "NameTaken";
+pub(crate) const NAME_TAKEN: &str = Reason::NameTaken.word();
 
 impl Refusal {
     /// One word for conditions and Events.

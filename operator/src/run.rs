@@ -325,6 +325,11 @@ async fn layouts(
             Arc::clone(context),
         )
         .for_each(|outcome| {
+            if let Err(controller::Error::ObjectNotFound(gone)) = &outcome {
+                context
+                    .metrics
+                    .forget_layout(gone.namespace.as_deref().unwrap_or_default(), &gone.name);
+            }
             ended(outcome, health, &ShardLayout::kind(&()), scope, objects.len());
             std::future::ready(())
         })

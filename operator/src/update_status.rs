@@ -4,7 +4,8 @@
 //! only if the resource has not changed since it was read. Another one has `trial`, which is written before a member
 //! stops. The third has the rest. So a status from old observations cannot overwrite those facts.
 
-use althing_crds::{RaftCluster, RaftClusterStatus, ServedMembers, Trial, names};
+use althing_crds::{KeyspaceSummary, RaftCluster, RaftClusterStatus, RejectedImage, ServedMembers, Trial, names};
+use althing_plan::Reason;
 use althing_plan::{Assessment, ConditionKind, ConditionState, ConditionStatus, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -58,10 +59,10 @@ pub(crate) async fn record_trial(
 }
 
 /// What a reconciliation reports.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct StatusReport {
     pub(crate) conditions: Vec<ConditionState>,
-    /// Members and leader; `None` if they could not be observed: the status keeps the last ones.
+    /// Members and leader; `None` if they could not be observed.
     pub(crate) assessment: Option<Assessment>,
     /// One sentence for each step, wait and refusal.
     pub(crate) activity: Vec<String>,
@@ -71,21 +72,28 @@ pub(crate) struct StatusReport {
     pub(crate) image: Option<String>,
     /// What else they serve with; `None` likewise.
     pub(crate) served: Option<ServedMembers>,
+    /// The spec that was followed, as JSON; `None` keeps the last one.
+    pub(crate) valid_spec: Option<String>,
+    /// Counts only with an assessment.
+    pub(crate) rejected_image: Option<RejectedImage>,
+    pub(crate) undeclared_keyspaces: Vec<KeyspaceSummary>,
+    /// Members that the weakest group can lose; `None` if that is not known.
+    pub(crate) spare: Option<i64>,
 }
 
 impl StatusReport {
-    /// The conditions of a cluster whose spec is invalid. The running members are not judged.
+    /// The conditions of a cluster of which no valid spec is known.
     pub(crate) fn invalid(message: &str) -> Self {
         Self::every(
             |kind| match kind {
-                ConditionKind::Ready => (ConditionStatus::False, "Invalid"),
-                ConditionKind::Progressing => (ConditionStatus::False, "Invalid"),
-                ConditionKind::Degraded => (ConditionStatus::True, "Invalid"),
+                ConditionKind::Ready => (ConditionStatus::False, Reason::Invalid),
+                ConditionKind::Progressing => (ConditionStatus::False, Reason::Invalid),
+                ConditionKind::Degraded => (ConditionStatus::True, Reason::Invalid),
                 ConditionKind::Available
                 | ConditionKind::QuorumHealthy
                 | ConditionKind::Spread
                 | ConditionKind::EnoughSpace
-                | ConditionKind::CertificatesValid => (ConditionStatus::Unknown, "Invalid"),
+                | ConditionKind::CertificatesValid => (ConditionStatus::Unknown, Reason::Invalid),
             },
             message,
         )
@@ -93,10 +101,10 @@ impl StatusReport {
 
     /// The conditions of a cluster that could not be observed.
     pub(crate) fn unobserved(message: &str) -> Self {
-        Self::every(|_| (ConditionStatus::Unknown, "NotObserved"), message)
+        Self::every(|_| (ConditionStatus::Unknown, Reason::NotObserved), message)
     }
 
-    fn every(judge: impl Fn(ConditionKind) -> (ConditionStatus, &'static str), message: &str) -> Self {
+    fn every(judge: impl Fn(ConditionKind) -> (ConditionStatus, Reason), message: &str) -> Self {
         let conditions = ConditionKind::ALL
             .into_iter()
             // Members without TLS have none, and the callers add that of others.
@@ -106,18 +114,15 @@ impl StatusReport {
                 ConditionState {
                     kind,
                     status,
-                    reason: reason.to_owned(),
+                    reason: reason.to_string(),
                     message: message.to_owned(),
                 }
             })
             .collect();
         Self {
             conditions,
-            assessment: None,
             activity: vec![format!("Blocked: {message}.")],
-            volume_size: None,
-            image: None,
-            served: None,
+            ..Self::default()
         }
     }
 }
@@ -157,6 +162,9 @@ pub(crate) async fn update(
         for field in ["clusterId", "bootstrapped", "trial"] {
             fields.remove(field);
         }
+        if new.serving().is_none() {
+            fields.remove("readyMembers");
+        }
     }
     let written = apply_status(context, raw, OBSERVER, Unseen::Overwrite, &body).await;
     // Refusals have events of their own.
@@ -170,7 +178,7 @@ pub(crate) async fn update(
 }
 
 /// Turns the conditions of a cluster that this operator cannot read to Unknown: its last status must not pass for the
-/// present one. The rest of the status stays, for an operator that can read it.
+/// present one. Its memory stays, for an operator that can read it.
 pub(crate) async fn unreadable(context: &Context, namespace: &str, name: &str, error: &Error) -> Result<(), Error> {
     let kind = ApiResource::erase::<RaftCluster>(&());
     let clusters: Api<DynamicObject> = Api::namespaced_with(context.client.clone(), namespace, &kind);
@@ -181,6 +189,7 @@ pub(crate) async fn unreadable(context: &Context, namespace: &str, name: &str, e
     };
     let old: Vec<Condition> = serde_json::from_value(raw.data["status"]["conditions"].clone()).unwrap_or_default();
     let told = StatusReport::unobserved(&error.to_string()).conditions;
+    context.metrics.health(namespace, name, &told, None);
     let now = Time(Timestamp::now());
     let mut new = status::conditions(&old, &told, raw.metadata.generation, &now);
     // What was known last of the certificates.
@@ -189,7 +198,14 @@ pub(crate) async fn unreadable(context: &Context, namespace: &str, name: &str, e
     if new == old {
         return Ok(());
     }
-    let body = json!({"status": {"conditions": new}});
+    let seen = RaftClusterStatus {
+        members: serde_json::from_value(raw.data["status"]["members"].clone()).unwrap_or_default(),
+        ..RaftClusterStatus::default()
+    };
+    let body = json!({"status": {
+        "conditions": new, "members": status::unobserved(&seen).members,
+        "leader": null, "readyMembers": null, "activity": null, "undeclaredKeyspaces": null
+    }});
     // Not applied: that would remove the fields of the status that this patch leaves out.
     let how = PatchParams {
         field_manager: Some(OBSERVER.to_owned()),
@@ -210,7 +226,13 @@ fn new_status(
     now: &Time,
 ) -> RaftClusterStatus {
     let seen = status_report.assessment.as_ref();
-    let seen = seen.map_or_else(|| old.clone(), |seen| status::cluster(old, seen));
+    let seen = seen.map_or_else(
+        || status::unobserved(old),
+        |seen| RaftClusterStatus {
+            rejected_image: status_report.rejected_image.clone(),
+            ..status::cluster(old, seen)
+        },
+    );
     RaftClusterStatus {
         observed_generation: generation,
         conditions: status::conditions(&old.conditions, &status_report.conditions, generation, now),
@@ -219,6 +241,8 @@ fn new_status(
         image: status_report.image.clone().or_else(|| old.image.clone()),
         served: status_report.served.clone().or_else(|| old.served.clone()),
         activity: status_report.activity.clone(),
+        last_valid_spec: status_report.valid_spec.clone().or_else(|| old.last_valid_spec.clone()),
+        undeclared_keyspaces: status_report.undeclared_keyspaces.clone(),
         ..seen
     }
 }
@@ -228,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_memory_is_kept_and_an_unseen_cluster_keeps_its_table() {
+    fn the_memory_is_kept_and_an_unseen_cluster_has_neither_leader_nor_count() {
         let old = RaftClusterStatus {
             cluster_id: Some("c1".into()),
             bootstrapped: true,
@@ -239,8 +263,8 @@ mod tests {
         let now = Time(Timestamp::from_second(1).expect("a time"));
         let new = new_status("orders", Some(4), &old, &StatusReport::unobserved("x"), &now);
         assert_eq!(
-            (new.cluster_id.as_deref(), new.bootstrapped, new.ready_members),
-            (Some("c1"), true, 3)
+            (new.cluster_id.as_deref(), new.bootstrapped, new.serving(), new.leader),
+            (Some("c1"), true, None, None)
         );
         assert_eq!(new.observed_generation, Some(4));
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use althing_crds::{Bytes, Retention, ValidatedCluster, names};
+use althing_plan::Reason;
 use althing_plan::model::{Held, Ordinal};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -131,7 +132,7 @@ pub(crate) fn unfinished_growth(
         )
     };
     Some(Held {
-        reason: "VolumeGrowing",
+        reason: Reason::VolumeGrowing.word(),
         message: format!(
             "spec.storage.size is {}, and the volume of {name} has {size} until its storage driver has enlarged it. {told}",
             cluster.volumes.size

@@ -112,12 +112,14 @@ pub const MEMBER_METRICS: [Metric; 80] = [
 ];
 
 /// The metrics that the operator exports.
-pub const OPERATOR_METRICS: [Metric; 10] = [
+pub const OPERATOR_METRICS: [Metric; 12] = [
     ("althing_operator_reconcile", Kind::Counter),
     ("althing_operator_reconcile_duration_seconds", Kind::Histogram),
     ("althing_operator_leader", Kind::Gauge),
     ("althing_cluster_condition", Kind::Gauge),
     ("althing_cluster_members_declared", Kind::Gauge),
+    ("althing_cluster_members_spare", Kind::Gauge),
+    ("althing_layout_condition", Kind::Gauge),
     ("althing_cluster_paused", Kind::Gauge),
     ("althing_operator_steps", Kind::Counter),
     ("althing_operator_steps_refused", Kind::Counter),

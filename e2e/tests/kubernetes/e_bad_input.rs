@@ -1,8 +1,9 @@
 //! Declarations that cannot be carried out are reported clearly, lose no data, and do not affect other clusters.
 
 use althing_harness::command::wait_until;
+use serde_json::json;
 
-use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator, kubectl, testbed};
+use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator, kubectl, pod_uids, testbed, wait_for_new_pod};
 
 /// Applies a manifest that the API server must refuse, and returns the error.
 fn refused(cluster: &Cluster<'_>, manifest: &str) -> String {
@@ -37,6 +38,11 @@ fn the_api_server_refuses_what_the_rules_forbid_and_says_what_to_write() {
             "another storage class",
             cluster.manifest(1, "").replace("1Gi}", "1Gi, storageClassName: other}"),
             "storageClassName",
+        ),
+        (
+            "a unit that Kubernetes lacks",
+            cluster.manifest(1, "  podTemplate: {resources: {limits: {memory: 1GB}}}\n"),
+            "spec.podTemplate.resources.limits.memory",
         ),
         (
             "too many shards",
@@ -163,6 +169,49 @@ fn a_spec_that_would_shrink_below_quorum_while_a_member_is_down_waits_and_says_s
     kubectl(&testbed, &["uncordon", &node.to_string()]);
     cluster.wait_ready(1, CHANGE_LIMIT);
     assert_eq!(cluster.etcdctl(&["get", "k", "--print-value-only"]).trim(), "kept");
+    cluster.delete();
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn a_pod_that_kubernetes_would_refuse_stops_no_member_and_a_typo_no_repair() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "typos", 3);
+    cluster.etcdctl(&["put", "k", "kept"]);
+    cluster.kubectl(&["create", "quota", "full", "--hard=pods=3,requests.memory=768Mi"]);
+    cluster.wait_object("resourcequota/full", "counts", |quota| {
+        let status = &quota["status"];
+        (status["used"]["pods"] == "3").then_some(()).ok_or(status.to_string())
+    });
+    let before = pod_uids(&cluster);
+    for (template, reason, says) in [
+        ("{priorityClassName: missing}", "PodRefused", "PriorityClass"),
+        ("{nodeSelector: {a: 'b c'}}", "PodRefused", "nodeSelector"),
+        (
+            "{resources: {requests: {memory: 300Mi}}}",
+            "PodRefused",
+            "exceeded quota",
+        ),
+        ("{spec: {containers: [{name: althing}]}}", "Invalid", "is called member"),
+        ("{spec: {nodeSelecter: {a: b}}}", "Invalid", "nodeSelecter"),
+    ] {
+        testbed
+            .apply(&cluster.manifest(3, &format!("  podTemplate: {template}\n")))
+            .unwrap();
+        let message = cluster.wait_condition("Ready", "False", reason, CHANGE_LIMIT);
+        println!("{template}: {message}");
+        assert!(message.contains(says), "{message}");
+        assert_eq!(pod_uids(&cluster), before, "{template}");
+    }
+    cluster.kubectl(&["delete", "pods", "--all", "--wait=false"]);
+    for (pod, uid) in cluster.three().iter().zip(&before) {
+        wait_for_new_pod(&cluster, pod, uid);
+    }
+    assert_eq!(cluster.etcdctl(&["get", "k", "--print-value-only"]).trim(), "kept");
+    // Pods of the same size fit into the full quota.
+    cluster.edit(&json!({"podTemplate": null, "restartedAt": "now"}));
+    cluster.wait_ready(3, CHANGE_LIMIT);
     cluster.delete();
 }
 

@@ -1,6 +1,6 @@
 //! Checks every panel and alert with a real Prometheus that scrapes the cluster as the chart's monitors say.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use althing_harness::chart::{MONITORING, Monitoring, render};
 use althing_harness::command::wait_until;
@@ -8,6 +8,7 @@ use althing_harness::observability::{
     Scope, check_alerts, check_metrics, check_panels, impatient, wait_for_alert, wait_for_resolved,
 };
 use althing_harness::prometheus::Prometheus;
+use serde_json::json;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, RELEASE, install_operator, kubectl, testbed};
 
@@ -22,6 +23,7 @@ fn every_panel_has_data_every_alert_is_sound_and_a_killed_member_fires_its_alert
     let testbed = testbed();
     install_operator(&testbed, &[]);
     let cluster = Cluster::create(&testbed, "watched", 3);
+    cluster.apply("apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {name: watched}\nspec: {clusterRef: {name: watched}}\n");
     let encrypted = Cluster::declare(&testbed, "encrypted", 1, "  tls: {mode: Auto}\n");
     encrypted.wait_ready(1, CHANGE_LIMIT);
     let objects = render(testbed.helm().unwrap(), RELEASE, OPERATOR_NAMESPACE, &MONITORING).unwrap();
@@ -86,5 +88,34 @@ fn every_panel_has_data_every_alert_is_sound_and_a_killed_member_fires_its_alert
     kubectl(&testbed, &["uncordon", &node]);
     cluster.wait_ready(3, CHANGE_LIMIT);
     wait_for_resolved(&prometheus, "AlthingMemberDown", &labels, ALERT_LIMIT).unwrap();
+    cluster.delete();
+}
+
+/// With the rules as they are shipped.
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn with_a_typo_in_the_spec_and_all_pods_gone_a_critical_alert_fires_within_two_minutes() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "gone", 3);
+    let objects = render(testbed.helm().unwrap(), RELEASE, OPERATOR_NAMESPACE, &MONITORING).unwrap();
+    let monitoring = Monitoring::of(&objects).unwrap();
+    let prometheus = Prometheus::on_testbed(&testbed, &monitoring.monitors, &monitoring.rules).unwrap();
+    cluster.edit(&json!({"podTemplate": {"spec": {"nodeSelecter": {"a": "b"}}}}));
+    // No pod comes back under this quota.
+    cluster.kubectl(&["create", "quota", "none", "--hard=pods=0"]);
+    cluster.wait_object("resourcequota/none", "counts, and members are scraped", |quota| {
+        let up = prometheus.query(r#"up{althing_cluster="gone"} == 1"#).unwrap();
+        let is_ready = quota["status"]["used"].is_object() && up.len() == 3;
+        is_ready.then_some(()).ok_or(format!("{up:?}"))
+    });
+
+    let begun = Instant::now();
+    cluster.kubectl(&["delete", "pods", "--all", "--wait=false"]);
+    let labels = [("althing_cluster", "gone"), ("severity", "critical")];
+    wait_for_alert(&prometheus, "AlthingNoLeader", &labels, Duration::from_secs(120)).unwrap();
+    println!("AlthingNoLeader fires after {:.0} s", begun.elapsed().as_secs_f64());
+    let status = &cluster.status()["status"];
+    assert!(status["readyMembers"] == 0 && status["leader"].is_null(), "{status:#}");
     cluster.delete();
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use althing_harness::command::wait_until;
 use althing_harness::workload::{Plan, Workload};
+use serde_json::json;
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, install_operator, judge, pod_uid, testbed, wait_for_new_pod};
 
@@ -78,6 +79,40 @@ fn one_shard_becomes_eight_and_three_under_load_while_members_join_and_one_is_lo
     for (number, gap) in summary.write_gaps() {
         println!("  key {number:>2}  {gap}");
     }
+    cluster.delete();
+}
+
+/// Each transition to `Degraded=True` or `QuorumHealthy=False` is a Warning Event, so none goes unseen.
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn long_twenty_rounds_of_scaling_members_and_shards_together_raise_no_warning() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "rounds", 3);
+    cluster.apply(
+        "apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {name: rounds}\n\
+         spec: {clusterRef: {name: rounds}, shards: 1, replicas: 3}\n",
+    );
+    for key in 0..64 {
+        cluster.etcdctl(&["put", &format!("/{key:02}"), "kept"]);
+    }
+    let warnings = |selector: &str| {
+        let selector = format!("--field-selector=type=Warning,involvedObject.apiVersion{selector}");
+        cluster.kubectl(&["get", "events", "--no-headers", &selector])
+    };
+    let sizes = [(5, 12), (3, 2), (5, 8), (3, 3)];
+    for (round, (members, shards)) in (1..=20).zip(sizes.into_iter().cycle()) {
+        cluster.scale(members);
+        cluster.scale_layout("rounds", shards);
+        let took = cluster.wait_ready(members, CHANGE_LIMIT) + cluster.wait_layout("rounds", shards);
+        println!("round {round}: {members} members and {shards} shards after {took:.1?}");
+        assert_eq!(warnings("=althing.dev/v1alpha1").trim(), "", "round {round}");
+    }
+    cluster.edit(&json!({"restartedAt": "now"}));
+    cluster.wait_ready(3, CHANGE_LIMIT);
+    assert_eq!(warnings("=althing.dev/v1alpha1").trim(), "", "a rolling restart");
+    println!("Kubernetes' own warnings:\n{}", warnings("!=althing.dev/v1alpha1"));
+    assert_eq!(cluster.etcdctl(&["get", "/", "--prefix"]).matches("kept").count(), 64);
     cluster.delete();
 }
 

@@ -130,6 +130,9 @@ pub struct NodeStatus {
     /// Client connections; absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ClientsStatus>,
+    /// The keyspaces' own ports that it listens on; absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keyspace_ports: Option<Vec<u16>>,
     /// Its Raft groups.
     pub shards: Vec<ShardStatus>,
 }

@@ -87,6 +87,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
             connections_max: slots.count() as u64,
             requests_per_second_max: member.recorder.saturation(),
         }),
+        keyspace_ports: Some(slots.keyspace_ports.borrow().clone()),
         shards,
     }
 }

@@ -174,6 +174,11 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
                 health.refresh(&**keyspace).await;
             }
         }
+        let ports = self
+            .open
+            .values()
+            .filter_map(|endpoint| Some(endpoint.port.as_ref()?.number));
+        self.config.client_slots.keyspace_ports.send_replace(ports.collect());
     }
 
     async fn endpoint(&self, name: &str, id: u32) -> Endpoint {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 /// Descriptors that clients never get, at most: those of [`PEERS_MAX`] and [`ADMINS_MAX`], and more than as many again for files (a
 /// defragmentation opens those of the state store twice), streams to peers and the ports of keyspaces. Of a small limit it is half.
@@ -79,6 +79,8 @@ pub(crate) struct ConnectionSlots {
     told: AtomicBool,
     /// What all connections have carried.
     pub(crate) traffic: Arc<Traffic>,
+    /// The open ports of keyspaces, whose connections share these slots.
+    pub(crate) keyspace_ports: watch::Sender<Vec<u16>>,
 }
 
 impl ConnectionSlots {
@@ -91,6 +93,7 @@ impl ConnectionSlots {
             greetings: Visits::default(),
             told: AtomicBool::new(false),
             traffic: Arc::default(),
+            keyspace_ports: watch::Sender::default(),
         }
     }
 

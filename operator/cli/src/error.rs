@@ -173,7 +173,8 @@ pub(crate) enum Error {
     /// `kv` was called for Kubernetes, where only pods reach the members.
     #[error(
         "`kv` reaches clusters on this machine, and addresses\n  \
-         start a cluster here with `althing up FILE`; for one in Kubernetes use etcdctl: `althing connect NAME` prints how it reaches the cluster"
+         start a cluster here with `althing up FILE`; for one in Kubernetes, evaluate what `althing connect NAME` prints, \
+         and call `kubectl althing kv` without --cluster, --keyspace, --namespace and --context"
     )]
     KeysInKubernetes,
     /// `sql` was called for Kubernetes, where only pods reach the members.

@@ -73,7 +73,7 @@ impl Wanted {
     pub(crate) fn of(
         &self,
         clusters: Vec<RaftCluster>,
-        layouts: Vec<ShardLayout>,
+        mut layouts: Vec<ShardLayout>,
     ) -> (Vec<RaftCluster>, Vec<ShardLayout>) {
         let meant = |name: String, namespace: Option<String>| {
             self.name.as_ref().is_none_or(|wanted| *wanted == name)
@@ -88,6 +88,9 @@ impl Wanted {
             Kind::Layouts => (false, true, false),
             Kind::Keyspaces | Kind::Shards | Kind::Operations => (false, true, true),
         };
+        if parts {
+            layouts.extend(clusters.iter().flat_map(shards::undeclared));
+        }
         let clusters = clusters
             .into_iter()
             .filter(|one| with_clusters && meant(one.name_any(), one.namespace()))
@@ -226,6 +229,7 @@ fn status_text(cluster: &RaftCluster, layouts: &[ShardLayout], host: Host, outpu
         .iter()
         .filter_map(|layout| layout.status.as_ref()?.endpoint.as_deref());
     let hint = hosts::hint(endpoints, &known).map_or_else(String::new, |hint| format!("\n{hint}\n"));
+    let layouts = &[layouts, &shards::undeclared(cluster)].concat();
     let text = |wide| members::status(paint(), cluster, host, wide) + &shards::section(paint(), layouts, wide) + &hint;
     match output {
         Output::Table => Ok(text(false)),
@@ -261,6 +265,27 @@ pub(crate) fn not_found(kind: &'static str, namespace: &str, name: &str, place: 
 mod tests {
     use super::*;
     use crate::manifest;
+
+    #[test]
+    fn a_keyspace_without_a_layout_is_shown() {
+        let (mut clusters, _) = manifest::fixtures::objects(include_str!("../../../manifests/samples/keyspaces.yaml"));
+        let status =
+            serde_json::json!({"undeclaredKeyspaces": [{"name": "blue", "currentShards": 2, "shards": [{"id": 7}]}]});
+        clusters[0].status = serde_json::from_value(status).unwrap();
+        let text = status_text(&clusters[0], &[], Host::Node, Output::Table).unwrap();
+        assert!(
+            text.contains("has no ShardLayout") && text.contains("1 more shards of keyspace blue"),
+            "{text}"
+        );
+        for (kind, rows) in [(Kind::Keyspaces, 1), (Kind::Shards, 1), (Kind::Layouts, 0)] {
+            let wanted = Wanted {
+                kind,
+                name: None,
+                namespace: None,
+            };
+            assert_eq!(wanted.of(clusters.clone(), Vec::new()).1.len(), rows);
+        }
+    }
 
     #[test]
     fn a_layouts_name_leads_to_its_cluster() {

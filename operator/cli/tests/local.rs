@@ -492,8 +492,11 @@ fn keyspaces_of_several_shards_come_grow_and_go_while_members_do() {
     let mut harness = Harness::new();
     let audit = split("/m") + &format!(", port: {AUDIT_PORT}");
     let text = [yaml(1), layout("default", 1, ""), layout("audit", 2, &audit)].concat();
+    let other_program = std::net::TcpListener::bind(("127.0.0.1", AUDIT_PORT)).unwrap();
     harness.up(25_379, Some(&text));
     harness.ready_with(1);
+    harness.comes_to_print(&["get", "keyspaces", "audit"], "PortNotServed");
+    drop(other_program);
     let ready = |harness: &Harness, name: &str, shards: u32| {
         keyspaces(harness)
             .iter()

@@ -2,18 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::Reason;
 use althing_crds::names::ordinal_of;
 
-use crate::guard::{count_voters, quorum, without_quorum};
+use crate::guard::{count_voters, margin, quorum, weakest, without_quorum};
 use crate::model::{Consensus, Desired, MemberId, Observed, Ordinal, Plan, Slot, Volume, Wait, Workload};
-use crate::planner::WRITES_REFUSED;
-use crate::repair::VOLUMES_DELETED;
 use crate::space::enough_space;
 use crate::spread::spread;
 use crate::view::FIRST_SHARD;
-
-/// The reason of conditions and waits about a group whose voters do not answer.
-const QUORUM_LOST: &str = "QuorumLost";
 
 /// The conditions of a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -267,7 +263,7 @@ fn row(desired: &Desired, observed: &Observed, ordinal: Ordinal) -> MemberRow {
         draining: place.is_some_and(|place| place.draining),
         reason: match report.and_then(|report| report.writes_refused.as_ref()) {
             _ if !ready => why_not_ready(slot),
-            Some(why) => format!("{WRITES_REFUSED}: {why}"),
+            Some(why) => format!("{}: {why}", Reason::WritesRefused),
             None => String::new(),
         },
         host: slot.and_then(|slot| slot.host.clone()),
@@ -331,7 +327,12 @@ fn why_not_ready(slot: Option<&Slot>) -> String {
     }
 }
 
-pub(crate) fn state(kind: ConditionKind, status: ConditionStatus, reason: &str, message: String) -> ConditionState {
+pub(crate) fn state(kind: ConditionKind, status: ConditionStatus, reason: Reason, message: String) -> ConditionState {
+    from_plan(kind, status, reason.word(), message)
+}
+
+/// A condition with the word of a step or a wait.
+fn from_plan(kind: ConditionKind, status: ConditionStatus, reason: &str, message: String) -> ConditionState {
     ConditionState {
         kind,
         status,
@@ -365,20 +366,20 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
     // the plan says more.
     let lost = quorum_lost(observed);
     if let (Some(lost), Some(_)) = (&lost, &observed.consensus) {
-        return state(kind, False, QUORUM_LOST, lost.clone());
+        return state(kind, False, Reason::QuorumLost, lost.clone());
     }
     if let Some(wait) = plan.blocked.first() {
-        return state(kind, False, wait.reason, wait.message.clone());
+        return from_plan(kind, False, wait.reason, wait.message.clone());
     }
     if let Some(planned) = plan.steps.first() {
         let what = planned.step.describe(desired, observed);
-        return state(kind, False, planned.step.word(), format!("{what}: {}", planned.reason));
+        return from_plan(kind, False, planned.step.word(), format!("{what}: {}", planned.reason));
     }
-    if let Some(wait) = plan.waits.iter().find(|wait| wait.reason != "Paused") {
-        return state(kind, False, wait.reason, wait.message.clone());
+    if let Some(wait) = plan.waits.iter().find(|wait| wait.reason != Reason::Paused) {
+        return from_plan(kind, False, wait.reason, wait.message.clone());
     }
     if let Some(lost) = lost {
-        return state(kind, False, QUORUM_LOST, lost);
+        return state(kind, False, Reason::QuorumLost, lost);
     }
     if desired.members == 0 && members.is_empty() {
         return hibernating(kind, True);
@@ -392,14 +393,14 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
         state(
             kind,
             True,
-            "AsDeclared",
+            Reason::AsDeclared,
             format!("all {declared} members vote and serve"),
         )
     } else {
         state(
             kind,
             False,
-            "NotAsDeclared",
+            Reason::NotAsDeclared,
             format!("{voting} of {declared} members vote and serve"),
         )
     }
@@ -408,7 +409,7 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
 /// The condition of a cluster that is declared with no members, and has none.
 pub(crate) fn hibernating(kind: ConditionKind, status: ConditionStatus) -> ConditionState {
     let message = "spec.members is 0: no member runs, and their volumes are kept".to_owned();
-    state(kind, status, "Hibernating", message)
+    state(kind, status, Reason::Hibernating, message)
 }
 
 fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> ConditionState {
@@ -427,16 +428,16 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
         state(
             kind,
             False,
-            WRITES_REFUSED,
+            Reason::WritesRefused,
             format!("{ready_members} members serve reads and refuse writes: see Ready"),
         )
     } else if observed.consensus.is_some() && ready_members > 0 {
-        state(kind, True, "Serving", format!("{ready_members} members serve"))
+        state(kind, True, Reason::Serving, format!("{ready_members} members serve"))
     } else if observed.consensus.is_some() {
         state(
             kind,
             False,
-            "NoMemberReady",
+            Reason::NoMemberReady,
             "there is a leader, and no member is ready to serve yet".to_owned(),
         )
     } else if desired.members == 0 {
@@ -445,14 +446,14 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
         state(
             kind,
             False,
-            "NoLeader",
+            Reason::NoLeader,
             "no member leads, so nothing can be read or written".to_owned(),
         )
     } else {
         state(
             kind,
             False,
-            "NotBootstrapped",
+            Reason::NotBootstrapped,
             "the cluster does not exist yet".to_owned(),
         )
     }
@@ -463,14 +464,14 @@ fn progressing(desired: &Desired, observed: &Observed, plan: &Plan) -> Condition
     let kind = ConditionKind::Progressing;
     if let Some(planned) = plan.steps.first() {
         let what = planned.step.describe(desired, observed);
-        state(kind, True, planned.step.word(), format!("{what}: {}", planned.reason))
+        from_plan(kind, True, planned.step.word(), format!("{what}: {}", planned.reason))
     } else if let Some(wait) = plan.waits.first() {
-        let status = if wait.reason == "Paused" { False } else { True };
-        state(kind, status, wait.reason, wait.message.clone())
+        let status = if wait.reason == Reason::Paused { False } else { True };
+        from_plan(kind, status, wait.reason, wait.message.clone())
     } else if let Some(wait) = plan.blocked.first() {
-        state(kind, False, wait.reason, wait.message.clone())
+        from_plan(kind, False, wait.reason, wait.message.clone())
     } else {
-        state(kind, False, "AsDeclared", "nothing is left to do".to_owned())
+        state(kind, False, Reason::AsDeclared, "nothing is left to do".to_owned())
     }
 }
 
@@ -478,24 +479,26 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
     use ConditionStatus::{False, True};
     let kind = ConditionKind::Degraded;
     // Before a lost quorum, whose cause it may be.
-    if let Some(wait) = plan
-        .blocked
-        .iter()
-        .find(|wait| wait.reason == crate::planner::DATA_CORRUPT)
-    {
-        return state(kind, True, wait.reason, wait.message.clone());
+    if let Some(wait) = plan.blocked.iter().find(|wait| wait.reason == Reason::DataCorrupt) {
+        return from_plan(kind, True, wait.reason, wait.message.clone());
     }
     let lost = quorum_lost(observed);
     if let (Some(lost), Some(_)) = (&lost, &observed.consensus) {
-        return state(kind, True, QUORUM_LOST, lost.clone());
+        return state(kind, True, Reason::QuorumLost, lost.clone());
     }
     if let Some(wait) = plan.blocked.first() {
-        return state(kind, True, wait.reason, wait.message.clone());
+        return from_plan(kind, True, wait.reason, wait.message.clone());
     }
     let stuck = plan.waits.iter().find(|wait| {
-        matches!(
+        Reason::includes(
+            &[
+                Reason::NodeLost,
+                Reason::MemberPending,
+                Reason::MemberFailing,
+                Reason::QuorumLost,
+                Reason::VolumesDeleted,
+            ],
             wait.reason,
-            "NodeLost" | "MemberPending" | "MemberFailing" | QUORUM_LOST | VOLUMES_DELETED
         )
     });
     if let Some(Wait {
@@ -504,10 +507,10 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
         subject: _,
     }) = stuck
     {
-        return state(kind, True, reason, message.clone());
+        return from_plan(kind, True, reason, message.clone());
     }
     if let Some(lost) = lost {
-        return state(kind, True, QUORUM_LOST, lost);
+        return state(kind, True, Reason::QuorumLost, lost);
     }
     // A member of the configuration that does not serve. A member that is joining or leaving is no damage.
     let missing = members
@@ -517,12 +520,16 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
         Some(row) if observed.bootstrapped => state(
             kind,
             True,
-            "MemberNotReady",
+            Reason::MemberNotReady,
             format!("{} does not serve ({})", row.name, row.reason),
         ),
+        // Only a leader knows who votes.
+        None if observed.bootstrapped && observed.consensus.is_none() && desired.members > 0 => {
+            state(kind, True, Reason::NoLeader, "no member leads".to_owned())
+        }
         Some(_) | None => match without_vote(desired, observed, members) {
-            Some(message) => state(kind, True, "MembersMissing", message),
-            None => state(kind, False, "NoDamage", "no voter is missing".to_owned()),
+            Some(message) => state(kind, True, Reason::MembersMissing, message),
+            None => state(kind, False, Reason::NoDamage, "no voter is missing".to_owned()),
         },
     }
 }
@@ -564,26 +571,30 @@ fn quorum_healthy(desired: &Desired, observed: &Observed, plan: &Plan) -> Condit
                 groups => format!("; each of the {groups} groups has its quorum"),
             };
             if let Some(lost) = quorum_lost(observed) {
-                state(kind, False, QUORUM_LOST, lost)
+                state(kind, False, Reason::QuorumLost, lost)
             } else if active < needed {
                 state(
                     kind,
                     False,
-                    QUORUM_LOST,
+                    Reason::QuorumLost,
                     format!("{active} of {voters} voters answer, {needed} are needed"),
                 )
             } else if active == needed && voters > 2 {
                 state(
                     kind,
                     True,
-                    "NoSpareVoter",
+                    Reason::NoSpareVoter,
                     format!("{active} of {voters} voters answer, and all of them are needed{everywhere}"),
                 )
+            } else if let Some(group) =
+                weakest(&observed.groups).filter(|group| group.voters.len() > 2 && margin(group) == 0)
+            {
+                state(kind, True, Reason::NoSpareVoter, count_voters(group))
             } else {
                 state(
                     kind,
                     True,
-                    "QuorumHolds",
+                    Reason::QuorumHolds,
                     format!("{active} of {voters} voters answer, {needed} are needed{everywhere}"),
                 )
             }
@@ -591,18 +602,17 @@ fn quorum_healthy(desired: &Desired, observed: &Observed, plan: &Plan) -> Condit
         None if !observed.bootstrapped => state(
             kind,
             Unknown,
-            "NotBootstrapped",
+            Reason::NotBootstrapped,
             "the cluster does not exist yet".to_owned(),
         ),
         None => {
-            let cause = plan
-                .blocked
-                .iter()
-                .chain(&plan.waits)
-                .find(|wait| matches!(wait.reason, "DataLost" | QUORUM_LOST | "NoLeader"));
+            let cause =
+                plan.blocked.iter().chain(&plan.waits).find(|wait| {
+                    Reason::includes(&[Reason::DataLost, Reason::QuorumLost, Reason::NoLeader], wait.reason)
+                });
             match cause {
-                Some(wait) => state(kind, False, wait.reason, wait.message.clone()),
-                None => state(kind, False, "NoLeader", "no member leads".to_owned()),
+                Some(wait) => from_plan(kind, False, wait.reason, wait.message.clone()),
+                None => state(kind, False, Reason::NoLeader, "no member leads".to_owned()),
             }
         }
     }

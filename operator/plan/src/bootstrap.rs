@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::Reason;
 use crate::guard::quorum;
 use crate::model::{Ordinal, Report, Step, Volume, Workload};
 use crate::planner::Draft;
@@ -40,7 +41,7 @@ pub(crate) fn create(draft: &mut Draft<'_>) {
                 .collect();
             draft.block(
                 &cluster,
-                "OtherCluster",
+                Reason::OtherCluster,
                 format!(
                     "the volumes hold different clusters ({}); delete the volumes that are not wanted",
                     seen.join(", ")
@@ -68,7 +69,7 @@ pub(crate) fn create(draft: &mut Draft<'_>) {
             let of = names(draft, of).join(" and ");
             draft.block(
                 &cluster,
-                "OtherCluster",
+                Reason::OtherCluster,
                 format!("the volume of {of} holds the cluster {id}, not {recorded}; delete that volume to go on without its data"),
             );
         }
@@ -96,7 +97,7 @@ fn found_nothing(draft: &mut Draft<'_>, recorded: Option<&String>) {
         let name = draft.name(*outside);
         draft.block(
             &name,
-            "RetainedVolume",
+            Reason::RetainedVolume,
             format!("the volume of {name} is older than this cluster and may hold data, but spec.members is too small to start {name}; raise spec.members, or delete the volume"),
         );
         return;
@@ -104,7 +105,7 @@ fn found_nothing(draft: &mut Draft<'_>, recorded: Option<&String>) {
     if !silent.is_empty() {
         for ordinal in silent {
             let name = draft.name(ordinal);
-            draft.wait(&name, "RetainedVolume", format!("the volume of {name} is older than this cluster; {name} must say whether it holds data before anything is bootstrapped"));
+            draft.wait(&name, Reason::RetainedVolume, format!("the volume of {name} is older than this cluster; {name} must say whether it holds data before anything is bootstrapped"));
         }
         return;
     }
@@ -126,7 +127,7 @@ fn found_nothing(draft: &mut Draft<'_>, recorded: Option<&String>) {
         ),
         None => draft.wait(
             &first,
-            "FirstMember",
+            Reason::FirstMember,
             format!("{first} must run before the cluster can be bootstrapped"),
         ),
     }
@@ -167,15 +168,15 @@ pub(crate) fn explain_missing_leader(draft: &mut Draft<'_>) {
     if joined == 0 && reports.len() == slots {
         draft.block(
             &cluster,
-            "DataLost",
+            Reason::DataLost,
             "every member answers and none of them holds the cluster's data; it is never bootstrapped a second time: restore a backup into a new cluster".into(),
         );
     } else if let Some(lost) = missing_voters(draft) {
-        draft.wait(&cluster, "QuorumLost", lost);
+        draft.wait(&cluster, Reason::QuorumLost, lost);
     } else if joined < quorum(slots) {
         draft.wait(
             &cluster,
-            "QuorumLost",
+            Reason::QuorumLost,
             format!(
                 "{joined} of {slots} members answer, {} are needed; bring the others back with their volumes",
                 quorum(slots)
@@ -184,7 +185,7 @@ pub(crate) fn explain_missing_leader(draft: &mut Draft<'_>) {
     } else {
         draft.wait(
             &cluster,
-            "NoLeader",
+            Reason::NoLeader,
             format!("{joined} of {slots} members answer and none leads yet; an election takes a second or two"),
         );
     }

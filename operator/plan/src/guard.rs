@@ -103,6 +103,25 @@ pub fn spare(groups: &BTreeMap<u64, Group>) -> Option<usize> {
         .min()
 }
 
+/// How many more members may fail before the weakest group loses its quorum: negative if it has, and `None` if no group was
+/// observed.
+#[must_use]
+pub fn spare_now(groups: &BTreeMap<u64, Group>) -> Option<i64> {
+    weakest(groups).map(margin)
+}
+
+/// The group with the fewest voters to spare. A working group with one voter is as declared, and counts only if all are such.
+pub(crate) fn weakest(groups: &BTreeMap<u64, Group>) -> Option<&Group> {
+    let rank = |group: &&Group| (group.voters.len() == 1 && margin(group) == 0, margin(group));
+    groups.values().min_by_key(rank)
+}
+
+/// Active voters beyond the quorum.
+pub(crate) fn margin(group: &Group) -> i64 {
+    let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+    signed(group.active.len()) - signed(quorum(group.voters.len()))
+}
+
 /// The first group that has no quorum.
 pub(crate) fn without_quorum(groups: &BTreeMap<u64, Group>) -> Option<&Group> {
     groups
@@ -224,6 +243,12 @@ mod tests {
         ]);
         assert_eq!(spare(&groups), Some(1));
         assert_eq!(spare(&BTreeMap::new()), None);
+        assert_eq!(spare_now(&BTreeMap::new()), None);
+        for (active, expected) in [(3, 1), (2, 0), (1, -1)] {
+            let mut groups = groups.clone();
+            groups.insert(7, group("shard 7", &five[..3], &five[..active]));
+            assert_eq!(spare_now(&groups), Some(expected));
+        }
         assert_eq!(
             without_quorum(&groups).map(count_voters).as_deref(),
             Some("1 of 3 voters of shard 7 answer, 2 are needed")

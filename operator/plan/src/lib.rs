@@ -15,6 +15,7 @@ pub mod backup;
 mod bootstrap;
 pub mod certificates;
 mod explain;
+pub mod grace;
 mod guard;
 pub mod layout;
 mod membership;
@@ -35,7 +36,7 @@ pub mod view;
 
 pub use assess::{Assessment, ConditionKind, ConditionState, ConditionStatus, MemberRow, Role, assess};
 pub use explain::explain;
-pub use guard::{spare, voters};
+pub use guard::{spare, spare_now, voters};
 pub use planner::plan;
 pub use reason::Reason;
 pub use space::told_hours;

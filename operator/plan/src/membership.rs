@@ -1,5 +1,6 @@
 //! Changes the configuration by one member at a time: first repair, then growth, then shrinking.
 
+use crate::Reason;
 use althing_crds::names::ordinal_of;
 
 use crate::guard::{QuorumShortage, count_voters, may_remove, needed_by, quorum, without_quorum};
@@ -105,7 +106,7 @@ fn drained(draft: &mut Draft<'_>, placed: &[Placed<'_>], member: &Placed<'_>, wh
     if !draft.is_desired(member.ordinal) && has_data && !has_home(draft, placed) {
         draft.wait(
             &name,
-            "NoHome",
+            Reason::NoHome,
             format!("{why}, and leaves when a member that stays can take what it holds"),
         );
         return false;
@@ -123,7 +124,7 @@ fn drained(draft: &mut Draft<'_>, placed: &[Placed<'_>], member: &Placed<'_>, wh
     if replicas > 0 {
         draft.wait(
             &name,
-            "Draining",
+            Reason::Draining,
             format!("{name} still holds {replicas} replica{plural}; it leaves when other members have taken over"),
         );
     }
@@ -169,7 +170,7 @@ fn placed<'a>(draft: &mut Draft<'a>, consensus: &'a Consensus) -> Vec<Placed<'a>
             }),
             None => draft.block(
                 &draft.desired.name.clone(),
-                "UnknownMember",
+                Reason::UnknownMember,
                 format!("the configuration has a member {id} that is none of this cluster's pods; remove it through the admin API if it is not needed"),
             ),
         }
@@ -206,7 +207,7 @@ fn add(draft: &mut Draft<'_>, consensus: &Consensus) {
             (Some(theirs), Some(ours)) if theirs == ours => former_member(draft, ordinal, slot, report),
             (Some(theirs), _) => draft.block(
                 &name,
-                "OtherCluster",
+                Reason::OtherCluster,
                 format!(
                     "the volume of {name} holds the cluster {theirs}; delete the volume if that data is not needed"
                 ),
@@ -222,13 +223,13 @@ fn former_member(draft: &mut Draft<'_>, ordinal: Ordinal, slot: &Slot, report: &
     if draft.desired.keep_volumes && !slot.stand_in {
         draft.block(
             &name,
-            "RetainedVolume",
+            Reason::RetainedVolume,
             format!("the volume of {name} was retained from member {}, which has left the cluster; delete the volume to let {name} join again", report.member_id),
         );
     } else if let Some(told) = without_quorum(&draft.observed.groups).map(count_voters) {
         // These data may be the last copy.
         let message = format!("{name} is to start anew with an empty volume, but {told}");
-        draft.wait(&name, "ShardAtRisk", message);
+        draft.wait(&name, Reason::ShardAtRisk, message);
     } else if !draft.touched(ordinal) {
         match slot.volume {
             Volume::Present => {
@@ -255,7 +256,7 @@ fn promote(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>]) 
         if !consensus.active.contains(learner.id) {
             draft.wait(
                 &name,
-                "LearnerSilent",
+                Reason::LearnerSilent,
                 format!("{name} is a learner and does not answer the leader"),
             );
         } else if !consensus.caught_up.contains(learner.id) {
@@ -265,7 +266,7 @@ fn promote(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>]) 
                 .map_or_else(|| "an unknown number of".to_owned(), |lag| format!("at least {lag}"));
             draft.wait(
                 &name,
-                "LearnerBehind",
+                Reason::LearnerBehind,
                 format!("{name} is a learner and still lacks {lag} entries"),
             );
         } else if !draft.changes_configuration() {
@@ -287,7 +288,7 @@ fn promote(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>]) 
             } else {
                 draft.block(
                     &name,
-                    "WouldLoseQuorum",
+                    Reason::WouldLoseQuorum,
                     format!(
                         "with {name} as a voter, {active} of {voters} voters would answer and {} would be needed",
                         quorum(voters)
@@ -352,7 +353,7 @@ fn tell_growth(draft: &mut Draft<'_>, placed: &[Placed<'_>], beyond: Ordinal) {
              it the room of {name}, with one copy fewer meanwhile"
         ));
     }
-    draft.wait(&name, "FinishingGrowth", message);
+    draft.wait(&name, Reason::FinishingGrowth, message);
 }
 
 fn shrink(draft: &mut Draft<'_>, now: &Consensus, placed: &[Placed<'_>]) {
@@ -368,7 +369,7 @@ fn shrink(draft: &mut Draft<'_>, now: &Consensus, placed: &[Placed<'_>]) {
         let name = draft.name(growing.ordinal);
         draft.wait(
             &name,
-            "FinishingGrowth",
+            Reason::FinishingGrowth,
             format!("{name} becomes a voter before others leave"),
         );
         return;
@@ -426,7 +427,7 @@ pub(crate) fn remove(
             };
             draft.block(
                 &name,
-                "WouldLoseQuorum",
+                Reason::WouldLoseQuorum,
                 format!("{why}, but without {name} only {active} voters would answer and {needed} are needed; {cure}"),
             );
         }
@@ -464,7 +465,7 @@ fn transfer(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>],
         ),
         None => draft.wait(
             &name,
-            "NoSuccessor",
+            Reason::NoSuccessor,
             format!("{name} leads and no other voter has caught up to take over"),
         ),
     }
@@ -500,13 +501,13 @@ pub(crate) fn clear(draft: &mut Draft<'_>, ordinal: Ordinal, slot: &Slot, why: &
             Some(needed) => {
                 draft.wait(
                     &name,
-                    "ShardAtRisk",
+                    Reason::ShardAtRisk,
                     format!("{name} is to be stopped ({why}), but {needed}"),
                 );
             }
             None => draft.step(Step::StopMember(ordinal), format!("{name} is not needed: {why}")),
         },
-        Workload::Terminating => draft.wait(&name, "MemberTerminating", format!("{name} is being stopped")),
+        Workload::Terminating => draft.wait(&name, Reason::MemberTerminating, format!("{name} is being stopped")),
         Workload::Absent => match &slot.volume {
             Volume::Present | Volume::Lost { .. } | Volume::Unusable { .. }
                 if slot.stand_in || !draft.desired.keep_volumes =>
@@ -514,7 +515,7 @@ pub(crate) fn clear(draft: &mut Draft<'_>, ordinal: Ordinal, slot: &Slot, why: &
                 match without_quorum(&draft.observed.groups).map(count_voters) {
                     Some(told) => draft.wait(
                         &name,
-                        "ShardAtRisk",
+                        Reason::ShardAtRisk,
                         format!("the volume of {name} is to be deleted ({why}), but {told}"),
                     ),
                     None => draft.step(
@@ -526,7 +527,7 @@ pub(crate) fn clear(draft: &mut Draft<'_>, ordinal: Ordinal, slot: &Slot, why: &
             Volume::Terminating => {
                 draft.wait(
                     &name,
-                    "VolumeTerminating",
+                    Reason::VolumeTerminating,
                     format!("the volume of {name} is being deleted"),
                 );
             }

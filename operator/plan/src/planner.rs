@@ -10,8 +10,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::Reason;
 use crate::model::{Desired, Observed, Ordinal, Plan, Planned, Report, Slot, Step, Volume, Wait, Workload};
-use crate::repair::VOLUMES_DELETED;
 use crate::{bootstrap, membership, rollout, surge};
 
 /// Decides what to do now.
@@ -21,13 +21,13 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
     if desired.deleting {
         draft.wait(
             &desired.name,
-            "Deleting",
+            Reason::Deleting,
             "the cluster is being deleted; garbage collection removes what it owns".into(),
         );
     } else if desired.paused {
         draft.wait(
             &desired.name,
-            "Paused",
+            Reason::Paused,
             "spec.paused is true: nothing is changed until it is false, and only lost pods are started again".into(),
         );
         start_lost_pods(&mut draft);
@@ -61,16 +61,22 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
 fn tell_held(draft: &mut Draft<'_>) {
     let desired = draft.desired;
     for held in &desired.held {
-        if held.passes {
-            draft.wait(&desired.name, held.reason, held.message.clone());
-        } else {
-            draft.block(&desired.name, held.reason, held.message.clone());
-        }
+        let plan = &mut draft.plan;
+        let wait = Wait {
+            subject: desired.name.clone(),
+            reason: held.reason,
+            message: held.message.clone(),
+        };
+        push_once(
+            if held.passes {
+                &mut plan.waits
+            } else {
+                &mut plan.blocked
+            },
+            wait,
+        );
     }
 }
-
-/// The reason of a block: a member has the alarm CORRUPT.
-pub(crate) const DATA_CORRUPT: &str = "DataCorrupt";
 
 /// Such a member rebuilds itself if a peer has the data, and its disk needs a person either way.
 fn corrupt_members(draft: &mut Draft<'_>) {
@@ -78,7 +84,11 @@ fn corrupt_members(draft: &mut Draft<'_>) {
         let reason = slot.report.as_ref().map(|report| &report.not_ready_reason);
         if let Some(why) = reason.and_then(|reason| reason.strip_prefix(althing_admin::CORRUPT_PREFIX)) {
             let name = draft.name(*ordinal);
-            draft.block(&name, DATA_CORRUPT, format!("{name} reports corrupt data: {why}"));
+            draft.block(
+                &name,
+                Reason::DataCorrupt,
+                format!("{name} reports corrupt data: {why}"),
+            );
         }
     }
 }
@@ -87,12 +97,12 @@ fn corrupt_members(draft: &mut Draft<'_>) {
 fn refused_writes(draft: &mut Draft<'_>) {
     if let Some(why) = &draft.observed.writes_refused {
         let cluster = draft.desired.name.clone();
-        draft.block(&cluster, WRITES_REFUSED, why.clone());
+        draft.block(&cluster, Reason::WritesRefused, why.clone());
     }
     for (ordinal, slot) in &draft.observed.slots {
         if let Some(why) = slot.report.as_ref().and_then(|report| report.writes_refused.as_ref()) {
             let name = draft.name(*ordinal);
-            draft.block(&name, WRITES_REFUSED, format!("{name} refuses writes: {why}"));
+            draft.block(&name, Reason::WritesRefused, format!("{name} refuses writes: {why}"));
         }
     }
 }
@@ -149,14 +159,14 @@ fn hibernate(draft: &mut Draft<'_>) {
              they have new volumes, or delete these pods if their data is not needed",
             doomed.join(" and ")
         );
-        draft.block(&cluster, VOLUMES_DELETED, message);
+        draft.block(&cluster, Reason::VolumesDeleted, message);
         return;
     }
     for (ordinal, slot) in &observed.slots {
         let name = draft.name(*ordinal);
         match &slot.workload {
             Workload::Absent => {}
-            Workload::Terminating => draft.wait(&name, "MemberTerminating", format!("{name} is being stopped")),
+            Workload::Terminating => draft.wait(&name, Reason::MemberTerminating, format!("{name} is being stopped")),
             Workload::Pending { .. } | Workload::Running | Workload::Failed { .. } | Workload::Ended { .. } => draft
                 .step(
                     Step::StopMember(*ordinal),
@@ -166,14 +176,14 @@ fn hibernate(draft: &mut Draft<'_>) {
     }
 }
 
-/// The reason of blocks about refused writes.
-pub(crate) const WRITES_REFUSED: &str = "WritesRefused";
-
 /// Reasons of a pod that is starting, with nothing wrong.
 pub(crate) const STARTING: [&str; 3] = ["Starting", "ContainerCreating", "PodInitializing"];
 
 /// The reason of a pod that no node takes, as Kubernetes' scheduler names it.
 const UNSCHEDULABLE: &str = "Unschedulable";
+
+/// How releases of Kubernetes' scheduler say that a volume rules nodes out.
+const VOLUME_AFFINITY: [&str; 2] = ["volume node affinity conflict", "PersistentVolume's node affinity"];
 
 /// Whether no node takes the member's pod.
 pub(crate) fn finds_no_node(slot: &Slot) -> bool {
@@ -241,6 +251,11 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// Whether a part of the spec is not followed, for this reason.
+    pub(crate) fn is_held(&self, reason: Reason) -> bool {
+        self.desired.held.iter().any(|held| held.reason == reason)
+    }
+
     pub(crate) fn touched(&self, ordinal: Ordinal) -> bool {
         self.touched.contains(&ordinal)
     }
@@ -281,23 +296,23 @@ impl<'a> Draft<'a> {
         self.plan.steps.push(Planned { step, reason });
     }
 
-    pub(crate) fn wait(&mut self, subject: &str, reason: &'static str, message: String) {
+    pub(crate) fn wait(&mut self, subject: &str, reason: Reason, message: String) {
         push_once(
             &mut self.plan.waits,
             Wait {
                 subject: subject.to_owned(),
-                reason,
+                reason: reason.word(),
                 message,
             },
         );
     }
 
-    pub(crate) fn block(&mut self, subject: &str, reason: &'static str, message: String) {
+    pub(crate) fn block(&mut self, subject: &str, reason: Reason, message: String) {
         push_once(
             &mut self.plan.blocked,
             Wait {
                 subject: subject.to_owned(),
-                reason,
+                reason: reason.word(),
                 message,
             },
         );
@@ -346,7 +361,7 @@ fn volume(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
         (Volume::Terminating, _) => {
             draft.wait(
                 name,
-                "VolumeTerminating",
+                Reason::VolumeTerminating,
                 format!("the volume of {name} is being deleted; a new one follows"),
             );
         }
@@ -356,7 +371,7 @@ fn volume(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
 fn workload(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
     if let Some(node) = slot.lost_node.as_ref().filter(|_| slot.report.is_none()) {
         let message = on_lost_node(draft, ordinal, &node.name);
-        draft.wait(name, "NodeLost", message);
+        draft.wait(name, Reason::NodeLost, message);
         return;
     }
     match &slot.workload {
@@ -369,21 +384,25 @@ fn workload(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
         Workload::Pending { reason, message } if STARTING.contains(&reason.as_str()) => {
             draft.wait(
                 name,
-                "MemberStarting",
+                Reason::MemberStarting,
                 format!("{name} is being started ({reason}): {message}"),
             );
         }
         Workload::Pending { reason, message } => {
-            draft.wait(
-                name,
-                "MemberPending",
-                format!("{name} cannot start yet ({reason}): {message}"),
-            );
+            let mut told = format!("{name} cannot start yet ({reason}): {message}");
+            if VOLUME_AFFINITY.iter().any(|words| message.contains(words)) {
+                let claim = althing_crds::names::volume_of(name);
+                told.push_str(&format!(
+                    " Its volume ties it to a node or zone. Uncordon that node or make room there; or, if other members have all \
+                     its shards, `kubectl delete pvc {claim} --wait=false` replaces it with an empty member elsewhere"
+                ));
+            }
+            draft.wait(name, Reason::MemberPending, told);
         }
         Workload::Failed { reason, message } => {
             draft.wait(
                 name,
-                "MemberFailing",
+                Reason::MemberFailing,
                 format!("{name} does not stay up ({reason}): {message}"),
             );
         }
@@ -394,18 +413,18 @@ fn workload(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
             );
         }
         Workload::Terminating => {
-            draft.wait(name, "MemberTerminating", format!("{name} is being stopped"));
+            draft.wait(name, Reason::MemberTerminating, format!("{name} is being stopped"));
         }
         Workload::Running => match &slot.report {
             None => draft.wait(
                 name,
-                "MemberSilent",
+                Reason::MemberSilent,
                 format!("{name} runs and does not answer on its admin API yet"),
             ),
             Some(report) if !report.ready => {
                 draft.wait(
                     name,
-                    "MemberNotReady",
+                    Reason::MemberNotReady,
                     format!("{name} is not ready: {}", report.not_ready_reason),
                 );
             }

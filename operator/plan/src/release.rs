@@ -8,12 +8,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::Reason;
 use crate::model::Held;
-
-/// The reason of a block: the declared release does not follow the running one.
-pub(crate) const REFUSED: &str = "VersionRefused";
-/// The reason of a wait: the declared release may follow after the present rollout.
-const PENDING: &str = "VersionPending";
 
 /// What a member says of its program.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -102,13 +98,13 @@ pub fn held(declared: &str, served: &str, members: &[Program]) -> Option<Held> {
     }
     let refused = |message: String| {
         Some(Held {
-            reason: REFUSED,
+            reason: Reason::VersionRefused.word(),
             message,
             passes: false,
         })
     };
     let pending = |still: &Minor| Held {
-        reason: PENDING,
+        reason: Reason::VersionPending.word(),
         message: format!(
             "release {to} is declared, and a member still runs {still}; {to} follows when every member runs {from}"
         ),

@@ -2,13 +2,11 @@
 //!
 //! A member's own answer comes first: if it answers with its id, it has its data, whatever the lists of objects say.
 
+use crate::Reason;
 use crate::guard::{count_voters, may_remove, without_quorum};
 use crate::membership::{Placed, is_draining, remove, reported};
 use crate::model::{Consensus, Ordinal, Slot, Step, Volume, Workload};
 use crate::planner::{Draft, finds_no_node};
-
-/// The reason of a wait or block: volumes are being deleted while their members have the data.
-pub(crate) const VOLUMES_DELETED: &str = "VolumesDeleted";
 
 /// The configuration in which members count as inactive if they have lost their data, or will lose it. A volume that is
 /// being deleted is lost with its pod, at any time.
@@ -125,7 +123,7 @@ pub(crate) fn repair(draft: &mut Draft<'_>, now: &Consensus, placed: &[Placed<'_
             let name = draft.name(member.ordinal);
             draft.block(
                 &name,
-                "LastVoter",
+                Reason::LastVoter,
                 format!(
                     "{why}; it is the only voter, so no other member has the data and nothing is removed: bring its volume back, or restore a \
                      backup into a new cluster"
@@ -187,7 +185,7 @@ fn tell_deleted_volumes(draft: &mut Draft<'_>, placed: &[Placed<'_>]) {
         }
     }
     let cluster = draft.desired.name.clone();
-    draft.wait(&cluster, VOLUMES_DELETED, message);
+    draft.wait(&cluster, Reason::VolumesDeleted, message);
 }
 
 /// Whether the slot's volume belongs to this member, as far as is known.
@@ -213,7 +211,7 @@ fn replace_volume(draft: &mut Draft<'_>, ordinal: Ordinal, slot: &Slot) {
     if let Some(told) = broken.map(count_voters) {
         // These data may be the last copy.
         let message = format!("{name} is to start anew with an empty volume, but {told}");
-        draft.wait(&name, "ShardAtRisk", message);
+        draft.wait(&name, Reason::ShardAtRisk, message);
         return;
     }
     if let (Volume::Present, Some(node)) = (&slot.volume, away) {

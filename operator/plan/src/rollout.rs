@@ -6,12 +6,13 @@
 //! without the member that restarts. The only member of a cluster restarts too: there is no successor, and a person asked
 //! for the change.
 //!
-//! While the declared version is refused, no member that runs restarts into another image.
+//! While the declared version is refused, no member that runs restarts into another image. While the API server
+//! refuses the new pod, none restarts at all.
 
+use crate::Reason;
 use crate::guard::{QuorumShortage, may_stop, needed_by};
 use crate::model::{Consensus, FIELD_IMAGE, MemberId, Ordinal, Slot, Step, Volume, Workload};
 use crate::planner::Draft;
-use crate::release;
 
 /// Adds the restarts.
 pub(crate) fn restart(draft: &mut Draft<'_>) {
@@ -36,7 +37,7 @@ pub(crate) fn restart(draft: &mut Draft<'_>) {
         }
         match &slot.workload {
             Workload::Pending { .. } | Workload::Failed { .. } => down.push((ordinal, slot)),
-            Workload::Running if keeps_its_image(draft, slot) => {}
+            Workload::Running if draft.is_held(Reason::PodRefused) || keeps_its_image(draft, slot) => {}
             Workload::Running => serving.push((ordinal, slot)),
             Workload::Absent | Workload::Ended { .. } | Workload::Terminating => {}
         }
@@ -77,7 +78,7 @@ pub(crate) fn restart(draft: &mut Draft<'_>) {
 /// Whether a restart might change the member's image while the declared version is refused. Members start with the
 /// image that served last then, so the restarts would finish the very upgrade that a person tries to take back.
 fn keeps_its_image(draft: &Draft<'_>, slot: &Slot) -> bool {
-    let is_refused = draft.desired.held.iter().any(|held| held.reason == release::REFUSED);
+    let is_refused = draft.is_held(Reason::VersionRefused);
     is_refused && (slot.changed.is_empty() || slot.changed.iter().any(|field| field == FIELD_IMAGE))
 }
 
@@ -109,13 +110,13 @@ fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal
     if draft.changes_configuration() {
         // The change relies on all members that answer now, and a learner may be a voter after it.
         let message = format!("{name} restarts with its new declaration when the configuration has settled");
-        draft.wait(&name, "RestartPending", message);
+        draft.wait(&name, Reason::RestartPending, message);
         return;
     }
     if let Some(other) = draft.tried_elsewhere(ordinal) {
         let other = draft.name(other);
         let message = format!("{name} restarts with its new declaration when {other} serves");
-        draft.wait(&name, "RestartPending", message);
+        draft.wait(&name, Reason::RestartPending, message);
         return;
     }
     // The id of a silent member comes from the configuration, by its name: the leader may still count on it.
@@ -133,20 +134,20 @@ fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal
         && let Some(settled) = unsettled(draft, ordinal)
     {
         let message = format!("{name} restarts with its new declaration when {settled}");
-        draft.wait(&name, "RestartPending", message);
+        draft.wait(&name, Reason::RestartPending, message);
         return;
     }
     if let Err(QuorumShortage { active, needed }) = may_stop(consensus, id) {
         draft.block(
             &name,
-            "WouldLoseQuorum",
+            Reason::WouldLoseQuorum,
             format!("{why}, but while it restarts only {active} voters would answer and {needed} are needed"),
         );
         return;
     }
     if let Some(needed) = needed_by(&draft.observed.groups, id) {
         let message = format!("{name} restarts with its new declaration when every shard can spare it: {needed}");
-        draft.wait(&name, "ShardAtRisk", message);
+        draft.wait(&name, Reason::ShardAtRisk, message);
         return;
     }
     if *id == consensus.leader {
@@ -181,7 +182,7 @@ fn hand_over(draft: &mut Draft<'_>, consensus: &Consensus, ordinal: Ordinal, id:
         }
         None => draft.wait(
             &name,
-            "NoSuccessor",
+            Reason::NoSuccessor,
             format!("{name} leads and no restarted voter has caught up to take over"),
         ),
     }

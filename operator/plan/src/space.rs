@@ -1,8 +1,8 @@
 //! Judges whether the volumes have enough space for the forecast growth.
 
+use crate::Reason;
 use crate::assess::{ConditionKind, ConditionState, ConditionStatus, hibernating, state};
 use crate::model::{Desired, Observed};
-use crate::planner::WRITES_REFUSED;
 
 /// The hours that a status can tell. Each change of a status is written to the API server, and forecasts vary.
 const HOURS: [u64; 5] = [1, 2, 4, 8, 24];
@@ -56,10 +56,15 @@ pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionS
     }
     if reports.is_empty() {
         let message = "no member says how full its volume is".to_owned();
-        return state(kind, Unknown, "NoMemberAnswers", message);
+        return state(kind, Unknown, Reason::NoMemberAnswers, message);
     }
     if let Some((name, _)) = reports.iter().find(|(_, report)| report.writes_refused.is_some()) {
-        return state(kind, False, WRITES_REFUSED, format!("{name} refuses writes: see Ready"));
+        return state(
+            kind,
+            False,
+            Reason::WritesRefused,
+            format!("{name} refuses writes: see Ready"),
+        );
     }
     let full = reports.iter().filter_map(|(name, report)| {
         let hours = within_hours(report.full_in_seconds?, observed.told_hours)?;
@@ -70,11 +75,11 @@ pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionS
             let when = forecast(hours);
             let message =
                 format!("the volume of {name} is full {when}: raise spec.storage.size, or delete keys and compact");
-            state(kind, False, "FullSoon", message)
+            state(kind, False, Reason::FullSoon, message)
         }
         None => {
             let message = "no volume is known to be full within a day".to_owned();
-            state(kind, True, "SpaceLasts", message)
+            state(kind, True, Reason::SpaceLasts, message)
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::Reason;
 use crate::assess::{ConditionKind, ConditionState, ConditionStatus, MemberRow, Role, state};
 use crate::guard::quorum;
 
@@ -21,12 +22,12 @@ pub(crate) fn spread(members: &[MemberRow]) -> ConditionState {
     let Some((node, names)) = fullest else {
         if members.iter().any(|row| row.host.is_some()) {
             let message = "no leader says which of the running members vote".to_owned();
-            return state(kind, Unknown, "VotersUnknown", message);
+            return state(kind, Unknown, Reason::VotersUnknown, message);
         }
         return state(
             kind,
             Unknown,
-            "NoVoterSeen",
+            Reason::NoVoterSeen,
             "no voter is known to run anywhere".to_owned(),
         );
     };
@@ -35,13 +36,18 @@ pub(crate) fn spread(members: &[MemberRow]) -> ConditionState {
         _ if voters.len() < 2 => state(
             kind,
             True,
-            "OneVoter",
+            Reason::OneVoter,
             "there is one voter, and nothing to spread".to_owned(),
         ),
-        1 => state(kind, True, "NodeEach", "every voter has a node of its own".to_owned()),
+        1 => state(
+            kind,
+            True,
+            Reason::NodeEach,
+            "every voter has a node of its own".to_owned(),
+        ),
         shared if voters.len() - shared >= quorum(voters.len()) => {
             let message = format!("{together} share node {node}, and the others have a quorum without it");
-            state(kind, True, "NodeShared", message)
+            state(kind, True, Reason::NodeShared, message)
         }
         _ => {
             let last = names.last().copied().unwrap_or_default();
@@ -50,7 +56,7 @@ pub(crate) fn spread(members: &[MemberRow]) -> ConditionState {
                 "{together} share node {node}: its loss ends the quorum. With another node free, `kubectl delete pod/{last} pvc/{claim} \
                  --wait=false` has a new member start there; otherwise add a node"
             );
-            state(kind, False, "OneNodeHoldsQuorum", message)
+            state(kind, False, Reason::OneNodeHoldsQuorum, message)
         }
     }
 }

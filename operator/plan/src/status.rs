@@ -4,7 +4,7 @@ use althing_crds::{MemberStatus, RaftClusterStatus, ShardLayoutStatus, ShardStat
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 use crate::layout::{LayoutAssessment, unheard};
-use crate::{Assessment, ConditionState, MemberRow};
+use crate::{Assessment, ConditionState, MemberRow, Reason, Role};
 
 /// The longest message of a condition (metav1.Condition).
 const MAX_MESSAGE: usize = 32768;
@@ -45,6 +45,26 @@ pub fn cluster(old: &RaftClusterStatus, seen: &Assessment) -> RaftClusterStatus 
         current_members: clamp(seen.current_members, i32::MAX),
         ready_members: clamp(seen.ready_members, i32::MAX),
         members: seen.members.iter().map(|row| member(row, &old.members)).collect(),
+        ..old.clone()
+    }
+}
+
+/// The status of a cluster whose members could not be observed. Of each, only its identity and last version stay.
+#[must_use]
+pub fn unobserved(old: &RaftClusterStatus) -> RaftClusterStatus {
+    let unknown = |member: &MemberStatus| MemberStatus {
+        name: member.name.clone(),
+        ordinal: member.ordinal,
+        member_id: member.member_id.clone(),
+        role: Role::None.word().to_owned(),
+        reason: Reason::NotObserved.to_string(),
+        version: member.version.clone(),
+        ..MemberStatus::default()
+    };
+    RaftClusterStatus {
+        leader: None,
+        ready_members: 0,
+        members: old.members.iter().map(unknown).collect(),
         ..old.clone()
     }
 }
@@ -110,11 +130,13 @@ pub fn layout(
             operations: table.operations.clone(),
             suggested_splits: table.suggested_splits.clone(),
         },
-        // The shard map could not be read: the last known values stay.
+        // The shard map could not be read: the last known ranges and sizes stay.
         None => ShardLayoutStatus {
             observed_generation: generation,
             conditions,
             shards: unheard(&old.shards),
+            operations: Vec::new(),
+            suggested_splits: Vec::new(),
             ..old.clone()
         },
     }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::Reason;
 use crate::guard::{quorum, without_quorum};
 use crate::model::{Ordinal, Slot, Step, Volume, Workload};
 use crate::planner::{Draft, STARTING, finds_no_node};
@@ -24,7 +25,7 @@ fn is_stuck(slot: &Slot) -> bool {
 impl Draft<'_> {
     /// Starts a member: as declared if members have served so, or if this one tries it. Else as members served last.
     pub(crate) fn start(&mut self, ordinal: Ordinal, why: String) {
-        if self.is_untried() && !self.tries(ordinal) {
+        if self.is_untried() && (self.is_held(Reason::PodRefused) || !self.tries(ordinal)) {
             let why = format!("{why}, and no member has served with the new declaration yet");
             self.step(Step::RestoreMember(ordinal), why);
         } else {
@@ -55,7 +56,7 @@ impl Draft<'_> {
         if !self.is_untried() {
             return true;
         }
-        if !self.is_desired(ordinal) {
+        if !self.is_desired(ordinal) || self.is_held(Reason::PodRefused) {
             return false;
         }
         let others = self.others_that_try(ordinal);

@@ -107,15 +107,53 @@ pub fn groups<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> BTreeMa
         }
     }
     // Without a leader, the members' copies of the shard map may be old or missing.
-    let has_map = reports.get(&META).is_some_and(|meta| leading(meta.clone()).is_some());
+    let meta = reports.get(&META).and_then(|meta| leading(meta.clone()));
+    // The copy of a member that has left stays as it was.
+    let follows_map = |status: &NodeStatus| meta.is_some_and(|(_, meta)| meta.voters.contains(&status.member_id));
     reports
         .into_iter()
         .filter_map(|(id, reports)| {
-            let in_map = reports.iter().any(|(_, shard)| shard.kind.is_some());
+            let in_map = reports
+                .iter()
+                .any(|(status, shard)| shard.kind.is_some() && follows_map(status));
             let group = group(reports)?;
-            (in_map || !has_map || group.leader.is_some()).then_some((id, group))
+            (in_map || meta.is_none() || group.leader.is_some()).then_some((id, group))
         })
         .collect()
+}
+
+/// The shards of the map that no member reports, because all that hold them are silent.
+#[must_use]
+pub fn silent_groups<'a>(
+    layout: &LayoutStatus,
+    statuses: impl IntoIterator<Item = &'a NodeStatus>,
+) -> BTreeMap<u64, Group> {
+    let answering: BTreeSet<MemberId> = statuses
+        .into_iter()
+        .map(|status| MemberId(status.member_id.clone()))
+        .collect();
+    let mut silent = BTreeMap::new();
+    for keyspace in &layout.keyspaces {
+        for shard in &keyspace.shards {
+            let voters = ids(if shard.voters.is_empty() {
+                &shard.replicas
+            } else {
+                &shard.voters
+            });
+            if !voters.is_empty() && voters.is_disjoint(&answering) {
+                let name = format!("shard {} of keyspace {}", shard.id, keyspace.name);
+                silent.insert(
+                    shard.id,
+                    Group {
+                        name,
+                        voters,
+                        ..Group::default()
+                    },
+                );
+            }
+        }
+    }
+    silent
 }
 
 fn group(reports: Vec<(&NodeStatus, &ShardStatus)>) -> Option<Group> {
@@ -297,5 +335,14 @@ mod tests {
         assert_eq!(seen("Leader", None), [0]);
         assert_eq!(seen("Leader", Some("Data")), [0, 7]);
         assert_eq!(seen("Follower", None), [0, 7], "the map is unknown");
+    }
+
+    #[test]
+    fn the_old_map_of_a_removed_member_keeps_no_merged_shard_alive() {
+        let statuses = [
+            status("a", vec![replica(0, "Leader", Some("Meta"))]),
+            status("removed", vec![replica(8, "Follower", Some("Data"))]),
+        ];
+        assert_eq!(groups(&statuses).into_keys().collect::<Vec<u64>>(), [0]);
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use althing_crds::{IssuerRef, ValidatedCluster, names};
+use althing_plan::Reason;
 use althing_plan::certificates::Validity;
 use althing_plan::model::Held;
 use k8s_openapi::api::core::v1::Secret;
@@ -97,7 +98,7 @@ pub(super) async fn find(
 
 fn pending(message: String) -> Held {
     Held {
-        reason: "CertificatePending",
+        reason: Reason::CertificatePending.word(),
         message,
         passes: true,
     }

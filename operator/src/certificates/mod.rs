@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use althing_crds::{CertificateSource, TlsPolicy, ValidatedCluster, names};
+use althing_plan::Reason;
 use althing_plan::certificates::{self as plan, AuthorityId, Holder, Leaf, Next, Pause, Step};
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::model::{Held, Ordinal};
@@ -35,7 +36,7 @@ use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
 use crate::observe::{Objects, has_tls};
 use crate::outcome::Outcome;
-use crate::ownership::{Owner, owner};
+use crate::ownership::{Owner, is_cluster, owner};
 
 pub(crate) use self::issue::OPERATOR;
 pub(crate) use self::keyspaces::client_authorities;
@@ -79,7 +80,7 @@ pub(crate) fn as_members_run(
         ("with TLS", Some(policy))
     };
     let held = Held {
-        reason: "TlsHeld",
+        reason: Reason::TlsHeld.word(),
         message: format!(
             "members run {now}, and spec.tls.mode declares otherwise: they could not talk to each other while some have restarted. \
              Stop all members (spec.members: 0). Then start them as declared, or write the mode as it was before you do"
@@ -151,7 +152,7 @@ pub(crate) async fn keep(
 /// Why there are no new certificates: a Secret cannot be read, or belongs to others.
 fn unread(error: &Error) -> Held {
     Held {
-        reason: "SecretUnavailable",
+        reason: Reason::SecretUnavailable.word(),
         message: error.to_string(),
         passes: false,
     }
@@ -247,7 +248,12 @@ impl<'a> Files<'a> {
             let owner = owner(&secret.metadata, &cluster.name, cluster.uid.as_deref());
             owner.check(format!("Secret {name}"), &cluster.name)?;
             // Garbage collection deletes it with its former owner, or never.
-            if owner != Owner::Cluster || !crate::build::has_metadata(cluster, &secret.metadata) {
+            let wanted = if secrets::is_retained(cluster, &name) {
+                Owner::Unowned
+            } else {
+                Owner::Cluster
+            };
+            if owner != wanted || !crate::build::has_metadata(cluster, &secret.metadata) {
                 self.stale.insert(name.clone());
             }
             self.remember(name, secret);
@@ -570,7 +576,20 @@ impl<'a> Files<'a> {
         };
         (secret.metadata.uid, secret.metadata.resource_version) = (uid, version);
         let secrets: Api<Secret> = Api::namespaced(self.context.client.clone(), namespace(self.cluster));
-        let written = secrets.patch(&name, &how, &Patch::Apply(&secret)).await;
+        let mut written = secrets.patch(&name, &how, &Patch::Apply(&secret)).await;
+        // Applying leaves a reference that another field manager has written too, such as a tool for restores.
+        if let Ok(applied) = &written
+            && secrets::is_retained(self.cluster, &name)
+        {
+            let owners = applied.owner_references().iter();
+            let (ours, others): (Vec<_>, Vec<_>) = owners.partition(|owner| is_cluster(owner, &self.cluster.name));
+            if !ours.is_empty() {
+                let patch = serde_json::json!({"metadata": {"resourceVersion": applied.resource_version(), "ownerReferences": others}});
+                written = secrets
+                    .patch(&name, &PatchParams::default(), &Patch::Merge(&patch))
+                    .await;
+            }
+        }
         let written = written.map_err(Error::kube(format!("write Secret {name}")))?;
         if name == names::members_secret(&self.cluster.name) {
             self.version = written.resource_version().unwrap_or_default();

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use althing_crds::{ValidatedCluster, names};
+use althing_plan::Reason;
 use althing_plan::certificates::AuthorityId;
 use althing_plan::model::Held;
 use k8s_openapi::api::core::v1::Secret;
@@ -44,7 +45,7 @@ pub(super) async fn by_a_person(context: &Context, cluster: &ValidatedCluster, n
 /// What members do not get, and why.
 pub(super) fn refused(message: String) -> Held {
     Held {
-        reason: "CertificateRefused",
+        reason: Reason::CertificateRefused.word(),
         message,
         passes: false,
     }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use althing_crds::{ShardLayout, ValidatedCluster, names};
+use althing_crds::{Retention, ShardLayout, ValidatedCluster, names};
 use althing_plan::certificates::Holder;
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::model::Ordinal;
@@ -103,6 +103,11 @@ fn secret(
     }
 }
 
+/// Whether this Secret outlives the cluster. The CA stays with the volumes, so that copied client certificates stay valid.
+pub(super) fn is_retained(cluster: &ValidatedCluster, name: &str) -> bool {
+    cluster.volumes.when_deleted == Retention::Retain && name == names::authority_secret(&cluster.name)
+}
+
 fn entries(names: [&str; 2], pair: &Pair) -> [(String, Vec<u8>); 2] {
     let [certificate, key] = names.map(str::to_owned);
     [(certificate, pair.certificate.clone()), (key, pair.key.clone())]
@@ -125,6 +130,9 @@ impl Authorities {
         let next = self.next.iter().flat_map(|pair| entries(NEXT, pair));
         let name = names::authority_secret(&cluster.name);
         let mut secret = secret(cluster, name, TLS, current.chain(next));
+        if is_retained(cluster, &secret.name_any()) {
+            secret.metadata.owner_references = None;
+        }
         let renewed_at = self.renewed_at.clone();
         let renewed_at = renewed_at.map(|at| (names::ANNOTATION_AUTHORITY_RENEWED_AT.to_owned(), at));
         secret.annotations_mut().extend(renewed_at);

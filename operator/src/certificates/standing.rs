@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use althing_crds::{CertificateSource, names};
+use althing_plan::Reason;
 use althing_plan::certificates::{Health, Holder, Pause, Question, Validity};
 use althing_plan::model::{Held, Ordinal};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus};
@@ -194,13 +195,17 @@ impl Standing {
         use ConditionStatus::{False, True, Unknown};
         let health = self.ends.map(|valid| (valid.health(now), day(valid.ends)));
         let (status, reason, message) = match (health, &self.held, &self.pause) {
-            (None, None, _) => (Unknown, "NotSigned", "members have no certificates yet".to_owned()),
+            (None, None, _) => (
+                Unknown,
+                Reason::NotSigned.word(),
+                "members have no certificates yet".to_owned(),
+            ),
             (None, Some(held), _) => (Unknown, held.reason, held.message.clone()),
             (Some((Health::Ended, day)), held, _) => {
                 let more = held.as_ref().map_or(&self.remedy, |held| &held.message);
                 (
                     False,
-                    "Ended",
+                    Reason::Ended.word(),
                     format!("a certificate or its authority has ended on {day}; {more}"),
                 )
             }
@@ -208,7 +213,7 @@ impl Standing {
                 let more = held.as_ref().map_or(&self.remedy, |held| &held.message);
                 (
                     False,
-                    "EndsSoon",
+                    Reason::EndsSoon.word(),
                     format!("a certificate or its authority ends on {day}; {more}"),
                 )
             }
@@ -225,13 +230,13 @@ impl Standing {
                 if self.are_clients_moving {
                     names::REASON_CLIENTS_MOVE
                 } else {
-                    "AuthorityChanges"
+                    Reason::AuthorityChanges.word()
                 },
                 format!("another authority takes over; {pause}"),
             ),
             (Some((Health::Good, day)), None, None) => (
                 True,
-                "Valid",
+                Reason::Valid.word(),
                 format!("all certificates are valid until {day} or longer"),
             ),
         };

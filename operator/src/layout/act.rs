@@ -2,6 +2,7 @@
 
 use althing_admin::ProblemReason;
 use althing_crds::{ShardLayout, ValidatedLayout, names};
+use althing_plan::Reason;
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
@@ -74,8 +75,8 @@ fn answered(layout: &ValidatedLayout, answer: Result<(), AdminError>) -> Result<
     };
     let refused = match &source {
         AdminError::Refused { problem, .. } => match problem.reason {
-            ProblemReason::Invalid | ProblemReason::Forbidden => Some(("Refused", true, &problem.message)),
-            ProblemReason::Conflict => Some(("Conflict", false, &problem.message)),
+            ProblemReason::Invalid | ProblemReason::Forbidden => Some((Reason::Refused, true, &problem.message)),
+            ProblemReason::Conflict => Some((Reason::Conflict, false, &problem.message)),
             // `NotFound`: the keyspace is gone already, as the next reconciliation will see.
             ProblemReason::NotFound
             | ProblemReason::NotLeader
@@ -87,7 +88,7 @@ fn answered(layout: &ValidatedLayout, answer: Result<(), AdminError>) -> Result<
     };
     match refused {
         Some((reason, stuck, message)) => Ok(Some(Obstacle {
-            reason,
+            reason: reason.word(),
             message: message.clone(),
             stuck,
         })),

@@ -9,8 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_crds::{ShardLayout, ValidatedLayout, names};
+use althing_plan::Reason;
+use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::{LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, assess, plan};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 
@@ -42,7 +47,12 @@ pub(crate) async fn reconcile(
 
 async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Context) -> Result<Action, Error> {
     let namespace = namespace_of(guarded);
-    let seen = turn::readable(guarded)?;
+    let name = guarded.name_any();
+    let seen = turn::readable(guarded).inspect_err(|error| {
+        context
+            .metrics
+            .layout(&namespace, "", &name, &unobserved(error).conditions);
+    })?;
     let cluster = format!("{namespace}/{}", seen.spec.cluster_ref.name);
     if let Some(known) = context.memory().recall(&cluster)
         && let Some(next) = idle(context, seen, &known).await
@@ -51,18 +61,29 @@ async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Con
     }
     // Its last status tells which changes of the shards have had their events.
     let Some(raw) = turn::latest(context, guarded).await? else {
+        context.metrics.forget_layout(&namespace, &name);
         // Not `await_change`: `health` expects another reconciliation of every object that the watch still has.
         return Ok(Action::requeue(RARELY));
     };
-    let layout = match ValidatedLayout::try_from(&raw) {
-        Ok(layout) => layout,
+    let (layout, mistake) = match ValidatedLayout::try_from(&raw) {
+        Ok(layout) => (layout, None),
         Err(error) => {
-            status::write(context, &raw, None, &invalid(&error.to_string())).await?;
-            return Err(error.into());
+            let Some(layout) = raw.observable() else {
+                status::write(context, &raw, None, &invalid(&error.to_string())).await?;
+                return Err(error.into());
+            };
+            (layout, Some(error))
         }
     };
-    let mut world = observe::observe(context, &raw, &layout).await?;
+    let mut world = match observe::observe(context, &raw, &layout).await {
+        Ok(world) => world,
+        Err(error) => {
+            status::write(context, &raw, Some(&layout), &unobserved(&error)).await?;
+            return Err(error);
+        }
+    };
     if world.anothers {
+        context.metrics.forget_layout(&namespace, &name);
         return Ok(Action::requeue(ELSEWHERE));
     }
     // The turn of the cluster reads it. Until then the last status is nearer the truth than that no member answers.
@@ -70,6 +91,17 @@ async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Con
         return Ok(Action::requeue(WHILE_WORKING));
     }
     let planned = plan(&layout, &world.observed);
+    if let Some(error) = mistake.filter(|_| !layout.deleting) {
+        let assessment = LayoutAssessment {
+            table: assess(&layout, &world.observed, &planned, None).table,
+            ..invalid(&format!(
+                "{error}. Until that is corrected, the keyspace keeps its settings"
+            ))
+        };
+        // Without the layout: its endpoint may not be the keyspace's.
+        status::write(context, &raw, None, &assessment).await?;
+        return Ok(Action::requeue(WHILE_BLOCKED));
+    }
     let planned = restore_layout(context, &raw, world.cluster.as_ref(), &world.observed.layout, planned).await;
     let outcome = act::run(context, &raw, &layout, &world, &planned).await;
     if layout.deleting {
@@ -79,11 +111,11 @@ async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Con
         Ok(refused) => refused,
         Err(error) => {
             let failed = Obstacle {
-                reason: "StepFailed",
+                reason: Reason::StepFailed.word(),
                 message: error.to_string(),
                 stuck: false,
             };
-            let assessment = assess(&layout, &world.observed, &planned, Some(&failed));
+            let assessment = judge(&raw, &layout, &world, &planned, Some(&failed));
             status::write(context, &raw, Some(&layout), &assessment).await?;
             return Err(error);
         }
@@ -92,7 +124,7 @@ async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Con
         // Reads the shard map again, so that the status shows what the request has changed.
         world.observed.layout = observe::layout(&world.admin, world.leader.as_deref()).await;
     }
-    let assessment = assess(&layout, &world.observed, &planned, refused.as_ref());
+    let assessment = judge(&raw, &layout, &world, &planned, refused.as_ref());
     status::write(context, &raw, Some(&layout), &assessment).await?;
     Ok(Action::requeue(next_look(&assessment, &world.observed)))
 }
@@ -104,9 +136,43 @@ async fn idle(context: &Context, seen: &ShardLayout, known: &Known) -> Option<Du
     let world = observe::recall(context, seen, known).await.ok()?;
     let planned = plan(&layout, &world.observed);
     let planned = restore_layout(context, seen, world.cluster.as_ref(), &world.observed.layout, planned).await;
-    let assessment = assess(&layout, &world.observed, &planned, None);
+    let assessment = judge(seen, &layout, &world, &planned, None);
     let is_idle = planned.steps.is_empty() && !layout.deleting && !world.anothers;
-    (is_idle && status::is_told(seen, &layout, &assessment)).then(|| next_look(&assessment, &world.observed))
+    (is_idle && status::is_told(seen, &layout, &assessment)).then(|| {
+        status::export(context, seen, &assessment);
+        next_look(&assessment, &world.observed)
+    })
+}
+
+/// The planner's assessment, with the members' listeners and the grace period.
+fn judge(
+    raw: &ShardLayout,
+    layout: &ValidatedLayout,
+    world: &observe::ObservedLayout,
+    planned: &LayoutPlan,
+    refused: Option<&Obstacle>,
+) -> LayoutAssessment {
+    let mut assessment = assess(layout, &world.observed, planned, refused);
+    // The Service sends clients to every member.
+    if let Some(port) = layout.port.filter(|_| assessment.is_ready())
+        && let Some((member, _)) = world.ports.iter().find(|(_, ports)| !ports.contains(&port))
+    {
+        let unserved = Obstacle {
+            reason: Reason::PortNotServed.word(),
+            message: format!(
+                "{member} does not listen on spec.port {port}; if that lasts, a sidecar may have the port: see the member's log"
+            ),
+            stuck: false,
+        };
+        assessment = assess(layout, &world.observed, &LayoutPlan::default(), Some(&unserved));
+    }
+    let history = ConditionHistory {
+        conditions: raw.status.as_ref().map_or(&[], |status| &status.conditions),
+        generation: raw.metadata.generation,
+        now: &Time(Timestamp::now()),
+    };
+    history.soften_layout(&mut assessment.conditions);
+    assessment
 }
 
 /// A layout that is being deleted gets no status: it is gone, or waits until its keyspace is.
@@ -148,11 +214,29 @@ fn next_look(assessment: &LayoutAssessment, observed: &LayoutObserved) -> Durati
     }
 }
 
+fn unobserved(error: &Error) -> LayoutAssessment {
+    let unknown = |kind| ConditionState {
+        kind,
+        status: ConditionStatus::Unknown,
+        reason: Reason::NotObserved.to_string(),
+        message: error.to_string(),
+    };
+    let kinds = [
+        ConditionKind::Ready,
+        ConditionKind::Progressing,
+        ConditionKind::Degraded,
+    ];
+    LayoutAssessment {
+        conditions: kinds.map(unknown).into(),
+        table: None,
+    }
+}
+
 fn invalid(message: &str) -> LayoutAssessment {
     let state = |kind, status| ConditionState {
         kind,
         status,
-        reason: "Invalid".to_owned(),
+        reason: Reason::Invalid.to_string(),
         message: message.to_owned(),
     };
     LayoutAssessment {

@@ -1,6 +1,8 @@
 //! Observes what a layout's reconciliation needs: its cluster, the cluster's other layouts, and the meta group's
 //! leader.
 
+use std::collections::BTreeMap;
+
 use althing_crds::{RaftCluster, ShardLayout, TlsMode, ValidatedLayout, names};
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::layout::{ClusterSeen, LayoutObserved, Seen};
@@ -15,7 +17,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::installation::is_anothers;
 use crate::memory::Known;
-use crate::observe::{Objects, has_tls, leader_url, read};
+use crate::observe::{Listeners, Objects, has_tls, listeners, read};
 
 pub(super) struct ObservedLayout {
     /// For the planner.
@@ -23,6 +25,8 @@ pub(super) struct ObservedLayout {
     pub(super) cluster: Option<RaftCluster>,
     /// Admin URL of the member that leads the meta group.
     pub(super) leader: Option<String>,
+    /// The ports of keyspaces that each serving member listens on.
+    pub(super) ports: BTreeMap<String, Vec<u16>>,
     /// Calls the members.
     pub(super) admin: AdminClient,
     /// Whether another installation of the operator owns the cluster, and so its layouts.
@@ -41,6 +45,7 @@ pub(super) async fn observe(
     let clusters: Api<RaftCluster> = Api::namespaced(context.client.clone(), &namespace);
     let doing = format!("read RaftCluster {}", layout.cluster);
     let cluster = clusters.get_opt(&layout.cluster).await.map_err(Error::kube(doing))?;
+    let cluster = cluster.as_ref().map(RaftCluster::effective);
     let objects = match &cluster {
         Some(cluster) => read(&context.client, cluster).await?,
         None => Objects::default(),
@@ -67,9 +72,9 @@ async fn ask(
     let key = format!("{namespace}/{}", raw.spec.cluster_ref.name);
     let unread = objects.pods.values().any(has_tls) && !context.standings().contains_key(&key);
     let admin = context.admin(&key);
-    let leader = match cluster {
-        Some(cluster) => leader_url(&admin, &cluster.name_any(), cluster.uid().as_deref(), objects).await,
-        None => None,
+    let Listeners { leader, ports } = match cluster {
+        Some(cluster) => listeners(&admin, &cluster.name_any(), cluster.uid().as_deref(), objects).await,
+        None => Listeners::default(),
     };
     let observed = LayoutObserved {
         cluster: cluster.map(cluster_seen),
@@ -86,6 +91,7 @@ async fn ask(
     Ok(ObservedLayout {
         observed,
         leader,
+        ports,
         admin,
         cluster: cluster.cloned(),
         anothers: cluster.is_some_and(|cluster| is_anothers(context, cluster)),

@@ -5,8 +5,9 @@ use althing_plan::layout::{LayoutAssessment, changes};
 use althing_plan::status;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
-use kube::Resource;
+use kube::{Resource, ResourceExt};
 
+use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
 use crate::context::Context;
 use crate::error::Error;
@@ -26,6 +27,7 @@ pub(super) async fn write(
     assessment: &LayoutAssessment,
 ) -> Result<(), Error> {
     let old = raw.status.clone().unwrap_or_default();
+    export(context, raw, assessment);
     let new = next(raw, layout, &old, assessment);
     if turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await? {
         for told in changes(&raw.spec.keyspace, &old, &new) {
@@ -33,6 +35,14 @@ pub(super) async fn write(
         }
     }
     Ok(())
+}
+
+/// Exports the conditions as metrics.
+pub(super) fn export(context: &Context, raw: &ShardLayout, assessment: &LayoutAssessment) {
+    let (namespace, cluster) = (namespace_of(raw), &raw.spec.cluster_ref.name);
+    context
+        .metrics
+        .layout(&namespace, cluster, &raw.name_any(), &assessment.conditions);
 }
 
 fn next(

@@ -8,19 +8,19 @@ mod pods;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_crds::{RaftCluster, ValidatedCluster, names};
-use althing_plan::model::{Observed, Ordinal, Slot, Trial, Volume, Workload};
+use althing_crds::{KeyspaceSummary, RaftCluster, ValidatedCluster, names};
+use althing_plan::model::{Group, Observed, Ordinal, Slot, Trial, Volume, Workload};
 use althing_plan::told_hours;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
-pub(crate) use nodes::MemberAnswers;
+pub(crate) use nodes::{Listeners, MemberAnswers};
 pub(crate) use objects::{Objects, Taken, read};
 
 use crate::admin::AdminClient;
 
 pub(crate) use lost_nodes::find_lost_nodes;
-pub(crate) use pods::{has_files, has_tls};
+pub(crate) use pods::{has_files, has_tls, refuses_format};
 
 /// The planner's input, and the objects that the steps change.
 #[derive(Clone, Debug)]
@@ -32,6 +32,12 @@ pub(crate) struct ObservedCluster {
     pub(crate) taken: BTreeMap<Ordinal, Taken>,
     /// The keyspaces that members serve at ports of their own, by port; none if the leader does not say.
     pub(crate) ports: BTreeMap<u16, String>,
+    /// Shards that only the shard map knows of.
+    silent_groups: BTreeMap<u64, Group>,
+    /// The keyspaces of the shard map; none if the leader does not say.
+    pub(crate) keyspaces: Vec<KeyspaceSummary>,
+    /// The format that each member writes.
+    pub(crate) volume_formats: BTreeMap<Ordinal, u32>,
     /// Admin URLs of running members.
     pub(crate) admin_urls: BTreeMap<Ordinal, String>,
     /// Calls them.
@@ -39,6 +45,15 @@ pub(crate) struct ObservedCluster {
 }
 
 impl ObservedCluster {
+    /// What the status is about: also the shards that no member reports, and that no step can help.
+    pub(crate) fn with_silent_groups(&self) -> Observed {
+        let mut observed = self.observed.clone();
+        for (id, group) in &self.silent_groups {
+            observed.groups.entry(*id).or_insert_with(|| group.clone());
+        }
+        observed
+    }
+
     /// The admin URL of the leader.
     pub(crate) fn leader(&self) -> Option<&str> {
         let leader = &self.observed.consensus.as_ref()?.leader;
@@ -56,7 +71,11 @@ pub(crate) async fn leader_url(
     uid: Option<&str>,
     objects: &Objects,
 ) -> Option<String> {
-    nodes::leader_url(admin, cluster, &admin_urls(&objects.pods, uid)).await
+    listeners(admin, cluster, uid, objects).await.leader
+}
+
+pub(crate) async fn listeners(admin: &AdminClient, cluster: &str, uid: Option<&str>, objects: &Objects) -> Listeners {
+    nodes::listeners(admin, cluster, &admin_urls(&objects.pods, uid)).await
 }
 
 fn admin_urls(pods: &BTreeMap<Ordinal, Pod>, uid: Option<&str>) -> BTreeMap<Ordinal, String> {
@@ -160,6 +179,9 @@ pub(crate) fn observe(
         claims,
         taken,
         ports: answers.ports,
+        silent_groups: answers.silent_groups,
+        keyspaces: answers.keyspaces,
+        volume_formats: answers.volume_formats,
         admin_urls,
         admin,
     }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use althing_admin::NodeStatus;
-use althing_crds::names;
+use althing_crds::{KeyspaceSummary, names};
 use althing_plan::backup::run::is_loading;
+use althing_plan::layout::keyspaces;
 use althing_plan::model::{Consensus, Group, MemberId, Ordinal, Place, Report};
 use althing_plan::view;
 use futures::future::join_all;
@@ -22,6 +23,9 @@ pub(crate) struct MemberAnswers {
     pub(crate) loading: Option<bool>,
     /// The keyspaces that have ports, by port.
     pub(super) ports: BTreeMap<u16, String>,
+    pub(super) silent_groups: BTreeMap<u64, Group>,
+    pub(super) keyspaces: Vec<KeyspaceSummary>,
+    pub(super) volume_formats: BTreeMap<Ordinal, u32>,
 }
 
 /// The admin URL of a pod.
@@ -70,11 +74,25 @@ fn leader(statuses: &BTreeMap<Ordinal, NodeStatus>) -> Option<(Ordinal, &NodeSta
         .map(|(ordinal, _)| (*ordinal, leader))
 }
 
-/// The admin URL of the meta group's leader, which alone changes the shard map.
-pub(super) async fn leader_url(admin: &AdminClient, cluster: &str, urls: &BTreeMap<Ordinal, String>) -> Option<String> {
+/// Where a cluster's members can be reached.
+#[derive(Debug, Default)]
+pub(crate) struct Listeners {
+    /// The admin URL of the meta group's leader, which alone changes the shard map.
+    pub(crate) leader: Option<String>,
+    /// The ports of keyspaces, by the name of each member that gets clients and reports them.
+    pub(crate) ports: BTreeMap<String, Vec<u16>>,
+}
+
+pub(super) async fn listeners(admin: &AdminClient, cluster: &str, urls: &BTreeMap<Ordinal, String>) -> Listeners {
     let statuses = statuses(admin, cluster, urls).await;
-    let (ordinal, _) = leader(&statuses)?;
-    urls.get(&ordinal).cloned()
+    Listeners {
+        leader: leader(&statuses).and_then(|(ordinal, _)| urls.get(&ordinal).cloned()),
+        ports: statuses
+            .into_values()
+            .filter(|status| status.ready)
+            .filter_map(|status| Some((status.name, status.keyspace_ports?)))
+            .collect(),
+    }
 }
 
 /// Asks all members for their status, and the leader for the configuration and the shard map.
@@ -108,6 +126,15 @@ pub(super) async fn ask(admin: &AdminClient, cluster: &str, urls: &BTreeMap<Ordi
     };
     MemberAnswers {
         groups: view::groups(statuses.values()),
+        silent_groups: layout
+            .iter()
+            .flat_map(|layout| view::silent_groups(layout, statuses.values()))
+            .collect(),
+        keyspaces: layout.iter().flat_map(keyspaces).collect(),
+        volume_formats: statuses
+            .iter()
+            .filter_map(|(ordinal, status)| Some((*ordinal, status.formats.as_ref()?.volume)))
+            .collect(),
         places: layout.as_ref().map(view::places),
         writes_refused: layout.as_ref().and_then(view::writes_refused),
         loading: layout

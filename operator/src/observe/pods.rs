@@ -122,6 +122,19 @@ fn of_container(container: &ContainerStatus) -> Workload {
 
 /// Why no member can start from the pod's volume, if its process ended with that exit code and does not run now.
 pub(super) fn unusable_volume(pod: &Pod) -> Option<String> {
+    (exit_code(pod)? == i32::from(EXIT_VOLUME_UNUSABLE)).then(|| {
+        let pod = pod.name_any();
+        format!("`kubectl logs {pod} --previous` says what is wrong with it, and how it can be mended")
+    })
+}
+
+/// Whether the member has exited because another release wrote its volume.
+pub(crate) fn refuses_format(pod: &Pod) -> bool {
+    exit_code(pod) == Some(EXIT_OTHER_RELEASE.into())
+}
+
+/// `None` while the member runs.
+fn exit_code(pod: &Pod) -> Option<i32> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
     let container = statuses.iter().find(|container| container.name == CONTAINER)?;
     let state = container.state.as_ref()?;
@@ -130,10 +143,7 @@ pub(super) fn unusable_volume(pod: &Pod) -> Option<String> {
         (None, Some(ended)) => ended,
         (None, None) => container.last_state.as_ref()?.terminated.as_ref()?,
     };
-    (ended.exit_code == i32::from(EXIT_VOLUME_UNUSABLE)).then(|| {
-        let pod = pod.name_any();
-        format!("`kubectl logs {pod} --previous` says what is wrong with it, and how it can be mended")
-    })
+    Some(ended.exit_code)
 }
 
 /// How the process ended, now or before.

@@ -119,7 +119,7 @@ async fn members_that_an_operator_without_rights_cannot_ask_are_not_called_lost(
         told.contains("members may serve") && told.contains("install the chart"),
         "{told}"
     );
-    assert_eq!(harness.status()["readyMembers"], 3);
+    assert!(harness.status()["readyMembers"].is_null());
     harness.allow();
     harness.reconcile(true).await.expect("a reconciliation");
     harness.settle().await;

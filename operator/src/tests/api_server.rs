@@ -141,6 +141,15 @@ impl Objects {
         if method == "GET" {
             return self.answer(method, resource, namespace, name, subresource, query, body);
         }
+        if method == "POST" && resource == "pods" && body["spec"]["priorityClassName"] == "missing" {
+            return refuse(403, "Forbidden", "no PriorityClass with name missing was found");
+        }
+        if query.contains("dryRun=All") {
+            return match self.get(&resource, target) {
+                Some(_) => refuse(409, "AlreadyExists", "it exists already"),
+                None => (201, body.clone()),
+            };
+        }
         self.writes += 1;
         match self.dies_at {
             Some((at, after)) if at == self.writes => {

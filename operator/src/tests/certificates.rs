@@ -82,9 +82,16 @@ async fn a_new_cluster_gets_certificates_and_an_authority_follows_another_while_
         ["orders-ca", "orders-client", "orders-members"]
     );
     assert_eq!(harness.condition("CertificatesValid"), ("True".into(), "Valid".into()));
-    for secret in harness.names("secrets") {
-        let owner = &harness.object("secrets", &secret)["metadata"]["ownerReferences"][0]["name"];
-        assert_eq!(owner, "orders", "{secret} is deleted with the cluster");
+    for policy in ["Delete", "Retain"] {
+        harness.edit("raftclusters", "orders", |raw| {
+            raw["spec"]["volumeRetention"] = json!({"whenDeleted": policy})
+        });
+        harness.settle().await;
+        for secret in harness.names("secrets") {
+            let owner = &harness.object("secrets", &secret)["metadata"]["ownerReferences"][0]["name"];
+            let stays = policy == "Retain" && secret == "orders-ca";
+            assert_eq!(owner, &json!((!stays).then_some("orders")), "{secret} with {policy}");
+        }
     }
     let (pods_before, before) = (pods(&harness), entries(&harness.object("secrets", "orders-client")));
 
@@ -300,7 +307,9 @@ async fn secrets_of_an_earlier_declaration_get_a_new_owner_and_keep_what_they_ha
         .collect();
     for secret in &secrets {
         harness.edit("secrets", secret, |secret| {
-            secret["metadata"]["ownerReferences"][0]["uid"] = json!("u-earlier");
+            secret["metadata"]["ownerReferences"] = json!([
+                {"apiVersion": "althing.dev/v1alpha1", "kind": "RaftCluster", "name": "orders", "uid": "u-earlier"}
+            ]);
         });
     }
     // Without this time, clients would be taken to have followed.
@@ -311,7 +320,8 @@ async fn secrets_of_an_earlier_declaration_get_a_new_owner_and_keep_what_they_ha
     harness.reconcile(false).await.expect("a reconciliation");
     for (name, before) in secrets.iter().zip(before) {
         let secret = harness.object("secrets", name);
-        assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], "u-0", "{name}");
+        let owner = json!((name != "orders-ca").then_some("u-0"));
+        assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], owner, "{name}");
         assert!(entries(&secret) == before, "{name}");
     }
     let members = harness.object("secrets", "orders-members");

@@ -40,6 +40,8 @@ pub(super) struct Harness {
     pub(super) unschedulable: bool,
     /// A tag for which there is no image; empty if every image exists.
     pub(super) missing_tag: &'static str,
+    /// A tag whose image reads no existing volume; empty if there is none.
+    pub(super) outdated_tag: &'static str,
     /// Uids of pods whose node is lost. They do not run, and stay in Terminating until a forced deletion.
     lost: BTreeSet<String>,
     /// The objects after the last reconciliation.
@@ -67,6 +69,7 @@ impl Harness {
             net,
             unschedulable: false,
             missing_tag: "",
+            outdated_tag: "",
             lost: BTreeSet::new(),
             watched: BTreeMap::new(),
         };
@@ -319,7 +322,7 @@ impl Harness {
     }
 
     /// Finishes deletions, binds claims and starts pods.
-    fn kubelet(&mut self) {
+    pub(super) fn kubelet(&mut self) {
         let mut server = self.server.0.lock().expect("not poisoned");
         let mut group = self.members.0.lock().expect("not poisoned");
         let lost = |object: &Value| {
@@ -367,6 +370,10 @@ impl Harness {
                 _ if tag == self.missing_tag => json!({"phase": "Pending", "containerStatuses": [{
                     "name": "member", "image": "x", "imageID": "", "ready": false, "restartCount": 0,
                     "state": {"waiting": {"reason": "ErrImagePull", "message": "not found"}}
+                }]}),
+                _ if tag == self.outdated_tag => json!({"phase": "Running", "containerStatuses": [{
+                    "name": "member", "image": "x", "imageID": "x", "ready": false, "restartCount": 1,
+                    "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 78}}
                 }]}),
                 // No node has labels.
                 Some(claim) if !self.unschedulable && !selects_nodes => {

@@ -27,6 +27,10 @@ pub(super) struct Group {
     pub(super) versions: BTreeMap<u32, String>,
     /// The first release that reads what members write, if they say so.
     pub(super) oldest_reader: Option<String>,
+    /// A version that writes a newer format than the others.
+    pub(super) migrating_version: Option<String>,
+    /// A port that another process has.
+    pub(super) taken_port: Option<u16>,
     /// Every volume is full, so members refuse writes.
     pub(super) full: bool,
     /// What each member says is free on its volume.
@@ -166,6 +170,11 @@ async fn status(State(here): State<Here>) -> Answer {
     let mut shards = vec![group.group_status(&id, 0, ShardKind::Meta, &group.voters, &group.learners, leader)];
     shards.extend(group.shard_statuses(&id));
     let name = format!("orders-{}", here.ordinal);
+    let ports = group
+        .layout
+        .keyspaces
+        .values()
+        .filter_map(|keyspace| keyspace.request.port);
     Ok(Json(NodeStatus {
         peer_address: format!("{name}:2380"),
         client_urls: vec![format!("http://{name}:2379")],
@@ -175,7 +184,7 @@ async fn status(State(here): State<Here>) -> Answer {
         member_id: id,
         version: group.versions.get(&here.ordinal).cloned().unwrap_or_default(),
         formats: group.oldest_reader.clone().map(|oldest_reader| Formats {
-            volume: 1,
+            volume: 1 + u32::from(group.versions.get(&here.ordinal) == group.migrating_version.as_ref()),
             parts: BTreeMap::new(),
             protocol: 1,
             oldest_reader,
@@ -190,6 +199,7 @@ async fn status(State(here): State<Here>) -> Answer {
             ..StorageStatus::default()
         },
         clients: None,
+        keyspace_ports: Some(ports.filter(|port| Some(*port) != group.taken_port).collect()),
         shards,
     })
     .into_response())

@@ -9,6 +9,7 @@
 mod accidents;
 mod api_server;
 mod backups;
+mod bad_edits;
 mod certificates;
 mod cluster_backups;
 mod complaints;
@@ -25,3 +26,4 @@ mod requests;
 mod scenarios;
 mod shards;
 mod tls;
+mod true_status;

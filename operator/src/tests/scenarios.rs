@@ -142,8 +142,7 @@ async fn an_invalid_spec_is_told_and_touches_nothing() {
     harness.settle().await;
     let before = harness.status();
     scale(&harness, 4);
-    let error = harness.reconcile(false).await.expect_err("an even number is refused");
-    assert_eq!(error.action(), ErrorAction::Edit);
+    harness.reconcile(false).await.expect("the last valid spec applies");
     assert_eq!(harness.condition("Ready"), ("False".into(), "Invalid".into()));
     assert_eq!(harness.names("pods").len(), 3);
     assert_eq!(harness.status()["clusterId"], before["clusterId"], "the memory is kept");

@@ -139,6 +139,7 @@ impl Group {
             writes_refused: None,
             storage: StorageStatus::default(),
             clients: None,
+            keyspace_ports: None,
             shards: meta.into_iter().chain(data).collect(),
         }
     }

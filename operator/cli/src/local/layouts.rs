@@ -1,16 +1,21 @@
 //! The layouts of one cluster on this machine: the operator's loop for `ShardLayout`s, with the same planner.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use althing_admin::client::AdminError;
 use althing_admin::{Problem, ProblemReason};
-use althing_crds::{DeletionPolicy, ShardLayout, ShardLayoutStatus, ValidatedCluster, ValidatedLayout, names};
+use althing_crds::{
+    DeletionPolicy, KeyspaceSummary, ShardLayout, ShardLayoutStatus, ValidatedCluster, ValidatedLayout, names,
+};
+use althing_plan::Reason;
+use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::layout::{
-    ClusterSeen, LayoutAssessment, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, plan,
+    ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, keyspaces, plan, undeclared,
 };
 use althing_plan::model::{Observed, Wait};
-use althing_plan::{ConditionKind, ConditionStatus, status, told_hours};
+use althing_plan::{status, told_hours};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::Resource;
 
@@ -23,13 +28,23 @@ use crate::view::hosts;
 use crate::view::paint::Tone;
 
 /// Reasons of a layout that is not ready although nothing is being done: its keyspace lacks something.
-const LACKS: [&str; 4] = ["Resharding", "NotAsDeclared", "TooFewMembers", "PortNotServed"];
+const LACKS: [Reason; 4] = [
+    Reason::Resharding,
+    Reason::NotAsDeclared,
+    Reason::TooFewMembers,
+    Reason::PortNotServed,
+];
+
+/// For a member that has answered a moment ago.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The result of one round over all layouts.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Look {
     /// The status of each layout, by name.
     pub(super) statuses: BTreeMap<String, ShardLayoutStatus>,
+    /// Keyspaces without a layout.
+    pub(super) undeclared: Vec<KeyspaceSummary>,
     /// Lines to print.
     pub(super) lines: Vec<(Tone, String)>,
     /// One sentence for each obstacle and operation.
@@ -51,6 +66,8 @@ struct Round<'a> {
     layout: Seen,
     /// Client ports of the members.
     ports: Vec<u16>,
+    /// The ports of keyspaces that members listen on; `None` if one is too old to say.
+    listening: Option<Vec<u16>>,
     now: &'a Time,
 }
 
@@ -65,9 +82,6 @@ pub(super) async fn look(
     now: &Time,
 ) -> Result<Look, Error> {
     let mut look = Look::default();
-    if declared.layouts.is_empty() {
-        return Ok(look);
-    }
     let ports = |ordinal| {
         shared.ports(&MemberKey {
             cluster: key.clone(),
@@ -76,7 +90,18 @@ pub(super) async fn look(
     };
     let leader = leader(observed).ok().and_then(|(_, ordinal)| ports(ordinal));
     let leader = leader.map(|ports| ports.admin_url());
+    let mut listening = Vec::new();
+    if declared.layouts.values().any(|layout| layout.spec.port.is_some()) {
+        let answering = observed.slots.iter().filter(|(_, slot)| slot.report.is_some());
+        let members: Vec<_> = answering.filter_map(|(ordinal, _)| ports(*ordinal)).collect();
+        for member in members {
+            let status = shared.asker.status(&member.admin_url(), STATUS_TIMEOUT).await;
+            listening.extend(status.map(|status| status.keyspace_ports));
+        }
+    }
+    let listening: Option<Vec<Vec<u16>>> = listening.into_iter().collect();
     let mut round = Round {
+        listening: listening.map(|ports| ports.concat()),
         layout: ask(shared, leader.as_deref()).await,
         shared,
         key,
@@ -100,6 +125,9 @@ pub(super) async fn look(
         round
             .turn(name, raw, before.get(name).unwrap_or(&nothing), &mut look)
             .await?;
+    }
+    if let Seen::Layout(layout) = &round.layout {
+        look.undeclared = undeclared(&keyspaces(layout), &round.claims);
     }
     Ok(look)
 }
@@ -181,13 +209,23 @@ impl Round<'_> {
         };
         let mut assessment = assess(&layout, &observed, &planned, refused.as_ref());
         // The members share an address, so one of them serves the port, and the others take over when it stops.
-        let unserved = layout.port.filter(|_| is_ready(&assessment)).and_then(|port| {
+        let unserved = layout.port.filter(|_| assessment.is_ready()).and_then(|port| {
             let of_a_member = self.shared.is_allotted(port);
-            unserved(port, of_a_member, !is_free(port))
+            let listens = self
+                .listening
+                .as_ref()
+                .map_or_else(|| !is_free(port), |ports| ports.contains(&port));
+            unserved(port, of_a_member, listens)
         });
         if unserved.is_some() {
             assessment = assess(&layout, &observed, &planned, unserved.as_ref());
         }
+        let history = ConditionHistory {
+            conditions: &before.conditions,
+            generation: raw.metadata.generation,
+            now: self.now,
+        };
+        history.soften_layout(&mut assessment.conditions);
         let endpoint = endpoint(&layout, &self.ports);
         let status = status::layout(before, &assessment, Some(endpoint), raw.metadata.generation, self.now);
         self.tell(name, &layout, before, &status, look);
@@ -220,7 +258,7 @@ impl Round<'_> {
                     },
                 ..
             }) => Err(Obstacle {
-                reason: "Refused",
+                reason: Reason::Refused.word(),
                 message,
                 stuck: true,
             }),
@@ -253,11 +291,11 @@ impl Round<'_> {
                 "ShardLayout {name} is not ready ({}): {}.",
                 ready.reason, ready.message
             ));
-            let lacks = LACKS.into_iter().find(|reason| *reason == ready.reason);
+            let lacks = LACKS.into_iter().find(|reason| ready.reason == *reason);
             look.waits.extend(lacks.map(|reason| Wait {
                 // With the message, so that another cause is told too.
                 subject: format!("{name}: {}", ready.message),
-                reason,
+                reason: reason.word(),
                 message: format!("ShardLayout {name}: {}", ready.message),
             }));
         } else if let Some(working) = condition(status, "Progressing").filter(|one| one.status == "True") {
@@ -283,14 +321,6 @@ impl Round<'_> {
     }
 }
 
-fn is_ready(assessment: &LayoutAssessment) -> bool {
-    let ready = assessment
-        .conditions
-        .iter()
-        .find(|one| one.kind == ConditionKind::Ready);
-    ready.is_some_and(|ready| ready.status == ConditionStatus::True)
-}
-
 /// Why no member serves a keyspace's own port; `None` if one does.
 fn unserved(port: u16, of_a_member: bool, listens: bool) -> Option<Obstacle> {
     let (message, stuck) = match (of_a_member, listens) {
@@ -298,11 +328,14 @@ fn unserved(port: u16, of_a_member: bool, listens: bool) -> Option<Obstacle> {
             format!("spec.port {port} is a member's own port on this machine; write another one"),
             true,
         ),
-        (false, false) => (format!("no member listens on spec.port {port} yet"), false),
+        (false, false) => (
+            format!("no member listens on spec.port {port}; if another program has it, write another one"),
+            false,
+        ),
         (false, true) => return None,
     };
     Some(Obstacle {
-        reason: "PortNotServed",
+        reason: Reason::PortNotServed.word(),
         message,
         stuck,
     })
@@ -328,7 +361,7 @@ fn condition<'a>(status: &'a ShardLayoutStatus, kind: &str) -> Option<&'a Condit
 
 fn failed(message: String) -> Obstacle {
     Obstacle {
-        reason: "StepFailed",
+        reason: Reason::StepFailed.word(),
         message,
         stuck: false,
     }
@@ -344,7 +377,7 @@ mod tests {
         assert_eq!(told(false, true), None);
         assert_eq!(
             told(false, false).as_deref(),
-            Some("no member listens on spec.port 2500 yet")
+            Some("no member listens on spec.port 2500; if another program has it, write another one")
         );
         assert_eq!(
             told(true, true).as_deref(),

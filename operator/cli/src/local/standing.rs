@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use althing_plan::Reason;
 use althing_plan::model::{Plan, Wait};
 
 /// A shorter wait is not printed: an election, a restart, a learner that catches up.
@@ -10,7 +11,7 @@ const WAIT_TOLD_AFTER: Duration = Duration::from_secs(5);
 /// A block is printed sooner, because only a person can end it, but not if the next round removes it.
 const BLOCK_TOLD_AFTER: Duration = Duration::from_secs(1);
 /// Waits for processes are not printed here, because each event of a process has its own line.
-const TOLD_ELSEWHERE: [&str; 2] = ["MemberPending", "MemberFailing"];
+const TOLD_ELSEWHERE: [Reason; 2] = [Reason::MemberPending, Reason::MemberFailing];
 
 /// When each wait or block began, and whether it was printed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -21,7 +22,10 @@ impl Standing {
     /// cluster's layouts.
     pub(super) fn look(&mut self, plan: &Plan, of_layouts: &[Wait], now: Instant) -> Vec<String> {
         let blocked = plan.blocked.iter().map(|wait| (wait, BLOCK_TOLD_AFTER, "stuck"));
-        let waits = plan.waits.iter().filter(|wait| !TOLD_ELSEWHERE.contains(&wait.reason));
+        let waits = plan
+            .waits
+            .iter()
+            .filter(|wait| !Reason::includes(&TOLD_ELSEWHERE, wait.reason));
         let waits = waits
             .chain(of_layouts)
             .map(|wait| (wait, WAIT_TOLD_AFTER, "still waits"));

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use althing_admin::NodeStatus;
 use althing_crds::{RaftClusterStatus, Retention, ValidatedCluster};
+use althing_plan::grace::ConditionHistory;
 use althing_plan::model::{Desired, Observed, Ordinal, Plan, Slot, Volume, Workload};
 use althing_plan::{assess, explain, plan, view};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -384,7 +385,14 @@ impl Worker {
         look: Look,
         now: &Time,
     ) -> Result<(), Error> {
-        let assessment = assess(desired, observed, planned);
+        let mut assessment = assess(desired, observed, planned);
+        let generation = declared.cluster.metadata.generation;
+        let history = ConditionHistory {
+            conditions: &self.before.status.conditions,
+            generation,
+            now,
+        };
+        history.soften_cluster(&mut assessment.conditions, desired, observed, planned);
         let ignored = status::ignored_version(&desired.version, &assessment.members);
         let mut activity = explain(desired, observed, planned);
         activity.extend(ignored.clone());
@@ -394,8 +402,7 @@ impl Worker {
             bootstrapped: self.memory.status.bootstrapped,
             ..observed.clone()
         };
-        let generation = declared.cluster.metadata.generation;
-        let cluster_status = status::cluster(
+        let mut cluster_status = status::cluster(
             &desired.name,
             generation,
             &observed,
@@ -404,6 +411,7 @@ impl Worker {
             &self.before.status,
             now,
         );
+        cluster_status.undeclared_keyspaces = look.undeclared;
         for (tone, line) in look.lines {
             self.shared.ui.line(tone, &line);
         }

@@ -124,7 +124,9 @@ pub(crate) fn status(paint: Paint, cluster: &RaftCluster, host: Host, wide: bool
     text.push_str(&format!(
         "cluster id {}   members {}/{} serve   leader {}\n",
         status.cluster_id.as_deref().unwrap_or("-"),
-        status.ready_members,
+        status
+            .serving()
+            .map_or_else(|| "?".to_owned(), |count| count.to_string()),
         cluster.spec.members,
         status.leader.as_deref().unwrap_or("-"),
     ));
@@ -145,6 +147,8 @@ pub(crate) fn status(paint: Paint, cluster: &RaftCluster, host: Host, wide: bool
                 role_cell(&member.role),
                 if member.ready {
                     cell(Tone::Good, "yes")
+                } else if status.serving().is_none() {
+                    cell(Tone::Warn, "?")
                 } else {
                     cell(Tone::Bad, "no")
                 },

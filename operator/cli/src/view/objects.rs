@@ -131,7 +131,7 @@ fn cluster_table(paint: Paint, clusters: &[RaftCluster], namespaces: bool, wide:
             row.push(plain(cluster.spec.members));
             row.push(plain(
                 status
-                    .map(|status| status.ready_members.to_string())
+                    .and_then(|status| Some(status.serving()?.to_string()))
                     .unwrap_or_default(),
             ));
             let mut members = status.into_iter().flat_map(|status| &status.members);

@@ -1,6 +1,6 @@
 //! Renders keyspaces, shards and operations from the status of layouts.
 
-use althing_crds::{LayoutOperation, ShardLayout, ShardLayoutStatus, ShardState};
+use althing_crds::{LayoutOperation, RaftCluster, ShardLayout, ShardLayoutStatus, ShardState};
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -30,6 +30,24 @@ fn heading(namespaces: bool, columns: &[&'static str]) -> Vec<&'static str> {
         .chain(["CLUSTER", "KEYSPACE"])
         .chain(columns.iter().copied())
         .collect()
+}
+
+/// The keyspaces of a cluster that have no layout, as layouts without a name.
+pub(crate) fn undeclared(cluster: &RaftCluster) -> Vec<ShardLayout> {
+    let keyspaces = cluster.status.iter().flat_map(|status| &status.undeclared_keyspaces);
+    let layouts = keyspaces.map(|keyspace| {
+        let shards = keyspace.current_shards;
+        let not_listed = usize::try_from(shards)
+            .unwrap_or(0)
+            .saturating_sub(keyspace.shards.len());
+        let layout = json!({
+            "metadata": {"namespace": cluster.namespace()},
+            "spec": {"clusterRef": {"name": cluster.name_any()}, "keyspace": keyspace.name, "shards": shards},
+            "status": {"currentShards": shards, "shards": keyspace.shards, "shardsNotListed": not_listed}
+        });
+        serde_json::from_value(layout).expect("invariant: a layout's other fields have defaults")
+    });
+    layouts.collect()
 }
 
 fn status_of(layout: &ShardLayout) -> ShardLayoutStatus {
@@ -93,7 +111,7 @@ fn keyspace_value(layout: &ShardLayout) -> Value {
         "namespace": layout.namespace(),
         "cluster": layout.spec.cluster_ref.name,
         "name": layout.spec.keyspace,
-        "layout": layout.name_any(),
+        "layout": layout.metadata.name,
         "desiredShards": layout.spec.shards,
         "currentShards": status.current_shards,
         "revisions": status.revisions,
@@ -110,7 +128,7 @@ fn keyspace_list(paint: Paint, layouts: &[ShardLayout], namespaces: bool, wide: 
         .map(|layout| {
             let status = status_of(layout);
             let mut row = place(layout, namespaces);
-            row.push(plain(layout.name_any()));
+            row.push(plain(layout.metadata.name.as_deref().unwrap_or("<none>")));
             let (now, wanted) = (status.current_shards, layout.spec.shards);
             row.push(if now == wanted {
                 plain(now)
@@ -255,6 +273,7 @@ fn readiness(paint: Paint, layout: &ShardLayout, status: &ShardLayoutStatus) -> 
             Tone::Warn,
             &format!("is not ready ({}: {})", ready.reason, ready.message),
         ),
+        None if layout.metadata.name.is_none() => paint.text(Tone::Warn, "has no ShardLayout"),
         None => paint.text(Tone::Warn, "has no status yet"),
     }
 }

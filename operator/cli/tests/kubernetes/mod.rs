@@ -75,7 +75,7 @@ impl Bed {
                     "annotations": {"kubectl.kubernetes.io/last-applied-configuration": PLANTED}
                 },
                 "spec": {"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}},
-                "status": {"members": [
+                "status": {"lastValidSpec": PLANTED, "members": [
                     {"name": "orders-0", "ordinal": 0, "role": "Leader", "ready": true},
                     {"name": "orders-1", "ordinal": 1, "role": "Voter", "ready": true},
                     {"name": "orders-2", "ordinal": 2, "role": "Voter", "ready": false, "reason": "Silent"}

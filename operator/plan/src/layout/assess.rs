@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::Reason;
 use althing_admin::{
     KeyspaceState, KeyspaceStatus, LayoutStatus, MemberState, OperationKind, OperationStatus, RevisionSource, ShardInfo,
 };
-use althing_crds::{LayoutOperation, ShardLayoutStatus, ShardState, SuggestedSplit, ValidatedLayout};
+use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::{KeyspaceSummary, LayoutOperation, ShardLayoutStatus, ShardState, SuggestedSplit, ValidatedLayout};
 
-use super::{HIBERNATING, LayoutObserved, LayoutPlan, Obstacle, Seen, keyspace};
+use super::ownership::LayoutClaim;
+use super::{LayoutObserved, LayoutPlan, Obstacle, Seen, keyspace};
 use crate::space::{forecast, within_hours};
 use crate::view::{CAUGHT_UP_LAG, coarse_lag};
 use crate::{ConditionKind, ConditionState, ConditionStatus};
@@ -20,6 +23,15 @@ pub struct LayoutAssessment {
     /// The keyspace; `None` if the leader did not answer: the status then keeps the last values, with [`unheard`]
     /// shards.
     pub table: Option<Table>,
+}
+
+impl LayoutAssessment {
+    /// Whether the condition `Ready` holds.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        let mut conditions = self.conditions.iter();
+        conditions.any(|one| (one.kind, one.status) == (ConditionKind::Ready, ConditionStatus::True))
+    }
 }
 
 /// The state of a keyspace.
@@ -59,16 +71,17 @@ pub fn assess(
     // A paused layout's keyspace goes on, so it is judged by its state.
     let obstacle = plan.obstacle.as_ref().or(refused);
     let conditions = match obstacle {
-        Some(obstacle) if obstacle.reason == HIBERNATING => hibernating(&obstacle.message),
-        Some(obstacle) if obstacle.reason != "Paused" => hindered(obstacle),
+        Some(obstacle) if obstacle.reason == Reason::Hibernating => hibernating(&obstacle.message),
+        Some(obstacle) if obstacle.reason != Reason::Paused => hindered(obstacle),
         Some(_) | None => match (layout, present) {
             (Some(layout), Some(present)) => judged(desired, layout, present, observed.told_hours),
-            (Some(_), None) => waiting("Creating", format!("keyspace {} is asked for", desired.keyspace)),
-            (None, _) => waiting("NoLeader", "the meta group's leader does not answer".to_owned()),
+            (Some(_), None) => waiting(Reason::Creating, format!("keyspace {} is asked for", desired.keyspace)),
+            (None, _) => waiting(Reason::NoLeader, "the meta group's leader does not answer".to_owned()),
         },
     };
     // The shards belong to the other layout.
-    let foreign = obstacle.is_some_and(|obstacle| matches!(obstacle.reason, "KeyspaceTaken" | "ClusterNotFound"));
+    let foreign = obstacle
+        .is_some_and(|obstacle| Reason::includes(&[Reason::KeyspaceTaken, Reason::ClusterNotFound], obstacle.reason));
     LayoutAssessment {
         conditions,
         table: if foreign {
@@ -107,7 +120,7 @@ fn hindered(obstacle: &Obstacle) -> Vec<ConditionState> {
 
 /// The same as for the cluster itself: nothing runs, as declared.
 fn hibernating(message: &str) -> Vec<ConditionState> {
-    let state = |kind, status| (kind, status, HIBERNATING, message.to_owned());
+    let state = |kind, status| (kind, status, Reason::Hibernating.word(), message.to_owned());
     conditions([
         state(ConditionKind::Ready, ConditionStatus::True),
         state(ConditionKind::Progressing, ConditionStatus::False),
@@ -115,9 +128,9 @@ fn hibernating(message: &str) -> Vec<ConditionState> {
     ])
 }
 
-fn waiting(reason: &'static str, message: String) -> Vec<ConditionState> {
+fn waiting(reason: Reason, message: String) -> Vec<ConditionState> {
     hindered(&Obstacle {
-        reason,
+        reason: reason.word(),
         message,
         stuck: false,
     })
@@ -146,15 +159,19 @@ fn judged(
     let reshaping = operations.iter().find(|operation| reshapes(operation.kind));
     let too_few_members = too_few_members(desired, layout);
     let ready = match (present.state, leaderless, reshaping) {
-        (KeyspaceState::Dropping, _, _) => (False, "Dropping", format!("keyspace {} is being dropped", present.name)),
+        (KeyspaceState::Dropping, _, _) => (
+            False,
+            Reason::Dropping,
+            format!("keyspace {} is being dropped", present.name),
+        ),
         (KeyspaceState::Creating, _, _) => (
             False,
-            "Creating",
+            Reason::Creating,
             format!("the first shard of keyspace {} is being made", present.name),
         ),
         (KeyspaceState::Active, _, _) if present.loading => (
             False,
-            "Loading",
+            Reason::Loading,
             format!(
                 "keyspace {} is being restored or imported, and refuses its clients until that has ended",
                 present.name
@@ -162,10 +179,10 @@ fn judged(
         ),
         (KeyspaceState::Active, Some(shard), _) => (
             False,
-            "NoLeader",
+            Reason::NoLeader,
             format!("shard {} {} has no leader", shard.id, range(shard)),
         ),
-        (KeyspaceState::Active, None, _) if present.full => (False, "QuotaExceeded", refusal(present)),
+        (KeyspaceState::Active, None, _) if present.full => (False, Reason::QuotaExceeded, refusal(present)),
         (KeyspaceState::Active, None, Some(operation)) => (
             False,
             doing(operation.kind),
@@ -173,7 +190,7 @@ fn judged(
         ),
         (KeyspaceState::Active, None, None) if present.current_shards != desired.shards => (
             False,
-            "Resharding",
+            Reason::Resharding,
             if present.message.is_empty() {
                 format!("{} of {}", present.current_shards, shards(desired.shards))
             } else {
@@ -186,12 +203,12 @@ fn judged(
             },
         ),
         (KeyspaceState::Active, None, None) => match too_few_members {
-            Some(message) => (False, "TooFewMembers", message),
+            Some(message) => (False, Reason::TooFewMembers, message),
             // A shard serves while its replicas move. `Progressing` says what they wait for.
             None if !present.message.is_empty() && operations.is_empty() => {
-                (False, "NotAsDeclared", present.message.clone())
+                (False, Reason::NotAsDeclared, present.message.clone())
             }
-            None => (True, "AsDeclared", serves.clone()),
+            None => (True, Reason::AsDeclared, serves.clone()),
         },
     };
     let is_moving = reshaping.is_none() && !present.full;
@@ -201,24 +218,29 @@ fn judged(
         }
         Some(operation) => (True, doing(operation.kind), under_way),
         None if ready.0 == False => (if present.full { False } else { True }, ready.1, ready.2.clone()),
-        None => (False, "AsDeclared", "nothing is left to do".to_owned()),
+        None => (False, Reason::AsDeclared, "nothing is left to do".to_owned()),
     };
     // A new shard may not have reported its voters yet. If no member can report them, the cluster's own conditions say
     // so.
     let headless = leaderless.filter(|shard| !shard.voters.is_empty());
     let degraded = match headless {
         Some(_) if present.state == KeyspaceState::Active => (True, ready.1, ready.2.clone()),
-        None if present.full => (True, "QuotaExceeded", refusal(present)),
+        None if present.full => (True, Reason::QuotaExceeded, refusal(present)),
         Some(_) | None => (
             False,
-            "NoDamage",
+            Reason::NoDamage,
             "every shard that was heard of has a leader".to_owned(),
         ),
     };
     conditions([
-        (ConditionKind::Ready, ready.0, ready.1, ready.2),
-        (ConditionKind::Progressing, progressing.0, progressing.1, progressing.2),
-        (ConditionKind::Degraded, degraded.0, degraded.1, degraded.2),
+        (ConditionKind::Ready, ready.0, ready.1.word(), ready.2),
+        (
+            ConditionKind::Progressing,
+            progressing.0,
+            progressing.1.word(),
+            progressing.2,
+        ),
+        (ConditionKind::Degraded, degraded.0, degraded.1.word(), degraded.2),
     ])
 }
 
@@ -271,14 +293,14 @@ fn reshapes(kind: OperationKind) -> bool {
     }
 }
 
-fn doing(kind: OperationKind) -> &'static str {
+fn doing(kind: OperationKind) -> Reason {
     match kind {
-        OperationKind::Split => "Splitting",
-        OperationKind::Merge => "Merging",
-        OperationKind::Move => "Moving",
-        OperationKind::Create => "Creating",
-        OperationKind::Sequence => "Sequencing",
-        OperationKind::Drop => "Dropping",
+        OperationKind::Split => Reason::Splitting,
+        OperationKind::Merge => Reason::Merging,
+        OperationKind::Move => Reason::Moving,
+        OperationKind::Create => Reason::Creating,
+        OperationKind::Sequence => Reason::Sequencing,
+        OperationKind::Drop => Reason::Dropping,
     }
 }
 
@@ -363,6 +385,41 @@ fn table(layout: &LayoutStatus, present: &KeyspaceStatus) -> Table {
     }
 }
 
+/// Every keyspace of the shard map, without the figures that change with each write.
+#[must_use]
+pub fn keyspaces(layout: &LayoutStatus) -> Vec<KeyspaceSummary> {
+    let steady = |shard| ShardState {
+        bytes: None,
+        lag: None,
+        hibernating: false,
+        ..shard
+    };
+    let summary = |present: &KeyspaceStatus| KeyspaceSummary {
+        name: present.name.clone(),
+        current_shards: i32::try_from(present.current_shards).unwrap_or(i32::MAX),
+        shards: table(layout, present).shards.into_iter().map(steady).collect(),
+    };
+    layout.keyspaces.iter().map(summary).collect()
+}
+
+/// The keyspaces that no layout claims, with at most [`ShardLayoutStatus::MAX_SHARDS`] shards listed in all. The default
+/// keyspace with one shard needs no layout.
+#[must_use]
+pub fn undeclared(keyspaces: &[KeyspaceSummary], claims: &[LayoutClaim]) -> Vec<KeyspaceSummary> {
+    let mut found: Vec<KeyspaceSummary> = keyspaces
+        .iter()
+        .filter(|keyspace| keyspace.name != DEFAULT_KEYSPACE || keyspace.current_shards > 1)
+        .filter(|keyspace| claims.iter().all(|claim| claim.keyspace != keyspace.name))
+        .cloned()
+        .collect();
+    let mut room = ShardLayoutStatus::MAX_SHARDS;
+    for keyspace in &mut found {
+        keyspace.shards.truncate(room);
+        room -= keyspace.shards.len();
+    }
+    found
+}
+
 const SERVING: &str = "Serving";
 
 /// The shards of a status whose leader does not answer any more. Ranges, voters and sizes are the last known ones; nothing
@@ -392,9 +449,9 @@ fn row(shard: &ShardInfo, names: &BTreeMap<&str, &str>, kinds: &BTreeMap<u64, Op
         id: number(shard.id),
         range: range(shard),
         state: match operation {
-            Some(kind) => doing(*kind),
+            Some(kind) => doing(*kind).word(),
             None if leaderless(shard) && shard.voters.is_empty() => "Starting",
-            None if leaderless(shard) => "NoLeader",
+            None if leaderless(shard) => Reason::NoLeader.word(),
             None if shard.lag.is_some_and(|lag| lag > CAUGHT_UP_LAG) => "Behind",
             None => SERVING,
         }

@@ -10,11 +10,12 @@ mod events;
 pub mod ownership;
 mod request;
 
+use crate::Reason;
 use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{DeletionPolicy, ValidatedLayout};
 
-pub use assess::{LayoutAssessment, assess, unheard};
+pub use assess::{LayoutAssessment, assess, keyspaces, undeclared, unheard};
 pub use events::{LayoutEvent, changes};
 pub use request::request;
 
@@ -116,9 +117,6 @@ pub struct Obstacle {
     pub stuck: bool,
 }
 
-/// The reason of a layout whose cluster is declared with no members. It is as declared.
-const HIBERNATING: &str = "Hibernating";
-
 /// What to do now.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LayoutPlan {
@@ -136,10 +134,14 @@ impl LayoutPlan {
         }
     }
 
-    fn obstacle(reason: &'static str, message: String, stuck: bool) -> Self {
+    fn obstacle(reason: Reason, message: String, stuck: bool) -> Self {
         Self {
             steps: Vec::new(),
-            obstacle: Some(Obstacle { reason, message, stuck }),
+            obstacle: Some(Obstacle {
+                reason: reason.word(),
+                message,
+                stuck,
+            }),
         }
     }
 }
@@ -161,7 +163,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
     let Some(cluster) = observed.cluster else {
         let cluster = &desired.cluster;
         return LayoutPlan::obstacle(
-            "ClusterNotFound",
+            Reason::ClusterNotFound,
             format!(
                 "there is no RaftCluster {cluster} in this namespace; create it, or make a layout that names another"
             ),
@@ -176,7 +178,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
     }
     if cluster.deleting {
         return LayoutPlan::obstacle(
-            "ClusterDeleting",
+            Reason::ClusterDeleting,
             format!(
                 "RaftCluster {} is being deleted, and its keyspaces with it",
                 desired.cluster
@@ -186,7 +188,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
     }
     if cluster.paused {
         return LayoutPlan::obstacle(
-            "Paused",
+            Reason::Paused,
             format!(
                 "spec.paused of RaftCluster {} is true: nothing is changed until it is false",
                 desired.cluster
@@ -214,7 +216,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
         // created first.
         Seen::Layout(layout) if !layout.keyspaces.iter().any(|one| one.name == DEFAULT_KEYSPACE) => {
             LayoutPlan::obstacle(
-                "NotBootstrapped",
+                Reason::NotBootstrapped,
                 format!(
                     "RaftCluster {} is being born: its shard map is not written yet",
                     desired.cluster
@@ -225,10 +227,10 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
         Seen::Layout(layout) => match &observed.client_authorities {
             Ok(authorities) => wanted(desired, authorities.clone(), keyspace(desired, layout)),
             // Without them, other clients would get into a new keyspace.
-            Err(message) => LayoutPlan::obstacle("ClientCARefused", message.clone(), true),
+            Err(message) => LayoutPlan::obstacle(Reason::ClientCARefused, message.clone(), true),
         },
         Seen::NoLeader if cluster.stopped => LayoutPlan::obstacle(
-            HIBERNATING,
+            Reason::Hibernating,
             format!(
                 "spec.members of RaftCluster {} is 0: no member runs, and the volumes keep the keyspace",
                 desired.cluster
@@ -237,12 +239,12 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
         ),
         Seen::NoLeader if cluster.bootstrapped => no_leader(desired),
         Seen::NoLeader => LayoutPlan::obstacle(
-            "NotBootstrapped",
+            Reason::NotBootstrapped,
             format!("RaftCluster {} does not exist yet: see its conditions", desired.cluster),
             false,
         ),
         Seen::NotServed => LayoutPlan::obstacle(
-            "NotSupported",
+            Reason::NotSupported,
             format!(
                 "the members of RaftCluster {} are of a version without keyspaces and shards; raise its spec.version",
                 desired.cluster
@@ -254,7 +256,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
 
 fn no_leader(desired: &ValidatedLayout) -> LayoutPlan {
     LayoutPlan::obstacle(
-        "NoLeader",
+        Reason::NoLeader,
         format!(
             "no member of RaftCluster {} leads its meta group: see its conditions",
             desired.cluster
@@ -282,7 +284,7 @@ fn wanted(
     match present.state {
         KeyspaceState::Dropping => {
             return LayoutPlan::obstacle(
-                "Dropping",
+                Reason::Dropping,
                 format!("keyspace {name} is being dropped; it is made anew when it is gone"),
                 false,
             );
@@ -290,7 +292,7 @@ fn wanted(
         KeyspaceState::Creating | KeyspaceState::Active => {}
     }
     if let Some(why) = request::unchangeable(&request, present) {
-        return LayoutPlan::obstacle("PartitioningDiffers", why, true);
+        return LayoutPlan::obstacle(Reason::PartitioningDiffers, why, true);
     }
     match request::difference(&request, present) {
         Some(difference) => LayoutPlan::step(LayoutStep::Put(Box::new(request)), difference),
@@ -323,7 +325,7 @@ fn ending(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan {
         Seen::Layout(layout) => match keyspace(desired, layout).map(|keyspace| keyspace.state) {
             None => released("the keyspace is gone"),
             Some(KeyspaceState::Dropping) => LayoutPlan::obstacle(
-                "Dropping",
+                Reason::Dropping,
                 format!("keyspace {} is being dropped", desired.keyspace),
                 false,
             ),

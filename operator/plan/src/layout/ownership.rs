@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Obstacle;
+use crate::Reason;
 
 /// The keyspace and port that a layout claims.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,9 +20,6 @@ pub struct LayoutClaim {
     pub port: Option<u16>,
 }
 
-/// The reason of a layout whose port another one owns.
-const PORT_TAKEN: &str = "PortTaken";
-
 /// Why another layout owns the claimed keyspace or port; `None` if none does.
 #[must_use]
 pub fn taken(layout: &str, claims: &[LayoutClaim]) -> Option<Obstacle> {
@@ -33,7 +31,7 @@ pub fn taken(layout: &str, claims: &[LayoutClaim]) -> Option<Obstacle> {
     };
     if let Some(elder) = elders().find(|elder| elder.keyspace == mine.keyspace) {
         return Some(Obstacle {
-            reason: "KeyspaceTaken",
+            reason: Reason::KeyspaceTaken.word(),
             message: format!(
                 "keyspace {} has the older ShardLayout {elder} already; change {elder} instead, or name another keyspace here",
                 mine.keyspace,
@@ -44,7 +42,7 @@ pub fn taken(layout: &str, claims: &[LayoutClaim]) -> Option<Obstacle> {
     }
     let port = mine.port?;
     elders().find(|elder| elder.port == Some(port)).map(|elder| Obstacle {
-        reason: PORT_TAKEN,
+        reason: Reason::PortTaken.word(),
         message: format!(
             "spec.port {port} is the older ShardLayout {}'s already; write another port",
             elder.layout
@@ -67,7 +65,7 @@ pub fn ports(claims: &[LayoutClaim], served: &BTreeMap<u16, String>) -> Vec<(Str
         let served = served.get(&port).map(|keyspace| *keyspace == claim.keyspace);
         match taken(&claim.layout, claims) {
             None => served.unwrap_or(true),
-            Some(taken) => taken.reason == PORT_TAKEN && served.unwrap_or(false),
+            Some(taken) => taken.reason == Reason::PortTaken && served.unwrap_or(false),
         }
     };
     let claimed = claims.iter().filter_map(|claim| Some((claim, claim.port?)));

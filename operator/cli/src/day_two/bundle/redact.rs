@@ -10,13 +10,14 @@ use serde_json::{Map, Value, json};
 /// What stands in its place.
 pub(super) const LEFT_OUT: &str = "(left out)";
 /// Fields of containers and volumes in which people write secrets.
-const FIELDS: [&str; 6] = [
+const FIELDS: [&str; 7] = [
     "args",
     "command",
     "httpHeaders",
     "options",
     "volumeAttributes",
     "managedFields",
+    "lastValidSpec",
 ];
 /// The annotation with everything that `kubectl apply` was given.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
