@@ -16,6 +16,7 @@ groups:
           dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
       # Pods that find no node have no address, so Prometheus has no targets for them. And no member tells of a shard whose
       # replicas are all gone. Then only the operator knows. Its word counts if Prometheus misses a voter too.
+      # If it cannot look either, members that were there and are gone count.
       - alert: AlthingNoLeader
         expr: |
           max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0
@@ -30,6 +31,13 @@ groups:
               and count by (namespace, althing_cluster) (up{job="althing"} == 1) < max by (namespace, althing_cluster) (althing_raft_voters)
               unless on (namespace, althing_cluster) max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0,
             "shard", "(unknown)", "", ""
+          )
+          or label_replace(
+            max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="Available",status="Unknown"}, "althing_cluster", "", "name")) > 0
+              and max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 0
+              and max by (namespace, althing_cluster) (max_over_time(up{job="althing"}[1d])) > 0
+              unless on (namespace, althing_cluster) up{job="althing"},
+            "shard", "(all)", "", ""
           )
         for: 30s
         labels: {severity: critical}
@@ -48,6 +56,7 @@ groups:
           description: "Either these shards have none, or this member cannot reach it. It cannot take writes for them, nor answer linearizable reads."
           runbook_url: RUNBOOKS/AlthingShardsWithoutLeader.md
           dashboard_url: "GRAFANA/d/althing-shards?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # The operator knows the weakest shard. The count of members works without the operator.
       - alert: AlthingQuorumAtRisk
         expr: |
           count by (namespace, althing_cluster) (up{job="althing"} == 1)
@@ -56,6 +65,8 @@ groups:
             max by (namespace, althing_cluster) (althing_raft_voters) > 2
             or max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 2
           )
+          or min by (namespace, althing_cluster) (label_join(althing_cluster_members_spare, "althing_cluster", "", "name")) < 1
+            and max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 2
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -109,6 +120,19 @@ groups:
           description: "The keyspace is at a limit of its ShardLayout (`spec.limits`). Its clients wait for a moment and then get `too many requests`; other keyspaces do not notice."
           runbook_url: RUNBOOKS/AlthingKeyspaceLimited.md
           dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
+      - alert: AlthingRequestsFailing
+        expr: |
+          0.95 * sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{method=~"etcdserverpb.KV/.+"}[2m])) > (
+            sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{method=~"etcdserverpb.KV/.+",code!~"Unavailable|DeadlineExceeded|Internal|Unknown|DataLoss"}[2m]))
+            or 0 * sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{method=~"etcdserverpb.KV/.+"}[2m]))
+          )
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "More than 5 % of the requests to {{ $labels.namespace }}/{{ $labels.althing_cluster }} fail"
+          description: "The cluster was unavailable or too slow for them. Wrong requests, and refusals at a limit, do not count."
+          runbook_url: RUNBOOKS/AlthingRequestsFailing.md
+          dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
   - name: althing-performance
     rules:
       # A sync that never ends is in no histogram.
@@ -133,6 +157,25 @@ groups:
           description: "Reads at this member wait until it has caught up."
           runbook_url: RUNBOOKS/AlthingApplyLag.md
           dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
+      # Group commit keeps a disk busy long before its limit, so a busy disk counts only while requests are slow.
+      - alert: AlthingSaturated
+        expr: |
+          label_replace(
+            sum by (namespace, althing_cluster, pod) (rate(althing_grpc_requests_total[5m])) / max by (namespace, althing_cluster, pod) (althing_client_requests_max > 0) > 0.8,
+            "resource", "CPU", "", ""
+          )
+          or label_replace(
+            max by (namespace, althing_cluster, pod) (rate(althing_wal_fsync_duration_seconds_sum[5m])) > 0.8
+              and histogram_quantile(0.5, sum by (namespace, althing_cluster, pod, le) (rate(althing_grpc_request_duration_seconds_bucket{method=~"etcdserverpb.KV/(Put|Txn|DeleteRange)"}[5m]))) > 0.1,
+            "resource", "disk", "", ""
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} is at the limit of its {{ $labels.resource }}"
+          description: "More load makes clients wait longer, and then time out."
+          runbook_url: RUNBOOKS/AlthingSaturated.md
+          dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
   - name: althing-storage
     rules:
       - alert: AlthingDataCorrupt
@@ -246,6 +289,16 @@ groups:
           summary: "{{ $labels.namespace }}/{{ $labels.althing_cluster }} has not been as declared for 15 minutes"
           description: "The operator still works on it, or cannot go on. The condition Ready of the RaftCluster says which, and why."
           runbook_url: RUNBOOKS/AlthingClusterNotReady.md
+          dashboard_url: "GRAFANA/d/althing-operator?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      - alert: AlthingLayoutNotReady
+        expr: |
+          max by (namespace, althing_cluster, layout) (label_join(althing_layout_condition{type="Ready",status!="True"}, "althing_cluster", "", "name")) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "ShardLayout {{ $labels.namespace }}/{{ $labels.layout }} has not been as declared for 15 minutes"
+          description: "The condition Ready of the ShardLayout says why."
+          runbook_url: RUNBOOKS/AlthingLayoutNotReady.md
           dashboard_url: "GRAFANA/d/althing-operator?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
       - alert: AlthingCertificatesEnd
         expr: |

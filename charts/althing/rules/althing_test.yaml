@@ -523,9 +523,136 @@ tests:
               runbook_url: RUNBOOKS/AlthingRestoreTestFailing.md
               dashboard_url: GRAFANA/d/althing-operator?var-namespace=n&var-cluster=c
   # Everything that comes and goes is there at 25 minutes: a member that restarts, an election, a burst, a refused step, a failed backup.
+  - name: one of five members is down, and a shard with three replicas has no spare
+    interval: 15s
+    input_series:
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-0"}', values: '1x40'}
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-1"}', values: '1x40'}
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-2"}', values: '1x40'}
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-3"}', values: '1x40'}
+      - {series: 'althing_raft_voters{namespace="n",althing_cluster="c",shard="0"}', values: '5x40'}
+      - {series: 'althing_cluster_members_declared{namespace="n",name="c"}', values: '5x40'}
+      - {series: 'althing_cluster_members_spare{namespace="n",name="c"}', values: '1x4 0x35'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: AlthingQuorumAtRisk, exp_alerts: []}
+      - eval_time: 7m
+        alertname: AlthingQuorumAtRisk
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: "n", althing_cluster: "c"}
+            exp_annotations:
+              summary: n/c survives no further loss
+              description: No more than a majority of the voters is up. One more failure stops writes.
+              runbook_url: RUNBOOKS/AlthingQuorumAtRisk.md
+              dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=c
+
+  - name: all pods go while the operator cannot observe them; a cluster that never ran is silent
+    interval: 15s
+    input_series:
+      - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-0"}', values: '1x4 stale'}
+      - {series: 'althing_cluster_members_declared{namespace="n",name="c"}', values: '3x20'}
+      - {series: 'althing_cluster_condition{namespace="n",name="c",type="Available",status="Unknown"}', values: '1x20'}
+      - {series: 'althing_cluster_members_declared{namespace="n",name="new"}', values: '3x20'}
+      - {series: 'althing_cluster_condition{namespace="n",name="new",type="Available",status="Unknown"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: AlthingNoLeader, exp_alerts: []}
+      - eval_time: 2m
+        alertname: AlthingNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: "n", althing_cluster: "c", shard: "(all)"}
+            exp_annotations:
+              summary: Shard (all) of n/c has no leader
+              description: Writes and linearizable reads of this shard fail until a majority of its voters can talk to each other.
+              runbook_url: RUNBOOKS/AlthingNoLeader.md
+              dashboard_url: GRAFANA/d/althing-shards?var-namespace=n&var-cluster=c
+
+  - name: some or all requests fail; wrong ones do not count
+    interval: 15s
+    input_series:
+      - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="c",method="etcdserverpb.KV/Put",code="Ok"}', values: '0+90x40'}
+      - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="c",method="etcdserverpb.KV/Put",code="Unavailable"}', values: '0+10x40'}
+      - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="all",method="etcdserverpb.KV/Put",code="DeadlineExceeded"}', values: '0+10x40'}
+      - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="wrong",method="etcdserverpb.KV/Put",code="InvalidArgument"}', values: '0+10x40'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: AlthingRequestsFailing, exp_alerts: []}
+      - eval_time: 7m
+        alertname: AlthingRequestsFailing
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: "n", althing_cluster: "c"}
+            exp_annotations:
+              summary: More than 5 % of the requests to n/c fail
+              description: The cluster was unavailable or too slow for them. Wrong requests, and refusals at a limit, do not count.
+              runbook_url: RUNBOOKS/AlthingRequestsFailing.md
+              dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=c
+          - exp_labels: {severity: critical, namespace: "n", althing_cluster: "all"}
+            exp_annotations:
+              summary: More than 5 % of the requests to n/all fail
+              description: The cluster was unavailable or too slow for them. Wrong requests, and refusals at a limit, do not count.
+              runbook_url: RUNBOOKS/AlthingRequestsFailing.md
+              dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=all
+
+  - name: CPU and disk are saturated; a busy disk with fast writes is not
+    interval: 15s
+    input_series:
+      - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="c",pod="c-0"}', values: '0+1400x80'}
+      - {series: 'althing_client_requests_max{namespace="n",althing_cluster="c",pod="c-0"}', values: '100x80'}
+      - {series: 'althing_wal_fsync_duration_seconds_sum{namespace="n",althing_cluster="c",pod="c-1"}', values: '0+14x80'}
+      - {series: 'althing_grpc_request_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-1",method="etcdserverpb.KV/Put",le="0.1"}', values: '0x80'}
+      - {series: 'althing_grpc_request_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-1",method="etcdserverpb.KV/Put",le="1"}', values: '0+50x80'}
+      - {series: 'althing_grpc_request_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-1",method="etcdserverpb.KV/Put",le="+Inf"}', values: '0+50x80'}
+      - {series: 'althing_wal_fsync_duration_seconds_sum{namespace="n",althing_cluster="c",pod="c-2"}', values: '0+14x80'}
+      - {series: 'althing_grpc_request_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-2",method="etcdserverpb.KV/Put",le="0.1"}', values: '0+50x80'}
+      - {series: 'althing_grpc_request_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-2",method="etcdserverpb.KV/Put",le="1"}', values: '0+50x80'}
+      - {series: 'althing_grpc_request_duration_seconds_bucket{namespace="n",althing_cluster="c",pod="c-2",method="etcdserverpb.KV/Put",le="+Inf"}', values: '0+50x80'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: AlthingSaturated, exp_alerts: []}
+      - eval_time: 18m
+        alertname: AlthingSaturated
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: "n", althing_cluster: "c", pod: "c-0", resource: "CPU"}
+            exp_annotations:
+              summary: n/c-0 is at the limit of its CPU
+              description: More load makes clients wait longer, and then time out.
+              runbook_url: RUNBOOKS/AlthingSaturated.md
+              dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=c
+          - exp_labels: {severity: warning, namespace: "n", althing_cluster: "c", pod: "c-1", resource: "disk"}
+            exp_annotations:
+              summary: n/c-1 is at the limit of its disk
+              description: More load makes clients wait longer, and then time out.
+              runbook_url: RUNBOOKS/AlthingSaturated.md
+              dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=c
+
+  - name: a layout is not ready, or not known to be
+    interval: 15s
+    input_series:
+      - {series: 'althing_layout_condition{namespace="n",name="c",layout="blue",type="Ready",status="False"}', values: '1x80'}
+      - {series: 'althing_layout_condition{namespace="n",name="c",layout="red",type="Ready",status="Unknown"}', values: '1x80'}
+      - {series: 'althing_layout_condition{namespace="n",name="c",layout="green",type="Ready",status="True"}', values: '1x80'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: AlthingLayoutNotReady, exp_alerts: []}
+      - eval_time: 16m
+        alertname: AlthingLayoutNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: "n", althing_cluster: "c", layout: "blue"}
+            exp_annotations:
+              summary: ShardLayout n/blue has not been as declared for 15 minutes
+              description: The condition Ready of the ShardLayout says why.
+              runbook_url: RUNBOOKS/AlthingLayoutNotReady.md
+              dashboard_url: GRAFANA/d/althing-operator?var-namespace=n&var-cluster=c
+          - exp_labels: {severity: warning, namespace: "n", althing_cluster: "c", layout: "red"}
+            exp_annotations:
+              summary: ShardLayout n/red has not been as declared for 15 minutes
+              description: The condition Ready of the ShardLayout says why.
+              runbook_url: RUNBOOKS/AlthingLayoutNotReady.md
+              dashboard_url: GRAFANA/d/althing-operator?var-namespace=n&var-cluster=c
+
   - name: an hour of normal work with a rollout fires nothing
     interval: 15s
     input_series:
+      - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="c",method="etcdserverpb.KV/Put",code="Ok"}', values: '0+100x240'}
+      - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="c",method="etcdserverpb.KV/Put",code="Unavailable"}', values: '0x98 200x141'}
+      - {series: 'althing_client_requests_max{namespace="n",althing_cluster="c"}', values: '1000x240'}
+      - {series: 'althing_cluster_members_spare{namespace="n",name="c"}', values: '1x98 0x1 1x139'}
+      - {series: 'althing_layout_condition{namespace="n",name="c",layout="c",type="Ready",status="False"}', values: '0x90 1x19 0x129'}
       - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-0"}', values: '1x59 0x1 1x178'}
       - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-1"}', values: '1x79 0x1 1x158'}
       - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-2"}', values: '1x98 0x1 1x139'}
@@ -578,6 +705,9 @@ tests:
       - {eval_time: 25m, alertname: AlthingCertificatesEnd, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingStepRefused, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingClusterPaused, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingRequestsFailing, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingSaturated, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingLayoutNotReady, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingMemberDown, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingNoLeader, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingShardsWithoutLeader, exp_alerts: []}
@@ -601,3 +731,6 @@ tests:
       - {eval_time: 60m, alertname: AlthingCertificatesEnd, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingStepRefused, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingClusterPaused, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingRequestsFailing, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingSaturated, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingLayoutNotReady, exp_alerts: []}

@@ -69,6 +69,7 @@ fn signals() -> Row {
                 ),
             ],
         )
+        .runbook("AlthingRequestsFailing")
         .coloured("failed", "red")
         .coloured("refused at a limit", "orange")
         .see("keyspaces"),
@@ -97,6 +98,7 @@ fn signals() -> Row {
             ],
         )
         .reaches(1.0)
+        .runbook("AlthingSaturated")
         .see("members"),
     ])
 }
@@ -126,8 +128,8 @@ fn health() -> Row {
             stat(
                 "Members to spare",
                 Unit::Count,
-                "How many voters may still fail before the quorum is lost: running members minus a majority of the voters.",
-                r#"count(up{job="althing",CLUSTER} == 1) - (floor(max(althing_raft_voters{CLUSTER}) / 2) + 1)"#,
+                "How many members may still fail before the weakest shard loses its quorum. Shards with one replica count only when they are down.",
+                "min(althing_cluster_members_spare{DECLARED})",
                 &[("red", None), ("orange", Some(0.0)), ("green", Some(1.0))],
             )
             .runbook("AlthingQuorumAtRisk")
@@ -136,7 +138,7 @@ fn health() -> Row {
                 "Leaderless shards",
                 Unit::Count,
                 "Shards for which no member knows a leader. They accept no writes.",
-                "count(max by (shard) (althing_raft_has_leader{CLUSTER}) == 0) or vector(0)",
+                "sum(max by (shard) (althing_raft_has_leader{CLUSTER}) == bool 0)",
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingNoLeader")
@@ -146,7 +148,7 @@ fn health() -> Row {
                 "Full keyspaces",
                 Unit::Count,
                 "Keyspaces that refuse puts: they are at their quota, or have a member whose volume or key index is full.",
-                "count(max by (keyspace) (althing_writes_refused{CLUSTER}) == 1) or vector(0)",
+                "sum(max by (keyspace) (althing_writes_refused{CLUSTER}) == bool 1)",
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingWritesRefused")
@@ -166,7 +168,7 @@ fn health() -> Row {
                 "Age of backup",
                 Unit::Seconds,
                 "Time since the newest successful backup began. With several schedules, the longest of these times.",
-                r#"max(time() - (althing_backup_newest_timestamp_seconds{DECLARED,work="Backup"} > 0)) or vector(-1)"#,
+                r#"max(time() - (althing_backup_newest_timestamp_seconds{DECLARED,work="Backup"} > 0)) or 0 * count(althing_backup_newest_timestamp_seconds{DECLARED}) - 1"#,
                 PLAIN,
             )
             .word(-1, "none")

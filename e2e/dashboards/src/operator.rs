@@ -93,16 +93,17 @@ fn health() -> Row {
             stat(
                 "Not as declared",
                 Unit::Count,
-                "Clusters whose condition Ready is not True.",
-                r#"count(max by (namespace, name) (althing_cluster_condition{CHOSEN,type="Ready",status!="True"}) == 1) or vector(0)"#,
+                "Clusters and layouts whose condition Ready is not True.",
+                r#"sum(max by (namespace, name, layout) (althing_cluster_condition{CHOSEN,type="Ready",status!="True"} or althing_layout_condition{CHOSEN,type="Ready",status!="True"}) == bool 1)"#,
                 NONE_IS_BETTER,
             )
-            .runbook("AlthingClusterNotReady"),
+            .runbook("AlthingClusterNotReady")
+            .runbook("AlthingLayoutNotReady"),
             stat(
                 "Steps refused, 1 h",
                 Unit::Count,
                 "Steps that the API server or a member refused in the last hour.",
-                "round(sum(increase(althing_operator_steps_refused_total{CHOSEN}[1h]))) or vector(0)",
+                "round(sum(increase(althing_operator_steps_refused_total{CHOSEN}[1h])))",
                 NONE_IS_BETTER,
             )
             .runbook("AlthingStepRefused"),
@@ -110,7 +111,7 @@ fn health() -> Row {
                 "Backups that fail",
                 Unit::Count,
                 "Schedules whose backup or restore test fails.",
-                "count(max by (namespace, name, schedule) (althing_backup_failing{CHOSEN}) == 1) or vector(0)",
+                "sum(max by (namespace, name, schedule) (althing_backup_failing{CHOSEN}) == bool 1)",
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingBackupFailing")
@@ -118,8 +119,8 @@ fn health() -> Row {
             stat(
                 "Certificates that expire",
                 Unit::Count,
-                "Clusters with a certificate that expires soon and was not renewed.",
-                r#"count(max by (namespace, name) (althing_cluster_condition{CHOSEN,type="CertificatesValid",status="False"}) == 1) or vector(0)"#,
+                "Clusters with a certificate that expires soon and was not renewed, or whose certificates are unknown.",
+                r#"sum(max by (namespace, name) (althing_cluster_condition{CHOSEN,type="CertificatesValid",status!="True"}) == bool 1) or 0 * count(althing_cluster_members_declared{CHOSEN})"#,
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingCertificatesEnd"),
@@ -127,7 +128,7 @@ fn health() -> Row {
                 "Paused",
                 Unit::Count,
                 "Clusters with `paused: true` in their spec.",
-                "count(max by (namespace, name) (althing_cluster_paused{CHOSEN}) == 1) or vector(0)",
+                "sum(max by (namespace, name) (althing_cluster_paused{CHOSEN}) == bool 1)",
                 NONE_IS_BETTER,
             )
             .runbook("AlthingClusterPaused"),
@@ -139,12 +140,12 @@ fn health() -> Row {
                     (
                         "As declared",
                         Look::YesNo,
-                        r#"max by (namespace, name) (althing_cluster_condition{CHOSEN,type="Ready",status="True"})"#,
+                        r#"max by (namespace, name) (althing_cluster_condition{CHOSEN,type="Ready",status="True"}) - max by (namespace, name) (althing_cluster_condition{CHOSEN,type="Ready",status="Unknown"})"#,
                     ),
                     (
                         "Quorum",
                         Look::YesNo,
-                        r#"max by (namespace, name) (althing_cluster_condition{CHOSEN,type="QuorumHealthy",status="True"})"#,
+                        r#"max by (namespace, name) (althing_cluster_condition{CHOSEN,type="QuorumHealthy",status="True"}) - max by (namespace, name) (althing_cluster_condition{CHOSEN,type="QuorumHealthy",status="Unknown"})"#,
                     ),
                     (
                         "Members declared",
@@ -226,7 +227,7 @@ fn backups() -> Row {
                 Unit::Seconds,
                 "Time since the newest successful backup of each schedule began. If it exceeds the schedule's interval, a backup is missing.",
                 &[(
-                    r#"(time() - max by (namespace, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="Backup"} > 0)) or on () label_replace(vector(0), "schedule", "no backup yet", "", "")"#,
+                    r#"(time() - max by (namespace, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="Backup"} > 0)) or on () label_replace(vector(-1), "schedule", "no backup yet", "", "")"#,
                     "{{schedule}}",
                 )],
             )
@@ -236,7 +237,7 @@ fn backups() -> Row {
                 Unit::Seconds,
                 "Time since the newest successful restore test began.",
                 &[(
-                    r#"(time() - max by (namespace, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="RestoreTest"} > 0)) or on () label_replace(vector(0), "schedule", "no test yet", "", "")"#,
+                    r#"(time() - max by (namespace, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="RestoreTest"} > 0)) or on () label_replace(vector(-1), "schedule", "no test yet", "", "")"#,
                     "{{schedule}}",
                 )],
             )

@@ -65,14 +65,14 @@ fn clusters() -> Row {
                 "Clusters",
                 Unit::Count,
                 "RaftClusters that the operator manages.",
-                "count(max by (namespace, name) (althing_cluster_members_declared{ANY})) or vector(0)",
+                "count(max by (namespace, name) (althing_cluster_members_declared{ANY})) or 0 * (max(althing_operator_leader) == 1)",
                 PLAIN,
             ),
             stat(
                 "Not as declared",
                 Unit::Count,
                 "Clusters whose condition Ready is not True.",
-                r#"count(max by (namespace, name) (althing_cluster_condition{ANY,type="Ready",status!="True"}) == 1) or vector(0)"#,
+                r#"sum(max by (namespace, name) (althing_cluster_condition{ANY,type="Ready",status!="True"}) == bool 1)"#,
                 NONE_IS_BETTER,
             )
             .runbook("AlthingClusterNotReady")
@@ -80,8 +80,8 @@ fn clusters() -> Row {
             stat(
                 "Without quorum",
                 Unit::Count,
-                "Clusters whose condition QuorumHealthy is False.",
-                r#"count(max by (namespace, name) (althing_cluster_condition{ANY,type="QuorumHealthy",status="False"}) == 1) or vector(0)"#,
+                "Clusters whose condition QuorumHealthy is False, or that the operator cannot observe.",
+                r#"sum(max by (namespace, name) (althing_cluster_condition{ANY,type="QuorumHealthy",status="False"} or althing_cluster_condition{ANY,type="Available",status="Unknown"}) == bool 1)"#,
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingNoLeader"),
@@ -89,7 +89,7 @@ fn clusters() -> Row {
                 "Refuse puts",
                 Unit::Count,
                 "Clusters with a keyspace that refuses puts.",
-                "count(max by (namespace, althing_cluster) (althing_writes_refused{ANY}) == 1) or vector(0)",
+                "sum(max by (namespace, althing_cluster) (althing_writes_refused{ANY}) == bool 1)",
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingWritesRefused"),
@@ -117,12 +117,12 @@ fn clusters() -> Row {
                     (
                         "Ready",
                         Look::YesNo,
-                        r#"max by (namespace, althing_cluster) (label_join(althing_cluster_condition{ANY,type="Ready",status="True"}, "althing_cluster", "", "name"))"#,
+                        r#"max by (namespace, althing_cluster) (label_join(althing_cluster_condition{ANY,type="Ready",status="True"}, "althing_cluster", "", "name")) - max by (namespace, althing_cluster) (label_join(althing_cluster_condition{ANY,type="Ready",status="Unknown"}, "althing_cluster", "", "name"))"#,
                     ),
                     (
                         "Quorum",
                         Look::YesNo,
-                        r#"max by (namespace, althing_cluster) (label_join(althing_cluster_condition{ANY,type="QuorumHealthy",status="True"}, "althing_cluster", "", "name"))"#,
+                        r#"max by (namespace, althing_cluster) (label_join(althing_cluster_condition{ANY,type="QuorumHealthy",status="True"}, "althing_cluster", "", "name")) - max by (namespace, althing_cluster) (label_join(althing_cluster_condition{ANY,type="QuorumHealthy",status="Unknown"}, "althing_cluster", "", "name"))"#,
                     ),
                     (
                         "Up",

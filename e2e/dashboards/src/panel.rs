@@ -78,6 +78,7 @@ impl Look {
                 let words = json!({
                     "0": {"text": "no", "color": "red", "index": 0},
                     "1": {"text": "yes", "color": "green", "index": 1},
+                    "-1": {"text": "unknown", "color": "orange", "index": 2},
                 });
                 json!([{"id": "mappings", "value": [{"type": "value", "options": words}]}, coloured])
             }
@@ -184,6 +185,8 @@ pub(super) fn stat(title: &str, unit: Unit, description: &str, expr: &str, level
     let target = json!({"refId": "A", "expr": fill(expr), "legendFormat": "", "instant": true});
     let mut panel = Panel::new("stat", title, unit, description, (4, 4), vec![target]);
     panel.defaults()["thresholds"] = thresholds(levels);
+    panel.defaults()["noValue"] = json!("unknown");
+    panel.defaults()["mappings"] = json!([unknown()]);
     panel.defaults()["decimals"] = json!(0);
     panel.json["options"] = json!({
         "colorMode": "value", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]},
@@ -220,6 +223,12 @@ pub(super) fn table(title: &str, description: &str, keys: &[(&str, &str)], colum
         {"id": "organize", "options": {"excludeByName": hidden, "indexByName": order, "renameByName": names}},
     ]);
     panel
+}
+
+/// Without this, Grafana gives a missing value the lowest level's colour, which is often green.
+fn unknown() -> Value {
+    let result = json!({"text": "unknown", "color": "orange", "index": 1});
+    json!({"type": "special", "options": {"match": "null+nan", "result": result}})
 }
 
 fn thresholds(levels: &[(&str, Option<f64>)]) -> Value {
@@ -326,7 +335,7 @@ impl Panel {
     /// Shows a text instead of a number.
     pub(super) fn word(mut self, number: i64, text: &str) -> Self {
         let options = BTreeMap::from([(number.to_string(), json!({"text": text, "index": 0}))]);
-        self.defaults()["mappings"] = json!([{"type": "value", "options": options}]);
+        self.defaults()["mappings"] = json!([{"type": "value", "options": options}, unknown()]);
         self
     }
 

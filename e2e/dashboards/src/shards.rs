@@ -79,7 +79,7 @@ fn health() -> Row {
                 "Leaderless shards",
                 Unit::Count,
                 "Shards for which no member knows a leader. They accept no writes.",
-                "count(max by (shard) (althing_raft_has_leader{CLUSTER}) == 0) or vector(0)",
+                "sum(max by (shard) (althing_raft_has_leader{CLUSTER}) == bool 0)",
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingNoLeader")

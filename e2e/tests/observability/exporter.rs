@@ -84,8 +84,9 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
             "althing_memory_budget_used_ratio" => ["key_index", "responses"]
                 .map(|part| (format!("part=\"{part}\""), Some(0)))
                 .into(),
-            "althing_cluster_condition" => conditions(),
+            "althing_cluster_condition" | "althing_layout_condition" => conditions(),
             "althing_cluster_members_declared"
+            | "althing_cluster_members_spare"
             | "althing_cluster_paused"
             | "althing_operator_steps"
             | "althing_operator_steps_refused" => {
@@ -108,7 +109,7 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
                 | "althing_cluster_paused"
                 | "althing_operator_steps_refused",
             ) => 0,
-            (_, "althing_client_connections_max") => 1000,
+            (_, "althing_client_connections_max" | "althing_client_requests_max") => 1000,
             (_, "althing_volume_full_in_seconds" | "althing_keyspace_full_in_seconds") => 1_000_000,
             (Kind::Gauge, _) | (_, "althing_raft_leader_changes") => 1,
             (Kind::Counter | Kind::Histogram, _) => scrape,
@@ -139,6 +140,7 @@ const CLUSTER: &str = r#"namespace="n",name="c""#;
 fn conditions() -> Vec<(String, Option<u64>)> {
     let holds = [
         ("Ready", "True"),
+        ("Available", "True"),
         ("Progressing", "False"),
         ("Degraded", "False"),
         ("QuorumHealthy", "True"),

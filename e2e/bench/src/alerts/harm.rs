@@ -28,6 +28,8 @@ const FILES: usize = 256;
 /// How long a leader is stopped: longer than an election timeout and its random part.
 const STALL: Duration = Duration::from_secs(4);
 const SYNC_DELAY: Duration = Duration::from_millis(200);
+/// Puts that keep such a disk busy for many beats.
+const OVERLOAD_PUTS: usize = 15_000;
 /// The member whose state store hangs. The first member has founded the cluster, and leads.
 const FOLLOWER: u8 = 2;
 /// Puts of a KiB in each beat while the state store hangs, and the beats that have them: more than the store buffers, and then
@@ -88,7 +90,7 @@ impl<'a> Harm<'a> {
                 cluster.lay_out(json!({"quota": QUOTA_BYTES.to_string()}))?;
             }
             Fault::ManyKeys => cluster.declare(spec, &[("ALTHING_MEMORY_LIMIT_BYTES", MEMORY.0.to_string())])?,
-            Fault::TooManyRequests | Fault::QuotaReached => {
+            Fault::TooManyRequests | Fault::QuotaReached | Fault::TooManyReplicas => {
                 declare(spec)?;
                 cluster.lay_out(json!({"quota": "2Mi"}))?;
             }
@@ -115,6 +117,8 @@ impl<'a> Harm<'a> {
             | Fault::NoRoomToGrow
             | Fault::LeaderStalls
             | Fault::SlowSyncs
+            | Fault::DiskOverloaded
+            | Fault::PutsWithoutQuorum
             | Fault::VolumeFills
             | Fault::VersionSkipped
             | Fault::ClaimsForbidden
@@ -141,7 +145,11 @@ impl<'a> Harm<'a> {
                 self.crowd.extend((0..FILES).map_while(connect));
             }
             Fault::TooManyRequests => cluster.change(LAYOUT, &json!({"limits": {"requestsPerSecond": 2}}))?,
-            Fault::SlowSyncs => cluster.harm(0, Defect::SlowSyncs(SlowDisk::compile(&self.folder, SYNC_DELAY)?)),
+            Fault::PutsWithoutQuorum => (1..members).for_each(|ordinal| cluster.harm(ordinal, Defect::Down)),
+            Fault::TooManyReplicas => cluster.change(LAYOUT, &json!({"replicas": members + 2}))?,
+            Fault::SlowSyncs | Fault::DiskOverloaded => {
+                cluster.harm(0, Defect::SlowSyncs(SlowDisk::compile(&self.folder, SYNC_DELAY)?))
+            }
             Fault::StoreHangs => hang::set(&self.switch(), What::Store, 1)?,
             Fault::VolumeFills => {
                 cluster.with_volume(&format!("data-{NAME}-0"), |volumes, at| leave_a_tenth(&volumes.see(at)))?;
@@ -189,7 +197,8 @@ impl<'a> Harm<'a> {
         match self.run.fault {
             Fault::LeaderStalls => self.stall_the_leader(),
             Fault::TooManyRequests => self.cluster.put(20, 0),
-            Fault::SlowSyncs => self.cluster.put(1, 0),
+            Fault::SlowSyncs | Fault::PutsWithoutQuorum => self.cluster.put(1, 0),
+            Fault::DiskOverloaded => self.cluster.put(OVERLOAD_PUTS, 0),
             Fault::StoreHangs if self.beats <= FLOOD.1 => self.cluster.put(FLOOD.0, 1 << 10),
             Fault::SteadyGrowth => self.cluster.put(1, GROWTH_BYTES),
             Fault::QuotaReached => self.cluster.put(8, 128 << 10),
@@ -208,6 +217,7 @@ impl<'a> Harm<'a> {
             | Fault::CertificateEnds
             | Fault::ClaimsForbidden
             | Fault::ManyKeys
+            | Fault::TooManyReplicas
             | Fault::Paused => Ok(()),
         }
     }

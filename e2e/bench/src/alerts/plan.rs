@@ -39,6 +39,9 @@ pub(super) enum Fault {
     CertificateEnds,
     ClaimsForbidden,
     Paused,
+    PutsWithoutQuorum,
+    DiskOverloaded,
+    TooManyReplicas,
 }
 
 /// An alert with the fault that is made for it.
@@ -64,7 +67,7 @@ const fn run(alert: &'static str, members: u8, fault: Fault, what: &'static str)
 
 /// At least one run for each alert, in the order of the rules.
 #[rustfmt::skip]
-pub const RUNS: [Run; 24] = [
+pub const RUNS: [Run; 27] = [
     run("AlthingMemberDown", 5, Fault::MembersDown(1), "one of five members is killed"),
     run("AlthingNoLeader", 3, Fault::MembersDown(2), "two of three members are killed"),
     run("AlthingNoLeader", 3, Fault::PodsLost, "all pods are deleted, and new ones find no node"),
@@ -74,8 +77,10 @@ pub const RUNS: [Run; 24] = [
     run("AlthingLeaderChangesOften", 3, Fault::LeaderStalls, "each leader is stopped for 4 s"),
     run("AlthingClientsWait", 1, Fault::Crowd, "silent clients take all connections"),
     run("AlthingKeyspaceLimited", 1, Fault::TooManyRequests, "clients exceed the limit of requests"),
+    run("AlthingRequestsFailing", 3, Fault::PutsWithoutQuorum, "clients write to the last of three members"),
     run("AlthingSlowFsync", 1, Fault::SlowSyncs, "each sync takes 200 ms"),
     run("AlthingApplyLag", 3, Fault::StoreHangs, "the files of a follower's state store hang"),
+    run("AlthingSaturated", 1, Fault::DiskOverloaded, "clients write all the time, and each sync takes 200 ms"),
     run("AlthingDataCorrupt", 1, Fault::ValuesLost, "the value log of the only member is emptied"),
     run("AlthingDamageFound", 1, Fault::ValuesLost, "the value log of the only member is emptied"),
     run("AlthingVolumeAlmostFull", 1, Fault::VolumeFills, "a file leaves a tenth of the volume"),
@@ -86,6 +91,7 @@ pub const RUNS: [Run; 24] = [
     run("AlthingRestoreTestFailing", 1, Fault::BackupsDamaged, "a byte of the backup is changed"),
     run("AlthingOperatorNotLeading", 0, Fault::OperatorDown, "the operator is killed"),
     run("AlthingClusterNotReady", 1, Fault::VersionSkipped, "the declared version skips releases"),
+    run("AlthingLayoutNotReady", 1, Fault::TooManyReplicas, "a layout has more replicas than there are members"),
     run("AlthingCertificatesEnd", 1, Fault::CertificateEnds, "a provided certificate has five days left"),
     run("AlthingStepRefused", 1, Fault::ClaimsForbidden, "a quota forbids the volumes of new members"),
     run("AlthingClusterPaused", 1, Fault::Paused, "the cluster is paused"),
