@@ -90,6 +90,9 @@ spec:
     - jsonPath: .spec.keyspace
       name: Keyspace
       type: string
+    - jsonPath: .spec.allKeyspaces
+      name: All
+      type: boolean
     - jsonPath: .status.phase
       name: Phase
       type: string
@@ -110,12 +113,17 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          One backup of one keyspace of a RaftCluster. Deleting it deletes nothing in the
-          storage.
+          One backup of one or all keyspaces of a RaftCluster. Deleting it deletes
+          nothing in the storage.
         properties:
           spec:
-            description: One backup of one keyspace.
+            description: One backup of one or all keyspaces.
             properties:
+              allKeyspaces:
+                description: >-
+                  Saves all keyspaces, with their layouts and users. With TLS it needs no
+                  userSecretName.
+                type: boolean
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:
@@ -167,9 +175,302 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+              podTemplate:
+                description: Changes to the pods of the Jobs.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations added to the pods.
+                    type: object
+                  env:
+                    description: Environment variables, such as HTTPS_PROXY.
+                    items:
+                      description: EnvVar represents an environment variable present in a Container.
+                      properties:
+                        name:
+                          description: Name of the environment variable.
+                          type: string
+                        value:
+                          description: >-
+                            Variable references $(VAR_NAME) are expanded using the previously defined
+                            environment variables in the container and any service environment variables.
+                          type: string
+                        valueFrom:
+                          description: Source for the environment variable's value.
+                          properties:
+                            configMapKeyRef:
+                              description: Selects a key of a ConfigMap.
+                              properties:
+                                key:
+                                  description: The key to select.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the ConfigMap or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                            fieldRef:
+                              description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                              properties:
+                                apiVersion:
+                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                  type: string
+                                fieldPath:
+                                  description: Path of the field to select in the specified API version.
+                                  type: string
+                              required:
+                              - fieldPath
+                              type: object
+                            fileKeyRef:
+                              description: FileKeyRef selects a key of the env file.
+                              properties:
+                                key:
+                                  description: The key within the env file.
+                                  type: string
+                                optional:
+                                  description: Specify whether the file or its key must be defined.
+                                  type: boolean
+                                path:
+                                  description: The path within the volume from which to select the file.
+                                  type: string
+                                volumeName:
+                                  description: The name of the volume mount containing the env file.
+                                  type: string
+                              required:
+                              - key
+                              - path
+                              - volumeName
+                              type: object
+                            resourceFieldRef:
+                              description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                              properties:
+                                containerName:
+                                  description: "Container name: required for volumes, optional for env vars"
+                                  type: string
+                                divisor:
+                                  description: Specifies the output format of the exposed resources, defaults to "1"
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
+                                resource:
+                                  description: "Required: resource to select"
+                                  type: string
+                              required:
+                              - resource
+                              type: object
+                            secretKeyRef:
+                              description: Selects a key of a secret in the pod's namespace
+                              properties:
+                                key:
+                                  description: The key of the secret to select from.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the Secret or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels added to the pods.
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that a node must have.
+                    type: object
+                  resources:
+                    description: CPU and memory; requests of 100m and 128Mi if not given.
+                    nullable: true
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: >-
+                                Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                where this field is used.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Limits describes the maximum amount of compute resources allowed.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Requests describes the minimum amount of compute resources required.
+                        type: object
+                    type: object
+                  serviceAccountName:
+                    description: >-
+                      The ServiceAccount, such as one with rights to the bucket; that of the members
+                      if not given.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  spec:
+                    description: A strategic merge patch of the pod's spec, whose container is called althing.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  tolerations:
+                    description: Tolerated taints; those of the members if not given.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               storage:
                 description: Where the backup is stored.
                 properties:
+                  azure:
+                    description: An Azure Blob Storage container.
+                    nullable: true
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 24
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.account must be the name of a storage account, without its
+                            domain
+                          rule: self.matches('^[a-z0-9]{3,24}$')
+                      container:
+                        description: Name of the container.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.container must be the name of a container, without az:// and
+                            without a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                      endpoint:
+                        description: The account's URL, if it is not in Azure's public cloud.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.endpoint must be a URL such as
+                            https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                          rule: self.matches('^https?://[^@?]+$')
+                      folder:
+                        description: Name prefix in the container; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                          Without it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    description: A Google Cloud Storage bucket.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of the bucket.
+                        maxLength: 222
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                            a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                      folder:
+                        description: Name prefix in the bucket; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                          it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   keySecretName:
                     description: |-
                       The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
@@ -231,7 +532,7 @@ spec:
                       secretName:
                         description: |-
                           The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
-                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
+                          Without it, the Job uses the cloud identity of its ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -264,8 +565,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"
-                  rule: has(self.s3) != has(self.volume)
+                - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                  rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
               userSecretName:
                 description: >-
                   The Secret with username and password of a user with the role root, if the
@@ -278,6 +579,9 @@ spec:
             - clusterRef
             - storage
             type: object
+            x-kubernetes-validations:
+            - message: spec.allKeyspaces and spec.keyspace both say what to save; write one of them
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'"
           status:
             description: Status of a `RaftBackup` or `RaftRestore`.
             nullable: true
@@ -292,6 +596,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              clusterUid:
+                description: >-
+                  The UID of the RaftCluster that this is bound to. It never acts on a later
+                  cluster of the same name.
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: Ready, Progressing, Degraded.
@@ -349,6 +659,12 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              keyspaceIds:
+                description: The ids of the keyspaces that were saved.
+                items:
+                  format: int64
+                  type: integer
+                type: array
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
@@ -358,6 +674,22 @@ spec:
                 description: Waiting, Running, Complete or Failed. The last two are final.
                 nullable: true
                 type: string
+              restorable:
+                description: The times that can be restored from the storage.
+                nullable: true
+                properties:
+                  from:
+                    description: The oldest one. Only full backups report it.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  until:
+                    description: The newest one. It may stand still while no key changes.
+                    format: date-time
+                    type: string
+                required:
+                - until
+                type: object
               revision:
                 description: The newest revision that was saved, or restored.
                 format: int64
@@ -406,11 +738,17 @@ spec:
     - jsonPath: .spec.keyspace
       name: Keyspace
       type: string
+    - jsonPath: .spec.allKeyspaces
+      name: All
+      type: boolean
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
     - jsonPath: .status.conditions[?(@.type=='Ready')].reason
       name: Reason
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='KeyspacesCovered')].status
+      name: Covered
       type: string
     - jsonPath: .status.lastBackupAt
       name: Last backup
@@ -425,12 +763,17 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          Makes backups of one keyspace of a RaftCluster, keeps as many as declared, and
-          tests that they can be restored.
+          Makes backups of one or all keyspaces of a RaftCluster, keeps as many as
+          declared, and tests that they can be restored.
         properties:
           spec:
             description: Makes backups of a keyspace, and tests that they can be restored.
             properties:
+              allKeyspaces:
+                description: >-
+                  Saves all keyspaces, also later ones, with their layouts and users. With TLS it
+                  needs no userSecretName.
+                type: boolean
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:
@@ -448,6 +791,19 @@ spec:
                   Continuous backup between full backups, for point-in-time recovery with an RPO
                   of seconds.
                 type: boolean
+              cron:
+                description: >-
+                  When full backups begin, such as "30 2 * * *", in place of everySeconds. The
+                  first one begins at once.
+                maxLength: 128
+                minLength: 1
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: >-
+                    spec.cron must have five fields (minute, hour, day, month, weekday), such as
+                    '30 2 * * *'
+                  rule: self.matches('^(@[a-z]+|[^ ]+( +[^ ]+){4})$')
               everySeconds:
                 default: 86400
                 description: Seconds from one full backup to the next; a day if not given.
@@ -497,9 +853,302 @@ spec:
                 default: false
                 description: While true, no backup and no test begins.
                 type: boolean
+              podTemplate:
+                description: Changes to the pods of the Jobs.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations added to the pods.
+                    type: object
+                  env:
+                    description: Environment variables, such as HTTPS_PROXY.
+                    items:
+                      description: EnvVar represents an environment variable present in a Container.
+                      properties:
+                        name:
+                          description: Name of the environment variable.
+                          type: string
+                        value:
+                          description: >-
+                            Variable references $(VAR_NAME) are expanded using the previously defined
+                            environment variables in the container and any service environment variables.
+                          type: string
+                        valueFrom:
+                          description: Source for the environment variable's value.
+                          properties:
+                            configMapKeyRef:
+                              description: Selects a key of a ConfigMap.
+                              properties:
+                                key:
+                                  description: The key to select.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the ConfigMap or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                            fieldRef:
+                              description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                              properties:
+                                apiVersion:
+                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                  type: string
+                                fieldPath:
+                                  description: Path of the field to select in the specified API version.
+                                  type: string
+                              required:
+                              - fieldPath
+                              type: object
+                            fileKeyRef:
+                              description: FileKeyRef selects a key of the env file.
+                              properties:
+                                key:
+                                  description: The key within the env file.
+                                  type: string
+                                optional:
+                                  description: Specify whether the file or its key must be defined.
+                                  type: boolean
+                                path:
+                                  description: The path within the volume from which to select the file.
+                                  type: string
+                                volumeName:
+                                  description: The name of the volume mount containing the env file.
+                                  type: string
+                              required:
+                              - key
+                              - path
+                              - volumeName
+                              type: object
+                            resourceFieldRef:
+                              description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                              properties:
+                                containerName:
+                                  description: "Container name: required for volumes, optional for env vars"
+                                  type: string
+                                divisor:
+                                  description: Specifies the output format of the exposed resources, defaults to "1"
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
+                                resource:
+                                  description: "Required: resource to select"
+                                  type: string
+                              required:
+                              - resource
+                              type: object
+                            secretKeyRef:
+                              description: Selects a key of a secret in the pod's namespace
+                              properties:
+                                key:
+                                  description: The key of the secret to select from.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the Secret or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels added to the pods.
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that a node must have.
+                    type: object
+                  resources:
+                    description: CPU and memory; requests of 100m and 128Mi if not given.
+                    nullable: true
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: >-
+                                Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                where this field is used.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Limits describes the maximum amount of compute resources allowed.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Requests describes the minimum amount of compute resources required.
+                        type: object
+                    type: object
+                  serviceAccountName:
+                    description: >-
+                      The ServiceAccount, such as one with rights to the bucket; that of the members
+                      if not given.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  spec:
+                    description: A strategic merge patch of the pod's spec, whose container is called althing.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  tolerations:
+                    description: Tolerated taints; those of the members if not given.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               storage:
                 description: Where backups are stored.
                 properties:
+                  azure:
+                    description: An Azure Blob Storage container.
+                    nullable: true
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 24
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.account must be the name of a storage account, without its
+                            domain
+                          rule: self.matches('^[a-z0-9]{3,24}$')
+                      container:
+                        description: Name of the container.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.container must be the name of a container, without az:// and
+                            without a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                      endpoint:
+                        description: The account's URL, if it is not in Azure's public cloud.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.endpoint must be a URL such as
+                            https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                          rule: self.matches('^https?://[^@?]+$')
+                      folder:
+                        description: Name prefix in the container; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                          Without it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    description: A Google Cloud Storage bucket.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of the bucket.
+                        maxLength: 222
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                            a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                      folder:
+                        description: Name prefix in the bucket; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                          it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   keySecretName:
                     description: |-
                       The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
@@ -561,7 +1210,7 @@ spec:
                       secretName:
                         description: |-
                           The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
-                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
+                          Without it, the Job uses the cloud identity of its ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -594,10 +1243,12 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"
-                  rule: has(self.s3) != has(self.volume)
+                - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                  rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
               test:
-                description: Periodic restore test of the newest backup.
+                description: >-
+                  Periodic restore test of the newest backup. With allKeyspaces, the keyspaces
+                  take turns.
                 nullable: true
                 properties:
                   clusterRef:
@@ -625,6 +1276,12 @@ spec:
                     - message: spec.test.everySeconds must be from 3600 (an hour) to 31536000 (a year)
                       rule: self >= 3600 && self <= 31536000
                 type: object
+              timeZone:
+                description: The IANA time zone of cron, such as Europe/Berlin; UTC if not given.
+                maxLength: 64
+                minLength: 1
+                nullable: true
+                type: string
               userSecretName:
                 description: >-
                   The Secret with username and password of a user with the role root, if the
@@ -637,13 +1294,18 @@ spec:
             - clusterRef
             - storage
             type: object
+            x-kubernetes-validations:
+            - message: spec.allKeyspaces and spec.keyspace both say what to save; write one of them
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'"
+            - message: spec.timeZone is that of spec.cron; write both
+              rule: "!has(self.timeZone) || has(self.cron)"
           status:
             description: Status of a `RaftBackupSchedule`.
             nullable: true
             properties:
               conditions:
                 default: []
-                description: Ready, Progressing, Degraded.
+                description: Ready, Progressing, Degraded, KeyspacesCovered.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -703,11 +1365,32 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              nextBackupAt:
+                description: When the next full backup is due.
+                format: date-time
+                nullable: true
+                type: string
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
+              restorable:
+                description: The times that can be restored from the storage.
+                nullable: true
+                properties:
+                  from:
+                    description: The oldest one. Only full backups report it.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  until:
+                    description: The newest one. It may stand still while no key changes.
+                    format: date-time
+                    type: string
+                required:
+                - until
+                type: object
             type: object
         required:
         - spec
@@ -779,6 +1462,34 @@ spec:
           spec:
             description: A replicated, etcd-compatible key-value cluster.
             properties:
+              autoCompaction:
+                description: >-
+                  Compacts the history of every keyspace, for clients that do not. A change
+                  causes a rolling restart.
+                nullable: true
+                properties:
+                  retention:
+                    description: The time to keep, such as 5m or 8h.
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.autoCompaction.retention must be a time such as 5m or 8h
+                      rule: self.matches('^[1-9][0-9]{0,5}[smh]$')
+                  revisions:
+                    description: The number of revisions to keep.
+                    format: int64
+                    nullable: true
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: spec.autoCompaction.revisions must be from 1 to 1000000000
+                      rule: self >= 1 && self <= 1000000000
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.autoCompaction needs either retention, such as 1h, or revisions, such as
+                    100000
+                  rule: has(self.retention) != has(self.revisions)
               image:
                 description: Where the members' image comes from, if not from the operator's default.
                 nullable: true
@@ -813,6 +1524,25 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                type: object
+              inheritedMetadata:
+                description: |-
+                  Labels and annotations for all objects that the operator creates for the cluster. No member restarts. A key that is
+                  removed here may stay on existing objects.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations to add.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels to add.
+                    maxProperties: 32
+                    type: object
                 type: object
               limits:
                 description: Request limits; etcd's defaults if not given.
@@ -1666,6 +2396,489 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              restoreFrom:
+                description: |-
+                  The backup that a new cluster starts from. Clients are refused until it is restored. It has no effect on one that
+                  already serves.
+                nullable: true
+                properties:
+                  podTemplate:
+                    description: Changes to the pod of the Job.
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations added to the pods.
+                        type: object
+                      env:
+                        description: Environment variables, such as HTTPS_PROXY.
+                        items:
+                          description: EnvVar represents an environment variable present in a Container.
+                          properties:
+                            name:
+                              description: Name of the environment variable.
+                              type: string
+                            value:
+                              description: >-
+                                Variable references $(VAR_NAME) are expanded using the previously defined
+                                environment variables in the container and any service environment variables.
+                              type: string
+                            valueFrom:
+                              description: Source for the environment variable's value.
+                              properties:
+                                configMapKeyRef:
+                                  description: Selects a key of a ConfigMap.
+                                  properties:
+                                    key:
+                                      description: The key to select.
+                                      type: string
+                                    name:
+                                      description: Name of the referent.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the ConfigMap or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                                fieldRef:
+                                  description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                                  properties:
+                                    apiVersion:
+                                      description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                      type: string
+                                    fieldPath:
+                                      description: Path of the field to select in the specified API version.
+                                      type: string
+                                  required:
+                                  - fieldPath
+                                  type: object
+                                fileKeyRef:
+                                  description: FileKeyRef selects a key of the env file.
+                                  properties:
+                                    key:
+                                      description: The key within the env file.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the file or its key must be defined.
+                                      type: boolean
+                                    path:
+                                      description: The path within the volume from which to select the file.
+                                      type: string
+                                    volumeName:
+                                      description: The name of the volume mount containing the env file.
+                                      type: string
+                                  required:
+                                  - key
+                                  - path
+                                  - volumeName
+                                  type: object
+                                resourceFieldRef:
+                                  description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                                  properties:
+                                    containerName:
+                                      description: "Container name: required for volumes, optional for env vars"
+                                      type: string
+                                    divisor:
+                                      description: Specifies the output format of the exposed resources, defaults to "1"
+                                      nullable: true
+                                      x-kubernetes-int-or-string: true
+                                    resource:
+                                      description: "Required: resource to select"
+                                      type: string
+                                  required:
+                                  - resource
+                                  type: object
+                                secretKeyRef:
+                                  description: Selects a key of a secret in the pod's namespace
+                                  properties:
+                                    key:
+                                      description: The key of the secret to select from.
+                                      type: string
+                                    name:
+                                      description: Name of the referent.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the Secret or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                              type: object
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels added to the pods.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a node must have.
+                        type: object
+                      resources:
+                        description: CPU and memory; requests of 100m and 128Mi if not given.
+                        nullable: true
+                        properties:
+                          claims:
+                            description: |-
+                              Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                              This field depends on the DynamicResourceAllocation feature gate.
+
+                              This field is immutable.
+                            items:
+                              description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                              properties:
+                                name:
+                                  description: >-
+                                    Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                    where this field is used.
+                                  type: string
+                                request:
+                                  description: Request is the name chosen for a request in the referenced claim.
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
+                          limits:
+                            additionalProperties:
+                              description: Quantity is a fixed-point representation of a number.
+                              x-kubernetes-int-or-string: true
+                            description: Limits describes the maximum amount of compute resources allowed.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: Quantity is a fixed-point representation of a number.
+                              x-kubernetes-int-or-string: true
+                            description: Requests describes the minimum amount of compute resources required.
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: >-
+                          The ServiceAccount, such as one with rights to the bucket; that of the members
+                          if not given.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      spec:
+                        description: A strategic merge patch of the pod's spec, whose container is called althing.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      tolerations:
+                        description: Tolerated taints; those of the members if not given.
+                        items:
+                          description: >-
+                            The pod this Toleration is attached to tolerates any taint that matches the
+                            triple <key,value,effect> using the matching operator <operator>.
+                          properties:
+                            effect:
+                              description: Effect indicates the taint effect to match.
+                              type: string
+                            key:
+                              description: Key is the taint key that the toleration applies to.
+                              type: string
+                            operator:
+                              description: Operator represents a key's relationship to the value.
+                              type: string
+                            tolerationSeconds:
+                              description: >-
+                                TolerationSeconds represents the period of time the toleration (which must be
+                                of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                              format: int64
+                              type: integer
+                            value:
+                              description: Value is the taint value the toleration matches to.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  savedKeyspace:
+                    description: >-
+                      The one saved keyspace to restore. If not given, a cluster gets all keyspaces,
+                      and a layout the one of its name.
+                    maxLength: 40
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  storage:
+                    description: Where the backup is.
+                    properties:
+                      azure:
+                        description: An Azure Blob Storage container.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.account must be the name of a storage account, without its
+                                domain
+                              rule: self.matches('^[a-z0-9]{3,24}$')
+                          container:
+                            description: Name of the container.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.container must be the name of a container, without az:// and
+                                without a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                          endpoint:
+                            description: The account's URL, if it is not in Azure's public cloud.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.endpoint must be a URL such as
+                                https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                              rule: self.matches('^https?://[^@?]+$')
+                          folder:
+                            description: Name prefix in the container; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                              Without it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      gcs:
+                        description: A Google Cloud Storage bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 222
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                          folder:
+                            description: Name prefix in the bucket; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                              it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      keySecretName:
+                        description: |-
+                          The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
+                          are not encrypted. Keep a copy elsewhere: without the key nothing can be restored.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      s3:
+                        description: An S3 or S3-compatible bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 63
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.bucket must be the name of a bucket, without s3:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
+                          caSecretName:
+                            description: >-
+                              The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                              server. It replaces the public CAs.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The server's URL, if it is not Amazon's.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.endpoint must be a URL such as https://minio.storage.svc:9000,
+                                without a user and a path
+                              rule: self.matches('^https?://[^/@]+/?$')
+                          folder:
+                            description: Key prefix in the bucket; the whole bucket if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          region:
+                            description: The bucket's region, such as eu-central-1.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                              Without it, the Job uses the cloud identity of its ServiceAccount.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: A volume in the same namespace.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: The name of its PersistentVolumeClaim.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          folder:
+                            description: Directory in the volume; its root if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.volume.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                      rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
+                  time:
+                    description: The point in time, such as 2026-01-31T12:00:00Z; the newest state if not given.
+                    format: date-time
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - storage
+                type: object
+              service:
+                description: The clients' Service.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations to add.
+                    maxProperties: 32
+                    type: object
+                  ipFamilyPolicy:
+                    description: The IP families of a Service.
+                    enum:
+                    - SingleStack
+                    - PreferDualStack
+                    - RequireDualStack
+                    nullable: true
+                    type: string
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels to add.
+                    maxProperties: 32
+                    type: object
+                  loadBalancerClass:
+                    description: The load balancer implementation.
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: CIDR ranges of the clients that the load balancer admits.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  type:
+                    default: ClusterIP
+                    description: The Service's type. Add an outside name or address to spec.tls.hosts.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.service.loadBalancerClass and loadBalancerSourceRanges need type
+                    LoadBalancer
+                  rule: >-
+                    self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) ||
+                    has(self.loadBalancerSourceRanges))
+              serviceAccount:
+                description: Labels and annotations of the members' ServiceAccount.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations to add.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels to add.
+                    maxProperties: 32
+                    type: object
+                type: object
               storage:
                 description: The members' volumes.
                 properties:
@@ -1701,16 +2914,45 @@ spec:
                     description: Where traces go; nowhere if not given. Metrics are always served for Prometheus.
                     nullable: true
                     properties:
+                      caSecretName:
+                        description: >-
+                          A Secret with the collector's CA in ca.crt; public CAs if not given. Members
+                          read it when they start.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
                       endpoint:
-                        description: Its gRPC URL.
+                        description: Its URL. With http/protobuf, members append /v1/traces and /v1/metrics.
                         maxLength: 256
                         type: string
                         x-kubernetes-validations:
-                        - message: "spec.telemetry.otlp.endpoint must be the URL of an OTLP gRPC collector such as http://otel-collector:4317: http:// (members send without TLS), host and port"
-                          rule: self.matches('^http://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\]):[0-9]{1,5}/?$')
+                        - message: >-
+                            spec.telemetry.otlp.endpoint must be the URL of an OTLP collector such as
+                            http://otel-collector:4317; only https:// needs no port
+                          rule: >-
+                            self.matches('^https?://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\])(:[0-9]{1,5})?(/[A-Za-z0-9._~%/-]*)?$') && self.matches('^https|:[0-9]+(/|$)')
+                      headersSecretName:
+                        description: >-
+                          A Secret whose entry `headers` has NAME=VALUE pairs, separated by commas.
+                          Members read it when they start.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      protocol:
+                        description: A transport of OTLP.
+                        enum:
+                        - grpc
+                        - http/protobuf
+                        nullable: true
+                        type: string
                     required:
                     - endpoint
                     type: object
+                    x-kubernetes-validations:
+                    - message: "spec.telemetry.otlp.endpoint has a path: set protocol to http/protobuf, or use a URL such as http://otel-collector:4317"
+                      rule: "!self.endpoint.matches('://[^/]*/.') || (has(self.protocol) && self.protocol == 'http/protobuf')"
                   sampleRatio:
                     default: 0.05
                     description: Fraction of requests that are traced, from 0 to 1.
@@ -1734,6 +2976,69 @@ spec:
                     maxLength: 64
                     nullable: true
                     type: string
+                  certificate:
+                    description: Subject, key type and names of the Certificates, in mode CertManager.
+                    nullable: true
+                    properties:
+                      commonName:
+                        description: >-
+                          Common name of the members' certificate; NAME.NAMESPACE.svc if not given, or
+                          NAME-peers if that is too long.
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      keyType:
+                        default: ECDSA256
+                        description: Algorithm and size of the keys.
+                        enum:
+                        - ECDSA256
+                        - ECDSA384
+                        - RSA2048
+                        - RSA3072
+                        - RSA4096
+                        type: string
+                      omitLocalhost:
+                        default: false
+                        description: >-
+                          Leaves out localhost and 127.0.0.1, which only `kubectl port-forward` and the
+                          kubectl plugin need.
+                        type: boolean
+                      omitWildcard:
+                        default: false
+                        description: Names each possible member in place of a wildcard.
+                        type: boolean
+                      subject:
+                        description: The rest of the subject, of the members' and the clients' certificate.
+                        nullable: true
+                        properties:
+                          countries:
+                            description: C.
+                            items:
+                              type: string
+                            type: array
+                          localities:
+                            description: L.
+                            items:
+                              type: string
+                            type: array
+                          organizationalUnits:
+                            description: OU.
+                            items:
+                              type: string
+                            type: array
+                          organizations:
+                            description: O.
+                            items:
+                              type: string
+                            type: array
+                          provinces:
+                            description: ST.
+                            items:
+                              type: string
+                            type: array
+                        type: object
+                    type: object
                   clientsFollowSeconds:
                     description: >-
                       Seconds that clients have to load new files during a CA rotation; a week if not
@@ -1810,6 +3115,8 @@ spec:
                 x-kubernetes-validations:
                 - message: "spec.tls.issuerRef names the issuer of cert-manager: write it with mode CertManager, and only then"
                   rule: has(self.issuerRef) == (self.mode == 'CertManager')
+                - message: "spec.tls.certificate is for cert-manager: write it only with mode CertManager"
+                  rule: "!has(self.certificate) || self.mode == 'CertManager'"
                 - message: "spec.tls.secretName names the Secret with the members' certificate: write it with mode Provided, and only then"
                   rule: has(self.secretName) == (self.mode == 'Provided')
               version:
@@ -2105,7 +3412,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.cluster
+    - jsonPath: .spec['cluster','clusterRef.name']
       name: Cluster
       type: string
     - jsonPath: .status.phase
@@ -2123,19 +3430,31 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss."
+        description: "Disaster recovery: rebuilds a RaftCluster, or some of its shards, from a survivor after permanent quorum loss."
         properties:
           spec:
             description: A cluster that has lost its quorum for good, and what may be lost with it.
             properties:
               cluster:
-                description: The RaftCluster, in the same namespace.
+                description: The same as clusterRef.name.
                 maxLength: 40
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: spec.cluster cannot change; make another RaftRecovery
                   rule: self == oldSelf
+              clusterRef:
+                description: The cluster, in the same namespace.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the RaftCluster.
+                    maxLength: 40
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
               consent:
                 description: |-
                   Set it to `status.consent` to start the recovery. Read `status.mayBeLost` first: acknowledged writes can be
@@ -2156,15 +3475,27 @@ spec:
                 - message: "spec.lost cannot change: consent was given for these members; make another RaftRecovery"
                   rule: self == oldSelf
             required:
-            - cluster
             - lost
             type: object
+            x-kubernetes-validations:
+            - message: "spec takes exactly one of `clusterRef: {name: ...}` and `cluster`"
+              rule: has(self.cluster) != has(self.clusterRef)
+            - message: spec.clusterRef cannot change; make another RaftRecovery
+              rule: >-
+                has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) ||
+                self.clusterRef == oldSelf.clusterRef)
           status:
             description: |-
               Status of a `RaftRecovery`. Written by the operator only. While `phase` is `Recovering` it is the operator's memory: the
               survivor and the ids never change then.
             nullable: true
             properties:
+              clusterUid:
+                description: >-
+                  The UID of the RaftCluster that this is bound to. It never acts on a later
+                  cluster of the same name.
+                nullable: true
+                type: string
               consent:
                 description: What `spec.consent` must say.
                 nullable: true
@@ -2213,7 +3544,34 @@ spec:
                 - Recovering
                 - Recovered
                 - NotNeeded
+                - Failed
                 type: string
+              refusedAt:
+                description: Since when it is refused.
+                format: date-time
+                nullable: true
+                type: string
+              shardDecision:
+                description: The same if only some shards have lost their majority.
+                nullable: true
+                properties:
+                  clusterId:
+                    default: ""
+                    description: The cluster.
+                    type: string
+                  lostIds:
+                    default: []
+                    description: The lost members.
+                    items:
+                      type: string
+                    type: array
+                  survivorIds:
+                    additionalProperties:
+                      type: string
+                    default: {}
+                    description: The survivor of each shard, by the shard's number.
+                    type: object
+                type: object
               survivor:
                 description: "The member that the cluster is rebuilt from: the most up-to-date survivor."
                 nullable: true
@@ -2254,6 +3612,9 @@ spec:
     - jsonPath: .spec.keyspace
       name: Keyspace
       type: string
+    - jsonPath: .spec.allKeyspaces
+      name: All
+      type: boolean
     - jsonPath: .status.phase
       name: Phase
       type: string
@@ -2277,6 +3638,11 @@ spec:
           spec:
             description: Loads a backup into a keyspace that has never had a key.
             properties:
+              allKeyspaces:
+                description: >-
+                  Restores all keyspaces of a backup with allKeyspaces, into a cluster without
+                  keys.
+                type: boolean
               clusterRef:
                 description: >-
                   The cluster, in the same namespace. It may be declared together with this
@@ -2299,6 +3665,205 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+              podTemplate:
+                description: Changes to the pods of the Jobs.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations added to the pods.
+                    type: object
+                  env:
+                    description: Environment variables, such as HTTPS_PROXY.
+                    items:
+                      description: EnvVar represents an environment variable present in a Container.
+                      properties:
+                        name:
+                          description: Name of the environment variable.
+                          type: string
+                        value:
+                          description: >-
+                            Variable references $(VAR_NAME) are expanded using the previously defined
+                            environment variables in the container and any service environment variables.
+                          type: string
+                        valueFrom:
+                          description: Source for the environment variable's value.
+                          properties:
+                            configMapKeyRef:
+                              description: Selects a key of a ConfigMap.
+                              properties:
+                                key:
+                                  description: The key to select.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the ConfigMap or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                            fieldRef:
+                              description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                              properties:
+                                apiVersion:
+                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                  type: string
+                                fieldPath:
+                                  description: Path of the field to select in the specified API version.
+                                  type: string
+                              required:
+                              - fieldPath
+                              type: object
+                            fileKeyRef:
+                              description: FileKeyRef selects a key of the env file.
+                              properties:
+                                key:
+                                  description: The key within the env file.
+                                  type: string
+                                optional:
+                                  description: Specify whether the file or its key must be defined.
+                                  type: boolean
+                                path:
+                                  description: The path within the volume from which to select the file.
+                                  type: string
+                                volumeName:
+                                  description: The name of the volume mount containing the env file.
+                                  type: string
+                              required:
+                              - key
+                              - path
+                              - volumeName
+                              type: object
+                            resourceFieldRef:
+                              description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                              properties:
+                                containerName:
+                                  description: "Container name: required for volumes, optional for env vars"
+                                  type: string
+                                divisor:
+                                  description: Specifies the output format of the exposed resources, defaults to "1"
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
+                                resource:
+                                  description: "Required: resource to select"
+                                  type: string
+                              required:
+                              - resource
+                              type: object
+                            secretKeyRef:
+                              description: Selects a key of a secret in the pod's namespace
+                              properties:
+                                key:
+                                  description: The key of the secret to select from.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the Secret or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels added to the pods.
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that a node must have.
+                    type: object
+                  resources:
+                    description: CPU and memory; requests of 100m and 128Mi if not given.
+                    nullable: true
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: >-
+                                Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                where this field is used.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Limits describes the maximum amount of compute resources allowed.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Requests describes the minimum amount of compute resources required.
+                        type: object
+                    type: object
+                  serviceAccountName:
+                    description: >-
+                      The ServiceAccount, such as one with rights to the bucket; that of the members
+                      if not given.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  spec:
+                    description: A strategic merge patch of the pod's spec, whose container is called althing.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  tolerations:
+                    description: Tolerated taints; those of the members if not given.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               prefix:
                 description: Restores only keys with this prefix.
                 maxLength: 1024
@@ -2326,6 +3891,100 @@ spec:
               storage:
                 description: Where the backup is.
                 properties:
+                  azure:
+                    description: An Azure Blob Storage container.
+                    nullable: true
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 24
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.account must be the name of a storage account, without its
+                            domain
+                          rule: self.matches('^[a-z0-9]{3,24}$')
+                      container:
+                        description: Name of the container.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.container must be the name of a container, without az:// and
+                            without a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                      endpoint:
+                        description: The account's URL, if it is not in Azure's public cloud.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.endpoint must be a URL such as
+                            https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                          rule: self.matches('^https?://[^@?]+$')
+                      folder:
+                        description: Name prefix in the container; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                          Without it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    description: A Google Cloud Storage bucket.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of the bucket.
+                        maxLength: 222
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                            a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                      folder:
+                        description: Name prefix in the bucket; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                          it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   keySecretName:
                     description: |-
                       The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
@@ -2387,7 +4046,7 @@ spec:
                       secretName:
                         description: |-
                           The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
-                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
+                          Without it, the Job uses the cloud identity of its ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2420,8 +4079,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"
-                  rule: has(self.s3) != has(self.volume)
+                - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                  rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
               test:
                 default: false
                 description: "Makes this a restore test: the keyspace is deleted afterwards."
@@ -2445,6 +4104,8 @@ spec:
                 spec.revision and spec.time both say what to restore; write one of them, or
                 none for the newest state
               rule: "!has(self.revision) || !has(self.time)"
+            - message: "spec.allKeyspaces takes only spec.time: keyspace, savedKeyspace, revision and prefix are about one keyspace"
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || (self.keyspace == 'default' && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))"
             - message: >-
                 spec.test deletes the keyspace afterwards, so spec.keyspace must begin with
                 restore-test-
@@ -2463,6 +4124,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              clusterUid:
+                description: >-
+                  The UID of the RaftCluster that this is bound to. It never acts on a later
+                  cluster of the same name.
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: Ready, Progressing, Degraded.
@@ -2520,6 +4187,12 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              keyspaceIds:
+                description: The ids of the keyspaces that were saved.
+                items:
+                  format: int64
+                  type: integer
+                type: array
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
@@ -2529,6 +4202,22 @@ spec:
                 description: Waiting, Running, Complete or Failed. The last two are final.
                 nullable: true
                 type: string
+              restorable:
+                description: The times that can be restored from the storage.
+                nullable: true
+                properties:
+                  from:
+                    description: The oldest one. Only full backups report it.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  until:
+                    description: The newest one. It may stand still while no key changes.
+                    format: date-time
+                    type: string
+                required:
+                - until
+                type: object
               revision:
                 description: The newest revision that was saved, or restored.
                 format: int64
@@ -2839,6 +4528,422 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.replicas must be 1, 3, 5, 7 or 9
                   rule: self >= 1 && self <= 9 && self % 2 == 1
+              restoreFrom:
+                description: |-
+                  The backup that a new keyspace starts from. Clients are refused until it is restored. It has no effect on one that
+                  already serves.
+                nullable: true
+                properties:
+                  podTemplate:
+                    description: Changes to the pod of the Job.
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations added to the pods.
+                        type: object
+                      env:
+                        description: Environment variables, such as HTTPS_PROXY.
+                        items:
+                          description: EnvVar represents an environment variable present in a Container.
+                          properties:
+                            name:
+                              description: Name of the environment variable.
+                              type: string
+                            value:
+                              description: >-
+                                Variable references $(VAR_NAME) are expanded using the previously defined
+                                environment variables in the container and any service environment variables.
+                              type: string
+                            valueFrom:
+                              description: Source for the environment variable's value.
+                              properties:
+                                configMapKeyRef:
+                                  description: Selects a key of a ConfigMap.
+                                  properties:
+                                    key:
+                                      description: The key to select.
+                                      type: string
+                                    name:
+                                      description: Name of the referent.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the ConfigMap or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                                fieldRef:
+                                  description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                                  properties:
+                                    apiVersion:
+                                      description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                      type: string
+                                    fieldPath:
+                                      description: Path of the field to select in the specified API version.
+                                      type: string
+                                  required:
+                                  - fieldPath
+                                  type: object
+                                fileKeyRef:
+                                  description: FileKeyRef selects a key of the env file.
+                                  properties:
+                                    key:
+                                      description: The key within the env file.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the file or its key must be defined.
+                                      type: boolean
+                                    path:
+                                      description: The path within the volume from which to select the file.
+                                      type: string
+                                    volumeName:
+                                      description: The name of the volume mount containing the env file.
+                                      type: string
+                                  required:
+                                  - key
+                                  - path
+                                  - volumeName
+                                  type: object
+                                resourceFieldRef:
+                                  description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                                  properties:
+                                    containerName:
+                                      description: "Container name: required for volumes, optional for env vars"
+                                      type: string
+                                    divisor:
+                                      description: Specifies the output format of the exposed resources, defaults to "1"
+                                      nullable: true
+                                      x-kubernetes-int-or-string: true
+                                    resource:
+                                      description: "Required: resource to select"
+                                      type: string
+                                  required:
+                                  - resource
+                                  type: object
+                                secretKeyRef:
+                                  description: Selects a key of a secret in the pod's namespace
+                                  properties:
+                                    key:
+                                      description: The key of the secret to select from.
+                                      type: string
+                                    name:
+                                      description: Name of the referent.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the Secret or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                              type: object
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels added to the pods.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a node must have.
+                        type: object
+                      resources:
+                        description: CPU and memory; requests of 100m and 128Mi if not given.
+                        nullable: true
+                        properties:
+                          claims:
+                            description: |-
+                              Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                              This field depends on the DynamicResourceAllocation feature gate.
+
+                              This field is immutable.
+                            items:
+                              description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                              properties:
+                                name:
+                                  description: >-
+                                    Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                    where this field is used.
+                                  type: string
+                                request:
+                                  description: Request is the name chosen for a request in the referenced claim.
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
+                          limits:
+                            additionalProperties:
+                              description: Quantity is a fixed-point representation of a number.
+                              x-kubernetes-int-or-string: true
+                            description: Limits describes the maximum amount of compute resources allowed.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: Quantity is a fixed-point representation of a number.
+                              x-kubernetes-int-or-string: true
+                            description: Requests describes the minimum amount of compute resources required.
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: >-
+                          The ServiceAccount, such as one with rights to the bucket; that of the members
+                          if not given.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      spec:
+                        description: A strategic merge patch of the pod's spec, whose container is called althing.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      tolerations:
+                        description: Tolerated taints; those of the members if not given.
+                        items:
+                          description: >-
+                            The pod this Toleration is attached to tolerates any taint that matches the
+                            triple <key,value,effect> using the matching operator <operator>.
+                          properties:
+                            effect:
+                              description: Effect indicates the taint effect to match.
+                              type: string
+                            key:
+                              description: Key is the taint key that the toleration applies to.
+                              type: string
+                            operator:
+                              description: Operator represents a key's relationship to the value.
+                              type: string
+                            tolerationSeconds:
+                              description: >-
+                                TolerationSeconds represents the period of time the toleration (which must be
+                                of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                              format: int64
+                              type: integer
+                            value:
+                              description: Value is the taint value the toleration matches to.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  savedKeyspace:
+                    description: >-
+                      The one saved keyspace to restore. If not given, a cluster gets all keyspaces,
+                      and a layout the one of its name.
+                    maxLength: 40
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  storage:
+                    description: Where the backup is.
+                    properties:
+                      azure:
+                        description: An Azure Blob Storage container.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.account must be the name of a storage account, without its
+                                domain
+                              rule: self.matches('^[a-z0-9]{3,24}$')
+                          container:
+                            description: Name of the container.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.container must be the name of a container, without az:// and
+                                without a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                          endpoint:
+                            description: The account's URL, if it is not in Azure's public cloud.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.endpoint must be a URL such as
+                                https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                              rule: self.matches('^https?://[^@?]+$')
+                          folder:
+                            description: Name prefix in the container; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                              Without it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      gcs:
+                        description: A Google Cloud Storage bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 222
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                          folder:
+                            description: Name prefix in the bucket; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                              it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      keySecretName:
+                        description: |-
+                          The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
+                          are not encrypted. Keep a copy elsewhere: without the key nothing can be restored.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      s3:
+                        description: An S3 or S3-compatible bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 63
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.bucket must be the name of a bucket, without s3:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
+                          caSecretName:
+                            description: >-
+                              The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                              server. It replaces the public CAs.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The server's URL, if it is not Amazon's.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.endpoint must be a URL such as https://minio.storage.svc:9000,
+                                without a user and a path
+                              rule: self.matches('^https?://[^/@]+/?$')
+                          folder:
+                            description: Key prefix in the bucket; the whole bucket if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          region:
+                            description: The bucket's region, such as eu-central-1.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                              Without it, the Job uses the cloud identity of its ServiceAccount.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: A volume in the same namespace.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: The name of its PersistentVolumeClaim.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          folder:
+                            description: Directory in the volume; its root if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.volume.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                      rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
+                  time:
+                    description: The point in time, such as 2026-01-31T12:00:00Z; the newest state if not given.
+                    format: date-time
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - storage
+                type: object
               retention:
                 description: |-
                   How much history the keyspace keeps after its clients have compacted it, such as 2h. Only clients that ask for it see it.
@@ -2895,6 +5000,8 @@ spec:
                 (has(oldSelf.partitioning) && has(oldSelf.partitioning.hash))
             - message: "spec.deletionPolicy: the keyspace default lives as long as its RaftCluster and cannot be deleted alone; write Retain or leave it out"
               rule: "!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || self.keyspace != 'default'"
+            - message: "spec.restoreFrom: the keyspace default is created with its RaftCluster; write restoreFrom there"
+              rule: "!has(self.restoreFrom) || self.keyspace != 'default'"
             - message: spec.limits.connections counts those to spec.port; give the keyspace a port
               rule: "!has(self.limits) || !has(self.limits.connections) || has(self.port)"
             - message: spec.tls.clientCA is for the clients of spec.port; give the keyspace a port
@@ -3130,16 +5237,16 @@ rules:
   
   - apiGroups: [""]
     resources: [configmaps, serviceaccounts, services]
-    verbs: [create, get, list, patch, watch]
+    verbs: [create, delete, get, list, patch, watch]
   - apiGroups: [""]
     resources: [persistentvolumeclaims, pods]
     verbs: [create, delete, get, list, patch, watch]
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [create, get, patch]
+    verbs: [create, delete, get, patch]
   - apiGroups: [cert-manager.io]
     resources: [certificates]
-    verbs: [create, get, patch]
+    verbs: [create, delete, get, patch]
   - apiGroups: [cert-manager.io]
     resources: [certificates/status]
     verbs: [patch]

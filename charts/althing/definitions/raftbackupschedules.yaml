@@ -22,11 +22,17 @@ spec:
     - jsonPath: .spec.keyspace
       name: Keyspace
       type: string
+    - jsonPath: .spec.allKeyspaces
+      name: All
+      type: boolean
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
     - jsonPath: .status.conditions[?(@.type=='Ready')].reason
       name: Reason
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='KeyspacesCovered')].status
+      name: Covered
       type: string
     - jsonPath: .status.lastBackupAt
       name: Last backup
@@ -41,12 +47,17 @@ spec:
     schema:
       openAPIV3Schema:
         description: >-
-          Makes backups of one keyspace of a RaftCluster, keeps as many as declared, and
-          tests that they can be restored.
+          Makes backups of one or all keyspaces of a RaftCluster, keeps as many as
+          declared, and tests that they can be restored.
         properties:
           spec:
             description: Makes backups of a keyspace, and tests that they can be restored.
             properties:
+              allKeyspaces:
+                description: >-
+                  Saves all keyspaces, also later ones, with their layouts and users. With TLS it
+                  needs no userSecretName.
+                type: boolean
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:
@@ -64,6 +75,19 @@ spec:
                   Continuous backup between full backups, for point-in-time recovery with an RPO
                   of seconds.
                 type: boolean
+              cron:
+                description: >-
+                  When full backups begin, such as "30 2 * * *", in place of everySeconds. The
+                  first one begins at once.
+                maxLength: 128
+                minLength: 1
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: >-
+                    spec.cron must have five fields (minute, hour, day, month, weekday), such as
+                    '30 2 * * *'
+                  rule: self.matches('^(@[a-z]+|[^ ]+( +[^ ]+){4})$')
               everySeconds:
                 default: 86400
                 description: Seconds from one full backup to the next; a day if not given.
@@ -113,9 +137,302 @@ spec:
                 default: false
                 description: While true, no backup and no test begins.
                 type: boolean
+              podTemplate:
+                description: Changes to the pods of the Jobs.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations added to the pods.
+                    type: object
+                  env:
+                    description: Environment variables, such as HTTPS_PROXY.
+                    items:
+                      description: EnvVar represents an environment variable present in a Container.
+                      properties:
+                        name:
+                          description: Name of the environment variable.
+                          type: string
+                        value:
+                          description: >-
+                            Variable references $(VAR_NAME) are expanded using the previously defined
+                            environment variables in the container and any service environment variables.
+                          type: string
+                        valueFrom:
+                          description: Source for the environment variable's value.
+                          properties:
+                            configMapKeyRef:
+                              description: Selects a key of a ConfigMap.
+                              properties:
+                                key:
+                                  description: The key to select.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the ConfigMap or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                            fieldRef:
+                              description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                              properties:
+                                apiVersion:
+                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                  type: string
+                                fieldPath:
+                                  description: Path of the field to select in the specified API version.
+                                  type: string
+                              required:
+                              - fieldPath
+                              type: object
+                            fileKeyRef:
+                              description: FileKeyRef selects a key of the env file.
+                              properties:
+                                key:
+                                  description: The key within the env file.
+                                  type: string
+                                optional:
+                                  description: Specify whether the file or its key must be defined.
+                                  type: boolean
+                                path:
+                                  description: The path within the volume from which to select the file.
+                                  type: string
+                                volumeName:
+                                  description: The name of the volume mount containing the env file.
+                                  type: string
+                              required:
+                              - key
+                              - path
+                              - volumeName
+                              type: object
+                            resourceFieldRef:
+                              description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                              properties:
+                                containerName:
+                                  description: "Container name: required for volumes, optional for env vars"
+                                  type: string
+                                divisor:
+                                  description: Specifies the output format of the exposed resources, defaults to "1"
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
+                                resource:
+                                  description: "Required: resource to select"
+                                  type: string
+                              required:
+                              - resource
+                              type: object
+                            secretKeyRef:
+                              description: Selects a key of a secret in the pod's namespace
+                              properties:
+                                key:
+                                  description: The key of the secret to select from.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the Secret or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels added to the pods.
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that a node must have.
+                    type: object
+                  resources:
+                    description: CPU and memory; requests of 100m and 128Mi if not given.
+                    nullable: true
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: >-
+                                Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                where this field is used.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Limits describes the maximum amount of compute resources allowed.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Requests describes the minimum amount of compute resources required.
+                        type: object
+                    type: object
+                  serviceAccountName:
+                    description: >-
+                      The ServiceAccount, such as one with rights to the bucket; that of the members
+                      if not given.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  spec:
+                    description: A strategic merge patch of the pod's spec, whose container is called althing.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  tolerations:
+                    description: Tolerated taints; those of the members if not given.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               storage:
                 description: Where backups are stored.
                 properties:
+                  azure:
+                    description: An Azure Blob Storage container.
+                    nullable: true
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 24
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.account must be the name of a storage account, without its
+                            domain
+                          rule: self.matches('^[a-z0-9]{3,24}$')
+                      container:
+                        description: Name of the container.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.container must be the name of a container, without az:// and
+                            without a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                      endpoint:
+                        description: The account's URL, if it is not in Azure's public cloud.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.endpoint must be a URL such as
+                            https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                          rule: self.matches('^https?://[^@?]+$')
+                      folder:
+                        description: Name prefix in the container; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                          Without it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    description: A Google Cloud Storage bucket.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of the bucket.
+                        maxLength: 222
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                            a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                      folder:
+                        description: Name prefix in the bucket; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                          it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   keySecretName:
                     description: |-
                       The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
@@ -177,7 +494,7 @@ spec:
                       secretName:
                         description: |-
                           The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
-                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
+                          Without it, the Job uses the cloud identity of its ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -210,10 +527,12 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"
-                  rule: has(self.s3) != has(self.volume)
+                - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                  rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
               test:
-                description: Periodic restore test of the newest backup.
+                description: >-
+                  Periodic restore test of the newest backup. With allKeyspaces, the keyspaces
+                  take turns.
                 nullable: true
                 properties:
                   clusterRef:
@@ -241,6 +560,12 @@ spec:
                     - message: spec.test.everySeconds must be from 3600 (an hour) to 31536000 (a year)
                       rule: self >= 3600 && self <= 31536000
                 type: object
+              timeZone:
+                description: The IANA time zone of cron, such as Europe/Berlin; UTC if not given.
+                maxLength: 64
+                minLength: 1
+                nullable: true
+                type: string
               userSecretName:
                 description: >-
                   The Secret with username and password of a user with the role root, if the
@@ -253,13 +578,18 @@ spec:
             - clusterRef
             - storage
             type: object
+            x-kubernetes-validations:
+            - message: spec.allKeyspaces and spec.keyspace both say what to save; write one of them
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || self.keyspace == 'default'"
+            - message: spec.timeZone is that of spec.cron; write both
+              rule: "!has(self.timeZone) || has(self.cron)"
           status:
             description: Status of a `RaftBackupSchedule`.
             nullable: true
             properties:
               conditions:
                 default: []
-                description: Ready, Progressing, Degraded.
+                description: Ready, Progressing, Degraded, KeyspacesCovered.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -319,11 +649,32 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              nextBackupAt:
+                description: When the next full backup is due.
+                format: date-time
+                nullable: true
+                type: string
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
                 nullable: true
                 type: integer
+              restorable:
+                description: The times that can be restored from the storage.
+                nullable: true
+                properties:
+                  from:
+                    description: The oldest one. Only full backups report it.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  until:
+                    description: The newest one. It may stand still while no key changes.
+                    format: date-time
+                    type: string
+                required:
+                - until
+                type: object
             type: object
         required:
         - spec

@@ -50,6 +50,34 @@ spec:
           spec:
             description: A replicated, etcd-compatible key-value cluster.
             properties:
+              autoCompaction:
+                description: >-
+                  Compacts the history of every keyspace, for clients that do not. A change
+                  causes a rolling restart.
+                nullable: true
+                properties:
+                  retention:
+                    description: The time to keep, such as 5m or 8h.
+                    maxLength: 16
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.autoCompaction.retention must be a time such as 5m or 8h
+                      rule: self.matches('^[1-9][0-9]{0,5}[smh]$')
+                  revisions:
+                    description: The number of revisions to keep.
+                    format: int64
+                    nullable: true
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: spec.autoCompaction.revisions must be from 1 to 1000000000
+                      rule: self >= 1 && self <= 1000000000
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.autoCompaction needs either retention, such as 1h, or revisions, such as
+                    100000
+                  rule: has(self.retention) != has(self.revisions)
               image:
                 description: Where the members' image comes from, if not from the operator's default.
                 nullable: true
@@ -84,6 +112,25 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                type: object
+              inheritedMetadata:
+                description: |-
+                  Labels and annotations for all objects that the operator creates for the cluster. No member restarts. A key that is
+                  removed here may stay on existing objects.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations to add.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels to add.
+                    maxProperties: 32
+                    type: object
                 type: object
               limits:
                 description: Request limits; etcd's defaults if not given.
@@ -937,6 +984,489 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              restoreFrom:
+                description: |-
+                  The backup that a new cluster starts from. Clients are refused until it is restored. It has no effect on one that
+                  already serves.
+                nullable: true
+                properties:
+                  podTemplate:
+                    description: Changes to the pod of the Job.
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations added to the pods.
+                        type: object
+                      env:
+                        description: Environment variables, such as HTTPS_PROXY.
+                        items:
+                          description: EnvVar represents an environment variable present in a Container.
+                          properties:
+                            name:
+                              description: Name of the environment variable.
+                              type: string
+                            value:
+                              description: >-
+                                Variable references $(VAR_NAME) are expanded using the previously defined
+                                environment variables in the container and any service environment variables.
+                              type: string
+                            valueFrom:
+                              description: Source for the environment variable's value.
+                              properties:
+                                configMapKeyRef:
+                                  description: Selects a key of a ConfigMap.
+                                  properties:
+                                    key:
+                                      description: The key to select.
+                                      type: string
+                                    name:
+                                      description: Name of the referent.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the ConfigMap or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                                fieldRef:
+                                  description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                                  properties:
+                                    apiVersion:
+                                      description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                      type: string
+                                    fieldPath:
+                                      description: Path of the field to select in the specified API version.
+                                      type: string
+                                  required:
+                                  - fieldPath
+                                  type: object
+                                fileKeyRef:
+                                  description: FileKeyRef selects a key of the env file.
+                                  properties:
+                                    key:
+                                      description: The key within the env file.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the file or its key must be defined.
+                                      type: boolean
+                                    path:
+                                      description: The path within the volume from which to select the file.
+                                      type: string
+                                    volumeName:
+                                      description: The name of the volume mount containing the env file.
+                                      type: string
+                                  required:
+                                  - key
+                                  - path
+                                  - volumeName
+                                  type: object
+                                resourceFieldRef:
+                                  description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                                  properties:
+                                    containerName:
+                                      description: "Container name: required for volumes, optional for env vars"
+                                      type: string
+                                    divisor:
+                                      description: Specifies the output format of the exposed resources, defaults to "1"
+                                      nullable: true
+                                      x-kubernetes-int-or-string: true
+                                    resource:
+                                      description: "Required: resource to select"
+                                      type: string
+                                  required:
+                                  - resource
+                                  type: object
+                                secretKeyRef:
+                                  description: Selects a key of a secret in the pod's namespace
+                                  properties:
+                                    key:
+                                      description: The key of the secret to select from.
+                                      type: string
+                                    name:
+                                      description: Name of the referent.
+                                      type: string
+                                    optional:
+                                      description: Specify whether the Secret or its key must be defined
+                                      type: boolean
+                                  required:
+                                  - key
+                                  - name
+                                  type: object
+                              type: object
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels added to the pods.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Labels that a node must have.
+                        type: object
+                      resources:
+                        description: CPU and memory; requests of 100m and 128Mi if not given.
+                        nullable: true
+                        properties:
+                          claims:
+                            description: |-
+                              Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                              This field depends on the DynamicResourceAllocation feature gate.
+
+                              This field is immutable.
+                            items:
+                              description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                              properties:
+                                name:
+                                  description: >-
+                                    Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                    where this field is used.
+                                  type: string
+                                request:
+                                  description: Request is the name chosen for a request in the referenced claim.
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            type: array
+                          limits:
+                            additionalProperties:
+                              description: Quantity is a fixed-point representation of a number.
+                              x-kubernetes-int-or-string: true
+                            description: Limits describes the maximum amount of compute resources allowed.
+                            type: object
+                          requests:
+                            additionalProperties:
+                              description: Quantity is a fixed-point representation of a number.
+                              x-kubernetes-int-or-string: true
+                            description: Requests describes the minimum amount of compute resources required.
+                            type: object
+                        type: object
+                      serviceAccountName:
+                        description: >-
+                          The ServiceAccount, such as one with rights to the bucket; that of the members
+                          if not given.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      spec:
+                        description: A strategic merge patch of the pod's spec, whose container is called althing.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      tolerations:
+                        description: Tolerated taints; those of the members if not given.
+                        items:
+                          description: >-
+                            The pod this Toleration is attached to tolerates any taint that matches the
+                            triple <key,value,effect> using the matching operator <operator>.
+                          properties:
+                            effect:
+                              description: Effect indicates the taint effect to match.
+                              type: string
+                            key:
+                              description: Key is the taint key that the toleration applies to.
+                              type: string
+                            operator:
+                              description: Operator represents a key's relationship to the value.
+                              type: string
+                            tolerationSeconds:
+                              description: >-
+                                TolerationSeconds represents the period of time the toleration (which must be
+                                of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                              format: int64
+                              type: integer
+                            value:
+                              description: Value is the taint value the toleration matches to.
+                              type: string
+                          type: object
+                        type: array
+                    type: object
+                  savedKeyspace:
+                    description: >-
+                      The one saved keyspace to restore. If not given, a cluster gets all keyspaces,
+                      and a layout the one of its name.
+                    maxLength: 40
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  storage:
+                    description: Where the backup is.
+                    properties:
+                      azure:
+                        description: An Azure Blob Storage container.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.account must be the name of a storage account, without its
+                                domain
+                              rule: self.matches('^[a-z0-9]{3,24}$')
+                          container:
+                            description: Name of the container.
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.container must be the name of a container, without az:// and
+                                without a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                          endpoint:
+                            description: The account's URL, if it is not in Azure's public cloud.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.endpoint must be a URL such as
+                                https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                              rule: self.matches('^https?://[^@?]+$')
+                          folder:
+                            description: Name prefix in the container; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.azure.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                              Without it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      gcs:
+                        description: A Google Cloud Storage bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 222
+                            minLength: 1
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                          folder:
+                            description: Name prefix in the bucket; none if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.gcs.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          secretName:
+                            description: >-
+                              The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                              it, the Job uses workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      keySecretName:
+                        description: |-
+                          The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
+                          are not encrypted. Keep a copy elsewhere: without the key nothing can be restored.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      s3:
+                        description: An S3 or S3-compatible bucket.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket.
+                            maxLength: 63
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.bucket must be the name of a bucket, without s3:// and without
+                                a folder
+                              rule: self.matches('^[a-z0-9][a-z0-9.-]*[a-z0-9]$')
+                          caSecretName:
+                            description: >-
+                              The Secret whose entry `ca.crt` has the CA bundle (PEM) that verifies the
+                              server. It replaces the public CAs.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: The server's URL, if it is not Amazon's.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.endpoint must be a URL such as https://minio.storage.svc:9000,
+                                without a user and a path
+                              rule: self.matches('^https?://[^/@]+/?$')
+                          folder:
+                            description: Key prefix in the bucket; the whole bucket if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.s3.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                          region:
+                            description: The bucket's region, such as eu-central-1.
+                            maxLength: 63
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          secretName:
+                            description: |-
+                              The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+                              Without it, the Job uses the cloud identity of its ServiceAccount.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      volume:
+                        description: A volume in the same namespace.
+                        nullable: true
+                        properties:
+                          claimName:
+                            description: The name of its PersistentVolumeClaim.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          folder:
+                            description: Directory in the volume; its root if not given.
+                            maxLength: 255
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.storage.volume.folder must be a path such as production/orders, without
+                                slashes at its ends
+                              rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                        required:
+                        - claimName
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                      rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
+                  time:
+                    description: The point in time, such as 2026-01-31T12:00:00Z; the newest state if not given.
+                    format: date-time
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - storage
+                type: object
+              service:
+                description: The clients' Service.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations to add.
+                    maxProperties: 32
+                    type: object
+                  ipFamilyPolicy:
+                    description: The IP families of a Service.
+                    enum:
+                    - SingleStack
+                    - PreferDualStack
+                    - RequireDualStack
+                    nullable: true
+                    type: string
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels to add.
+                    maxProperties: 32
+                    type: object
+                  loadBalancerClass:
+                    description: The load balancer implementation.
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: CIDR ranges of the clients that the load balancer admits.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  type:
+                    default: ClusterIP
+                    description: The Service's type. Add an outside name or address to spec.tls.hosts.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.service.loadBalancerClass and loadBalancerSourceRanges need type
+                    LoadBalancer
+                  rule: >-
+                    self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) ||
+                    has(self.loadBalancerSourceRanges))
+              serviceAccount:
+                description: Labels and annotations of the members' ServiceAccount.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations to add.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels to add.
+                    maxProperties: 32
+                    type: object
+                type: object
               storage:
                 description: The members' volumes.
                 properties:
@@ -972,16 +1502,45 @@ spec:
                     description: Where traces go; nowhere if not given. Metrics are always served for Prometheus.
                     nullable: true
                     properties:
+                      caSecretName:
+                        description: >-
+                          A Secret with the collector's CA in ca.crt; public CAs if not given. Members
+                          read it when they start.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
                       endpoint:
-                        description: Its gRPC URL.
+                        description: Its URL. With http/protobuf, members append /v1/traces and /v1/metrics.
                         maxLength: 256
                         type: string
                         x-kubernetes-validations:
-                        - message: "spec.telemetry.otlp.endpoint must be the URL of an OTLP gRPC collector such as http://otel-collector:4317: http:// (members send without TLS), host and port"
-                          rule: self.matches('^http://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\]):[0-9]{1,5}/?$')
+                        - message: >-
+                            spec.telemetry.otlp.endpoint must be the URL of an OTLP collector such as
+                            http://otel-collector:4317; only https:// needs no port
+                          rule: >-
+                            self.matches('^https?://([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\])(:[0-9]{1,5})?(/[A-Za-z0-9._~%/-]*)?$') && self.matches('^https|:[0-9]+(/|$)')
+                      headersSecretName:
+                        description: >-
+                          A Secret whose entry `headers` has NAME=VALUE pairs, separated by commas.
+                          Members read it when they start.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      protocol:
+                        description: A transport of OTLP.
+                        enum:
+                        - grpc
+                        - http/protobuf
+                        nullable: true
+                        type: string
                     required:
                     - endpoint
                     type: object
+                    x-kubernetes-validations:
+                    - message: "spec.telemetry.otlp.endpoint has a path: set protocol to http/protobuf, or use a URL such as http://otel-collector:4317"
+                      rule: "!self.endpoint.matches('://[^/]*/.') || (has(self.protocol) && self.protocol == 'http/protobuf')"
                   sampleRatio:
                     default: 0.05
                     description: Fraction of requests that are traced, from 0 to 1.
@@ -1005,6 +1564,69 @@ spec:
                     maxLength: 64
                     nullable: true
                     type: string
+                  certificate:
+                    description: Subject, key type and names of the Certificates, in mode CertManager.
+                    nullable: true
+                    properties:
+                      commonName:
+                        description: >-
+                          Common name of the members' certificate; NAME.NAMESPACE.svc if not given, or
+                          NAME-peers if that is too long.
+                        maxLength: 64
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      keyType:
+                        default: ECDSA256
+                        description: Algorithm and size of the keys.
+                        enum:
+                        - ECDSA256
+                        - ECDSA384
+                        - RSA2048
+                        - RSA3072
+                        - RSA4096
+                        type: string
+                      omitLocalhost:
+                        default: false
+                        description: >-
+                          Leaves out localhost and 127.0.0.1, which only `kubectl port-forward` and the
+                          kubectl plugin need.
+                        type: boolean
+                      omitWildcard:
+                        default: false
+                        description: Names each possible member in place of a wildcard.
+                        type: boolean
+                      subject:
+                        description: The rest of the subject, of the members' and the clients' certificate.
+                        nullable: true
+                        properties:
+                          countries:
+                            description: C.
+                            items:
+                              type: string
+                            type: array
+                          localities:
+                            description: L.
+                            items:
+                              type: string
+                            type: array
+                          organizationalUnits:
+                            description: OU.
+                            items:
+                              type: string
+                            type: array
+                          organizations:
+                            description: O.
+                            items:
+                              type: string
+                            type: array
+                          provinces:
+                            description: ST.
+                            items:
+                              type: string
+                            type: array
+                        type: object
+                    type: object
                   clientsFollowSeconds:
                     description: >-
                       Seconds that clients have to load new files during a CA rotation; a week if not
@@ -1081,6 +1703,8 @@ spec:
                 x-kubernetes-validations:
                 - message: "spec.tls.issuerRef names the issuer of cert-manager: write it with mode CertManager, and only then"
                   rule: has(self.issuerRef) == (self.mode == 'CertManager')
+                - message: "spec.tls.certificate is for cert-manager: write it only with mode CertManager"
+                  rule: "!has(self.certificate) || self.mode == 'CertManager'"
                 - message: "spec.tls.secretName names the Secret with the members' certificate: write it with mode Provided, and only then"
                   rule: has(self.secretName) == (self.mode == 'Provided')
               version:

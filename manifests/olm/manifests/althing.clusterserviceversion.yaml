@@ -15,15 +15,15 @@ spec:
   customresourcedefinitions:
     owned:
     - description: >-
-        One backup of one keyspace of a RaftCluster. Deleting it deletes nothing in the
-        storage.
+        One backup of one or all keyspaces of a RaftCluster. Deleting it deletes
+        nothing in the storage.
       displayName: RaftBackup
       kind: RaftBackup
       name: raftbackups.althing.dev
       version: v1alpha1
     - description: >-
-        Makes backups of one keyspace of a RaftCluster, keeps as many as declared, and
-        tests that they can be restored.
+        Makes backups of one or all keyspaces of a RaftCluster, keeps as many as
+        declared, and tests that they can be restored.
       displayName: RaftBackupSchedule
       kind: RaftBackupSchedule
       name: raftbackupschedules.althing.dev
@@ -33,7 +33,7 @@ spec:
       kind: RaftCluster
       name: raftclusters.althing.dev
       version: v1alpha1
-    - description: "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss."
+    - description: "Disaster recovery: rebuilds a RaftCluster, or some of its shards, from a survivor after permanent quorum loss."
       displayName: RaftRecovery
       kind: RaftRecovery
       name: raftrecoveries.althing.dev
@@ -175,6 +175,7 @@ spec:
           - services
           verbs:
           - create
+          - delete
           - get
           - list
           - patch
@@ -197,6 +198,7 @@ spec:
           - secrets
           verbs:
           - create
+          - delete
           - get
           - patch
         - apiGroups:
@@ -205,6 +207,7 @@ spec:
           - certificates
           verbs:
           - create
+          - delete
           - get
           - patch
         - apiGroups:

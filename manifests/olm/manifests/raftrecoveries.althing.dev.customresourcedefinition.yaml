@@ -16,7 +16,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.cluster
+    - jsonPath: .spec['cluster','clusterRef.name']
       name: Cluster
       type: string
     - jsonPath: .status.phase
@@ -34,19 +34,31 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: "Disaster recovery: rebuilds a RaftCluster from one survivor after permanent quorum loss."
+        description: "Disaster recovery: rebuilds a RaftCluster, or some of its shards, from a survivor after permanent quorum loss."
         properties:
           spec:
             description: A cluster that has lost its quorum for good, and what may be lost with it.
             properties:
               cluster:
-                description: The RaftCluster, in the same namespace.
+                description: The same as clusterRef.name.
                 maxLength: 40
                 minLength: 1
                 type: string
                 x-kubernetes-validations:
                 - message: spec.cluster cannot change; make another RaftRecovery
                   rule: self == oldSelf
+              clusterRef:
+                description: The cluster, in the same namespace.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the RaftCluster.
+                    maxLength: 40
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
               consent:
                 description: |-
                   Set it to `status.consent` to start the recovery. Read `status.mayBeLost` first: acknowledged writes can be
@@ -67,15 +79,27 @@ spec:
                 - message: "spec.lost cannot change: consent was given for these members; make another RaftRecovery"
                   rule: self == oldSelf
             required:
-            - cluster
             - lost
             type: object
+            x-kubernetes-validations:
+            - message: "spec takes exactly one of `clusterRef: {name: ...}` and `cluster`"
+              rule: has(self.cluster) != has(self.clusterRef)
+            - message: spec.clusterRef cannot change; make another RaftRecovery
+              rule: >-
+                has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) ||
+                self.clusterRef == oldSelf.clusterRef)
           status:
             description: |-
               Status of a `RaftRecovery`. Written by the operator only. While `phase` is `Recovering` it is the operator's memory: the
               survivor and the ids never change then.
             nullable: true
             properties:
+              clusterUid:
+                description: >-
+                  The UID of the RaftCluster that this is bound to. It never acts on a later
+                  cluster of the same name.
+                nullable: true
+                type: string
               consent:
                 description: What `spec.consent` must say.
                 nullable: true
@@ -124,7 +148,34 @@ spec:
                 - Recovering
                 - Recovered
                 - NotNeeded
+                - Failed
                 type: string
+              refusedAt:
+                description: Since when it is refused.
+                format: date-time
+                nullable: true
+                type: string
+              shardDecision:
+                description: The same if only some shards have lost their majority.
+                nullable: true
+                properties:
+                  clusterId:
+                    default: ""
+                    description: The cluster.
+                    type: string
+                  lostIds:
+                    default: []
+                    description: The lost members.
+                    items:
+                      type: string
+                    type: array
+                  survivorIds:
+                    additionalProperties:
+                      type: string
+                    default: {}
+                    description: The survivor of each shard, by the shard's number.
+                    type: object
+                type: object
               survivor:
                 description: "The member that the cluster is rebuilt from: the most up-to-date survivor."
                 nullable: true

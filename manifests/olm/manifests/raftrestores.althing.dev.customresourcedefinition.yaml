@@ -22,6 +22,9 @@ spec:
     - jsonPath: .spec.keyspace
       name: Keyspace
       type: string
+    - jsonPath: .spec.allKeyspaces
+      name: All
+      type: boolean
     - jsonPath: .status.phase
       name: Phase
       type: string
@@ -45,6 +48,11 @@ spec:
           spec:
             description: Loads a backup into a keyspace that has never had a key.
             properties:
+              allKeyspaces:
+                description: >-
+                  Restores all keyspaces of a backup with allKeyspaces, into a cluster without
+                  keys.
+                type: boolean
               clusterRef:
                 description: >-
                   The cluster, in the same namespace. It may be declared together with this
@@ -67,6 +75,205 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.keyspace must be the name of a keyspace, such as default
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+              podTemplate:
+                description: Changes to the pods of the Jobs.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations added to the pods.
+                    type: object
+                  env:
+                    description: Environment variables, such as HTTPS_PROXY.
+                    items:
+                      description: EnvVar represents an environment variable present in a Container.
+                      properties:
+                        name:
+                          description: Name of the environment variable.
+                          type: string
+                        value:
+                          description: >-
+                            Variable references $(VAR_NAME) are expanded using the previously defined
+                            environment variables in the container and any service environment variables.
+                          type: string
+                        valueFrom:
+                          description: Source for the environment variable's value.
+                          properties:
+                            configMapKeyRef:
+                              description: Selects a key of a ConfigMap.
+                              properties:
+                                key:
+                                  description: The key to select.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the ConfigMap or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                            fieldRef:
+                              description: "Selects a field of the pod: supports metadata.name, metadata.namespace, `metadata.labels['<KEY>']`, `metadata.annotations['<KEY>']`, spec.nodeName, spec.serviceAccountName, status.hostIP, status.podIP, status.podIPs."
+                              properties:
+                                apiVersion:
+                                  description: Version of the schema the FieldPath is written in terms of, defaults to "v1".
+                                  type: string
+                                fieldPath:
+                                  description: Path of the field to select in the specified API version.
+                                  type: string
+                              required:
+                              - fieldPath
+                              type: object
+                            fileKeyRef:
+                              description: FileKeyRef selects a key of the env file.
+                              properties:
+                                key:
+                                  description: The key within the env file.
+                                  type: string
+                                optional:
+                                  description: Specify whether the file or its key must be defined.
+                                  type: boolean
+                                path:
+                                  description: The path within the volume from which to select the file.
+                                  type: string
+                                volumeName:
+                                  description: The name of the volume mount containing the env file.
+                                  type: string
+                              required:
+                              - key
+                              - path
+                              - volumeName
+                              type: object
+                            resourceFieldRef:
+                              description: "Selects a resource of the container: only resources limits and requests (limits.cpu, limits.memory, limits.ephemeral-storage, requests.cpu, requests.memory and requests.ephemeral-storage) are currently supported."
+                              properties:
+                                containerName:
+                                  description: "Container name: required for volumes, optional for env vars"
+                                  type: string
+                                divisor:
+                                  description: Specifies the output format of the exposed resources, defaults to "1"
+                                  nullable: true
+                                  x-kubernetes-int-or-string: true
+                                resource:
+                                  description: "Required: resource to select"
+                                  type: string
+                              required:
+                              - resource
+                              type: object
+                            secretKeyRef:
+                              description: Selects a key of a secret in the pod's namespace
+                              properties:
+                                key:
+                                  description: The key of the secret to select from.
+                                  type: string
+                                name:
+                                  description: Name of the referent.
+                                  type: string
+                                optional:
+                                  description: Specify whether the Secret or its key must be defined
+                                  type: boolean
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                      required:
+                      - name
+                      type: object
+                    type: array
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels added to the pods.
+                    type: object
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that a node must have.
+                    type: object
+                  resources:
+                    description: CPU and memory; requests of 100m and 128Mi if not given.
+                    nullable: true
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: >-
+                                Name must match the name of one entry in pod.spec.resourceClaims of the Pod
+                                where this field is used.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Limits describes the maximum amount of compute resources allowed.
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: Quantity is a fixed-point representation of a number.
+                          x-kubernetes-int-or-string: true
+                        description: Requests describes the minimum amount of compute resources required.
+                        type: object
+                    type: object
+                  serviceAccountName:
+                    description: >-
+                      The ServiceAccount, such as one with rights to the bucket; that of the members
+                      if not given.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  spec:
+                    description: A strategic merge patch of the pod's spec, whose container is called althing.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
+                  tolerations:
+                    description: Tolerated taints; those of the members if not given.
+                    items:
+                      description: >-
+                        The pod this Toleration is attached to tolerates any taint that matches the
+                        triple <key,value,effect> using the matching operator <operator>.
+                      properties:
+                        effect:
+                          description: Effect indicates the taint effect to match.
+                          type: string
+                        key:
+                          description: Key is the taint key that the toleration applies to.
+                          type: string
+                        operator:
+                          description: Operator represents a key's relationship to the value.
+                          type: string
+                        tolerationSeconds:
+                          description: >-
+                            TolerationSeconds represents the period of time the toleration (which must be
+                            of effect NoExecute, otherwise this field is ignored) tolerates the taint.
+                          format: int64
+                          type: integer
+                        value:
+                          description: Value is the taint value the toleration matches to.
+                          type: string
+                      type: object
+                    type: array
+                type: object
               prefix:
                 description: Restores only keys with this prefix.
                 maxLength: 1024
@@ -94,6 +301,100 @@ spec:
               storage:
                 description: Where the backup is.
                 properties:
+                  azure:
+                    description: An Azure Blob Storage container.
+                    nullable: true
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 24
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.account must be the name of a storage account, without its
+                            domain
+                          rule: self.matches('^[a-z0-9]{3,24}$')
+                      container:
+                        description: Name of the container.
+                        maxLength: 63
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.container must be the name of a container, without az:// and
+                            without a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9-]+[a-z0-9]$')
+                      endpoint:
+                        description: The account's URL, if it is not in Azure's public cloud.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.endpoint must be a URL such as
+                            https://ACCOUNT.blob.core.usgovcloudapi.net, without a token
+                          rule: self.matches('^https?://[^@?]+$')
+                      folder:
+                        description: Name prefix in the container; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.azure.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret with the entry AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN.
+                          Without it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  gcs:
+                    description: A Google Cloud Storage bucket.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of the bucket.
+                        maxLength: 222
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.bucket must be the name of a bucket, without gs:// and without
+                            a folder
+                          rule: self.matches('^[a-z0-9][a-z0-9._-]+[a-z0-9]$')
+                      folder:
+                        description: Name prefix in the bucket; none if not given.
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.storage.gcs.folder must be a path such as production/orders, without
+                            slashes at its ends
+                          rule: self.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9_][A-Za-z0-9._-]*)*$')
+                      secretName:
+                        description: >-
+                          The Secret whose entry GOOGLE_SERVICE_ACCOUNT_KEY has a key in JSON. Without
+                          it, the Job uses workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
                   keySecretName:
                     description: |-
                       The Secret whose entry `key` encrypts the backups: 32 random bytes in base64 (`openssl rand -base64 32`). Without one they
@@ -155,7 +456,7 @@ spec:
                       secretName:
                         description: |-
                           The Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
-                          Without it, the Job uses the cloud identity of the cluster's ServiceAccount.
+                          Without it, the Job uses the cloud identity of its ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -188,8 +489,8 @@ spec:
                     type: object
                 type: object
                 x-kubernetes-validations:
-                - message: "spec.storage takes exactly one of `s3: {bucket: ...}` and `volume: {claimName: ...}`"
-                  rule: has(self.s3) != has(self.volume)
+                - message: "spec.storage takes exactly one of `s3: {bucket: ...}`, `gcs`, `azure` and `volume: {claimName: ...}`"
+                  rule: "[has(self.s3), has(self.gcs), has(self.azure), has(self.volume)].exists_one(given, given)"
               test:
                 default: false
                 description: "Makes this a restore test: the keyspace is deleted afterwards."
@@ -213,6 +514,8 @@ spec:
                 spec.revision and spec.time both say what to restore; write one of them, or
                 none for the newest state
               rule: "!has(self.revision) || !has(self.time)"
+            - message: "spec.allKeyspaces takes only spec.time: keyspace, savedKeyspace, revision and prefix are about one keyspace"
+              rule: "!has(self.allKeyspaces) || !self.allKeyspaces || (self.keyspace == 'default' && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))"
             - message: >-
                 spec.test deletes the keyspace afterwards, so spec.keyspace must begin with
                 restore-test-
@@ -231,6 +534,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              clusterUid:
+                description: >-
+                  The UID of the RaftCluster that this is bound to. It never acts on a later
+                  cluster of the same name.
+                nullable: true
+                type: string
               conditions:
                 default: []
                 description: Ready, Progressing, Degraded.
@@ -288,6 +597,12 @@ spec:
                 format: date-time
                 nullable: true
                 type: string
+              keyspaceIds:
+                description: The ids of the keyspaces that were saved.
+                items:
+                  format: int64
+                  type: integer
+                type: array
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
@@ -297,6 +612,22 @@ spec:
                 description: Waiting, Running, Complete or Failed. The last two are final.
                 nullable: true
                 type: string
+              restorable:
+                description: The times that can be restored from the storage.
+                nullable: true
+                properties:
+                  from:
+                    description: The oldest one. Only full backups report it.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  until:
+                    description: The newest one. It may stand still while no key changes.
+                    format: date-time
+                    type: string
+                required:
+                - until
+                type: object
               revision:
                 description: The newest revision that was saved, or restored.
                 format: int64
