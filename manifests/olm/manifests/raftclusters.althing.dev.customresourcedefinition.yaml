@@ -840,12 +840,16 @@ spec:
                       limits:
                         additionalProperties:
                           description: Quantity is a fixed-point representation of a number.
+                          pattern: >-
+                            ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,9})?$
                           x-kubernetes-int-or-string: true
                         description: Limits describes the maximum amount of compute resources allowed.
                         type: object
                       requests:
                         additionalProperties:
                           description: Quantity is a fixed-point representation of a number.
+                          pattern: >-
+                            ^[+-]?([0-9]+([.][0-9]*)?|[.][0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,9})?$
                           x-kubernetes-int-or-string: true
                         description: Requests describes the minimum amount of compute resources required.
                         type: object
@@ -1748,8 +1752,8 @@ spec:
             type: object
           status:
             description: |-
-              Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`
-              and `trial`; the rest can be observed again.
+              Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
+              `trial`, `lastValidSpec` and `rejectedImage`; the rest can be observed again.
             nullable: true
             properties:
               activity:
@@ -1827,11 +1831,17 @@ spec:
                 x-kubernetes-list-type: map
               currentMembers:
                 default: 0
-                description: "Members that have a pod: what the scale subresource reports."
+                description: "Members that had a pod when pods were last listed: what the scale subresource reports."
                 format: int32
                 type: integer
               image:
                 description: The image that members last served with.
+                nullable: true
+                type: string
+              lastValidSpec:
+                description: >-
+                  The last spec that passed all rules, as JSON. The operator follows it while the
+                  present one is invalid.
                 nullable: true
                 type: string
               leader:
@@ -1901,10 +1911,27 @@ spec:
                 nullable: true
                 type: integer
               readyMembers:
-                default: 0
-                description: Members that serve.
+                description: Members that serve; absent if they could not be observed.
                 format: int32
                 type: integer
+              rejectedImage:
+                description: The declared image, if it cannot read a member's volume.
+                nullable: true
+                properties:
+                  claimUid:
+                    description: UID of its claim. The rejection ends with that claim.
+                    type: string
+                  image:
+                    description: The image.
+                    type: string
+                  member:
+                    description: The member.
+                    type: string
+                required:
+                - claimUid
+                - image
+                - member
+                type: object
               selector:
                 description: Selects the members' pods, for the scale subresource.
                 nullable: true
@@ -1947,6 +1974,70 @@ spec:
                 - member
                 - workloadHash
                 type: object
+              undeclaredKeyspaces:
+                description: Keyspaces without a ShardLayout, such as restored or retained ones.
+                items:
+                  description: A keyspace, as the shard map has it.
+                  properties:
+                    currentShards:
+                      description: Shards that exist.
+                      format: int32
+                      type: integer
+                    name:
+                      description: Its name.
+                      type: string
+                    shards:
+                      default: []
+                      description: The shards; at most 128 of all keyspaces together.
+                      items:
+                        description: One shard.
+                        properties:
+                          bytes:
+                            description: Bytes that it holds, approximately.
+                            format: int64
+                            nullable: true
+                            type: integer
+                          hibernating:
+                            description: Whether it is idle and hibernates.
+                            type: boolean
+                          id:
+                            description: Raft group.
+                            format: int64
+                            type: integer
+                          lag:
+                            description: Approximate replication lag of its slowest voter, in log entries.
+                            format: int64
+                            nullable: true
+                            type: integer
+                          leader:
+                            description: The leader's name.
+                            nullable: true
+                            type: string
+                          range:
+                            default: ""
+                            description: "What it holds: the first key, and the first that it does not hold; of a hash keyspace, slots."
+                            type: string
+                          state:
+                            default: ""
+                            description: Serving, Starting, NoLeader, Splitting, Merging, Moving, Behind, or Unknown.
+                            type: string
+                          voters:
+                            default: []
+                            description: Names of the voters.
+                            items:
+                              type: string
+                            type: array
+                            x-kubernetes-list-type: atomic
+                        required:
+                        - id
+                        type: object
+                      type: array
+                  required:
+                  - currentShards
+                  - name
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
               volumeSize:
                 description: "The size that every member's volume has: `spec.storage.size` may go back to it, when volumes did not grow as declared."
                 maxLength: 32
