@@ -63,16 +63,23 @@ pub fn judge(statuses: &[NodeStatus], layout: &LayoutStatus, lost_names: &[Strin
     if let Some(unknown) = lost_names.iter().find(|name| !is_member(name)) {
         return Err(format!("spec.lost: {unknown} is no member of this cluster"));
     }
+    let find = |id: &String| statuses.iter().find(|status| status.member_id == *id);
+    // An empty successor may have joined under the name of a lost member.
+    let has_silent = |name: &String| {
+        layout
+            .members
+            .iter()
+            .any(|member| member.name == *name && find(&member.id).is_none())
+    };
     let (mut lost, mut left) = (Vec::new(), Vec::new());
     for member in &layout.members {
         let name = &member.name;
-        match (
-            lost_names.contains(name),
-            statuses.iter().find(|status| status.member_id == member.id),
-        ) {
+        match (lost_names.contains(name), find(&member.id)) {
             (true, None) => lost.push(member.id.clone()),
-            (false, Some(status)) => left.push(status),
-            (true, Some(_)) => return Err(format!("the cluster has its quorum, and {name} of spec.lost answers")),
+            (true, Some(_)) if !has_silent(name) => {
+                return Err(format!("the cluster has its quorum, and {name} of spec.lost answers"));
+            }
+            (_, Some(status)) => left.push(status),
             (false, None) => {
                 return Err(format!(
                     "{name} does not answer, and may have more than the others: bring it back, or name it in spec.lost of \
@@ -217,6 +224,16 @@ mod tests {
         survivor.shards[1].role = "Leader".to_owned();
         left.push(survivor);
         assert_eq!(next(&left), ShardStep::Done);
+    }
+
+    #[test]
+    fn a_successor_with_the_name_of_a_lost_member_is_not_lost() {
+        let mut layout = layout();
+        layout.members[2].name = "m4".to_owned();
+        assert_eq!(
+            judge(&left(), &layout, &texts("m4 m5 m6")).unwrap().lost,
+            texts("4 5 6")
+        );
     }
 
     #[test]

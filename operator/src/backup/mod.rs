@@ -371,7 +371,14 @@ async fn start<K: Run>(
         return Err(Error::Stale("the cluster is gone".into()));
     };
     let name = observe::job_name(raw);
-    let job = match job::job(name.clone(), owner, wanted, &raw.details(), cluster, &context.settings) {
+    let job = match job::job(
+        name.clone(),
+        owner,
+        wanted,
+        &raw.details(),
+        &cluster.effective(),
+        &context.settings,
+    ) {
         Ok(job) => job,
         Err(refusal) => return Ok(Some(refusal)),
     };

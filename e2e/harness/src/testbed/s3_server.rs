@@ -74,7 +74,7 @@ impl Testbed {
             "MINIO_UPDATE=off".to_owned(),
             "MINIO_BROWSER=off".to_owned(),
             format!("HOME={}", directory.display()),
-            MINIO.fetched()?.join("minio").display().to_string(),
+            MINIO.path("minio")?.display().to_string(),
             "server".to_owned(),
             format!("--address={CONTROL}:{PORT}"),
             format!("--certs-dir={}", directory.display()),

@@ -42,7 +42,7 @@ pub(super) enum Purpose {
 /// A keyspace, and how to reach it.
 #[derive(Clone)]
 pub(super) struct Reach {
-    /// Whether the admin API logs it in if there is no `user`.
+    /// Whether the admin API is asked for a login before `user` is tried.
     as_admin: bool,
     /// Client ports, `HOST:PORT` or URLs.
     clients: Vec<String>,
@@ -160,8 +160,19 @@ impl Reach {
                         Some(keyspace) => source.of_keyspace(keyspace)?,
                         None => source,
                     };
-                    if self.as_admin && self.user.is_none() {
-                        return Ok(source.with_admin(self.target()?.members, self.keyspace.clone()).await?);
+                    if self.as_admin {
+                        match source
+                            .clone()
+                            .with_admin(self.target()?.members, self.keyspace.clone())
+                            .await
+                        {
+                            Ok(source) => return Ok(source),
+                            // Members of an earlier release give none, and a keyspace without users needs none.
+                            Err(error) if self.user.is_none() => {
+                                eprintln!("warning: no login by the admin API: {error}")
+                            }
+                            Err(_) => {}
+                        }
                     }
                     let Some(user) = &self.user else { return Ok(source) };
                     let Some((name, password)) = user.split_once(':') else {
