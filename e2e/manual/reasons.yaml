@@ -95,7 +95,7 @@ sections:
       AnotherRestore: Another RaftRestore targets this keyspace first. Delete the unwanted one.
       NoRoom: A restore test waits for free space.
       Stopping: A deleted restore test waits for its Job to end.
-      BackedUp NoBackup: The schedule has a complete full backup, or none yet.
+      BackedUp NoBackup: The schedule has a complete full backup, or none yet. In `KeyspacesCovered`, the same of every keyspace.
       Idle: The schedule has no run in progress.
       Restoring RestoreFailed: The restore of `spec.restoreFrom` is under way, or fails. Clients are refused.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.

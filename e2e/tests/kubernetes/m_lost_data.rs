@@ -17,7 +17,7 @@ pub(crate) const ALL: [&str; 5] = ["get", "", "--prefix", "--write-out=json", AN
 const KEYS: usize = 100;
 /// How far revisions go ahead after a restore and after a recovery, as docs/operate/kubernetes-backup.md and docs/operate/disaster-recovery.md
 /// promise.
-const JUMP: i64 = 1_000_000_000;
+pub(crate) const JUMP: i64 = 1_000_000_000;
 /// The namespace of the clusters that are saved and restored.
 const SAVED: &str = "e2e-saved";
 

@@ -1,5 +1,6 @@
 //! All tenants come back from S3 after their namespace was deleted, and shards after they have lost their majority.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::Instant;
 
@@ -8,7 +9,7 @@ use althing_harness::testbed::S3Server;
 use serde_json::{Value, json};
 
 use crate::fixtures::{CHANGE_LIMIT, Cluster, condition_of, insist, install_operator, kubectl, testbed, with_files};
-use crate::m_lost_data::{ALL, ANY_HOST, Keyspace, wait_phase, write};
+use crate::m_lost_data::{ALL, ANY_HOST, JUMP, Keyspace, wait_phase, write};
 
 const TENANTS: u32 = 10;
 /// Of each tenant; fewer than a transaction may have.
@@ -234,19 +235,37 @@ fn wait_saved(cluster: &Cluster<'_>, s3: &S3Server, keyspace: &str, revision: i6
     .unwrap();
 }
 
-fn assert_layouts(cluster: &Cluster<'_>, member: &str) {
+fn admin_get(cluster: &Cluster<'_>, url: &str) -> Value {
     let mut curl = cluster.testbed.command("curl").unwrap();
-    curl.args([
-        "-fsSk",
-        "--noproxy",
-        "*",
-        &format!("https://{member}:2381/v1/keyspaces"),
-    ]);
+    serde_json::from_str(&run(curl.args(["-fsSk", "--noproxy", "*", url])).unwrap()).unwrap()
+}
+
+/// Members of five that share the sequencer and a data shard. The sequencer's three have more replicas than there are shards.
+fn majority_of_sequencer_and_shard(cluster: &Cluster<'_>) -> Vec<String> {
+    let mut holders: BTreeMap<u64, Vec<String>> = BTreeMap::new();
+    for member in (0..5).map(|ordinal| format!("{}-{ordinal}", cluster.name)) {
+        let address = cluster.kubectl(&["get", "pod", &member, "-o=jsonpath={.status.podIP}"]);
+        let status = admin_get(cluster, &format!("http://{address}:2381/v1/status"));
+        let votes = |replica: &&Value| replica["voters"].as_array().unwrap().contains(&status["memberId"]);
+        let replicas = status["shards"].as_array().unwrap().iter().filter(votes);
+        if replicas.clone().any(|replica| replica["kind"] == "Sequencer") {
+            for replica in replicas.filter(|replica| replica["kind"] == "Data") {
+                holders
+                    .entry(replica["id"].as_u64().unwrap())
+                    .or_default()
+                    .push(member.clone());
+            }
+        }
+    }
+    holders.into_values().max_by_key(Vec::len).unwrap()
+}
+
+fn assert_layouts(cluster: &Cluster<'_>, member: &str) {
     for tenant in 0..TENANTS {
         let spec = &layout(cluster, tenant)["spec"];
         let wanted = json!([spec["shards"], spec["partitioning"], 64 << 20]);
         wait_until("the tenant has its layout", CHANGE_LIMIT, || {
-            let all: Value = serde_json::from_str(&run(&mut curl).unwrap()).unwrap();
+            let all = admin_get(cluster, &format!("https://{member}:2381/v1/keyspaces"));
             let mut all = all["keyspaces"].as_array().unwrap().iter();
             let found = all.find(|found| found["name"] == spec["keyspace"]).unwrap();
             let found = json!([found["currentShards"], found["partitioning"], found["quotaBytes"]]);
@@ -274,8 +293,8 @@ fn shards_that_have_lost_their_majority_go_on_while_the_cluster_has_its_quorum()
 
     cluster.edit(&json!({"paused": true}));
     cluster.wait_condition("Progressing", "False", "Paused", CHANGE_LIMIT);
-    let shard = cluster.layout("partly")["status"]["shards"][0].clone();
-    let lost = [0, 1].map(|at| shard["voters"][at].as_str().unwrap());
+    let lost = majority_of_sequencer_and_shard(&cluster);
+    let lost = [lost[0].as_str(), lost[1].as_str()];
     for member in lost {
         cluster.kubectl(&["delete", "pvc", &format!("data-{member}"), "--wait=false"]);
     }
@@ -296,6 +315,7 @@ fn shards_that_have_lost_their_majority_go_on_while_the_cluster_has_its_quorum()
     wait_phase(&cluster, "raftrecovery/shards", "Recovered");
     Keyspace::read(&cluster).assert_same_keys(&before);
     write(&cluster, "later");
+    assert!(Keyspace::read(&cluster).revision > JUMP);
     cluster.wait_ready(5, CHANGE_LIMIT);
     cluster.wait_layout("partly", 4);
     assert_eq!(cluster.status()["status"]["clusterId"], id);

@@ -424,7 +424,15 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
     };
     let refusing = ready().filter(|report| report.writes_refused.is_some()).count();
     let all_refuse = ready_members > 0 && (refusing == ready().count() || observed.writes_refused.is_some());
-    if observed.consensus.is_some() && all_refuse {
+    let mut restore_reasons = [Reason::Restoring, Reason::RestoreFailed].into_iter();
+    if let Some(reason) = restore_reasons.find(|reason| desired.held.iter().any(|held| held.reason == *reason)) {
+        state(
+            kind,
+            False,
+            reason,
+            "clients are refused until spec.restoreFrom is restored".to_owned(),
+        )
+    } else if observed.consensus.is_some() && all_refuse {
         state(
             kind,
             False,

@@ -51,7 +51,7 @@ const DEADLINE: i64 = 86_400;
 const STAY: (&str, &str) = ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false");
 
 /// What a Job does besides what the planner knows.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Details {
     /// Where the backups are.
     pub(crate) storage: BackupStorage,
@@ -537,6 +537,23 @@ mod tests {
         let labels = template.metadata.and_then(|metadata| metadata.labels);
         let component = labels.and_then(|labels| labels.get("app.kubernetes.io/component").cloned());
         assert_eq!(component.as_deref(), Some("backup"), "members do not have this label");
+    }
+
+    #[test]
+    fn without_allow_pod_spec_a_template_chooses_no_identity_secret_or_container() {
+        let settings = Settings::parse_from(["althing-operator", "--allow-pod-spec=false"]);
+        for (template, allowed) in [
+            (json!({"nodeSelector": {"pool": "jobs"}}), true),
+            (json!({"serviceAccountName": "backups"}), false),
+            (json!({"env": [{"name": "A", "value": "b"}]}), false),
+            (json!({"spec": {}}), false),
+        ] {
+            let details = Details {
+                pod_template: serde_json::from_value(template.clone()).expect("a template"),
+                ..Details::default()
+            };
+            assert_eq!(details.overlay(&settings).is_ok(), allowed, "{template}");
+        }
     }
 
     #[test]

@@ -205,6 +205,7 @@ async fn restore_from_acts_only_on_what_is_closed_and_an_edit_replaces_a_failed_
     harness.reconcile_times(2).await;
     harness.reconcile_layout("blue").await.unwrap();
     assert_eq!(harness.condition("Ready"), ("False".into(), "Restoring".into()));
+    assert_eq!(harness.condition("Available").0, "False");
     assert_eq!(keyspaces(&harness), ["default"]);
     reconcile_restore(&mut harness, "orders-cluster", 1).await;
     end(&harness, "orders-cluster-restore", "Failed", "no such bucket");
