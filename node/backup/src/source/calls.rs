@@ -229,7 +229,10 @@ mod tests {
         let calls = Calls {
             channel: tonic::transport::Endpoint::from_static("http://127.0.0.1:1").connect_lazy(),
             address: "here".to_owned(),
-            login: Some(Arc::new(Login::new("root".to_owned(), "secret".to_owned()))),
+            login: Some(Arc::new(Login::new(Credentials::Password {
+                name: "root".to_owned(),
+                password: "secret".to_owned(),
+            }))),
             keyspace: None,
         };
         assert!(calls.is_logged_out(&Status::unauthenticated("etcdserver: invalid auth token")));
