@@ -28,7 +28,7 @@ fn start(server: &mut Server, system: System, list: &str) {
     let (name, client, peer) = (&server.host, server.url(2379), server.url(2380));
     let flags = format!(
         "--name={name} --data-dir=data --listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer} \
-         --initial-advertise-peer-urls={peer} --initial-cluster={list} --backend-batch-interval=1h --backend-batch-limit=100"
+         --initial-advertise-peer-urls={peer} --initial-cluster={list} --backend-batch-interval=1h --backend-batch-limit=100 --bcrypt-cost=4"
     );
     server.start(system, |command| {
         command.args(flags.split_whitespace());
@@ -57,7 +57,12 @@ fn wait(what: &str, condition: impl Fn() -> bool) {
 fn etcdctl(server: &Server, arguments: &str) -> String {
     let mut command = Command::new(tool("etcdctl"));
     run(command
-        .args(["--command-timeout=60s", "--endpoints", &server.url(2379)])
+        .args([
+            "--dial-timeout=60s",
+            "--command-timeout=60s",
+            "--endpoints",
+            &server.url(2379),
+        ])
         .args(arguments.split(' ')))
     .unwrap()
 }
@@ -171,7 +176,8 @@ fn pick<T: Copy>(random: &mut StdRng, among: &[T]) -> T {
 
 fn random_op(random: &mut StdRng, revision: i64, depth: u32) -> Op {
     let key = pick(random, &["a", "b", "c", "d", "e", "f"]).into();
-    let range_end = pick(random, &["", "", "", "c", "\0"]).into();
+    // etcd 3.7.3 can panic if a transaction deletes an open range, and then keeps the value or lease of a key in it.
+    let range_end = pick(random, &["", "", "", "c", if depth == 0 { "\0" } else { "g" }]).into();
     let (value, lease, near) = (
         pick(random, &["x", "y", "z"]),
         pick(random, &[0, 0, 1, 2]),

@@ -7,9 +7,9 @@ trap 'for n in "${!pid[@]}"; do stop "$n" KILL; done' EXIT
 client() { echo "http://${host[$1]}:2379"; }
 peer() { echo "http://${host[$1]}:2380"; }
 cluster() { for n; do echo "m$n=$(peer "$n")"; done | paste -sd,; }
-ctl() { "$etcdctl" --endpoints "$(client "$1")" --command-timeout 30s "${@:2}"; }
+ctl() { "$etcdctl" --endpoints "$(client "$1")" --dial-timeout 30s --command-timeout 30s "${@:2}"; }
 id_of() { ctl "$1" member list | grep -F "//${host[$2]}:" | cut -d, -f1; }
-has() { [ "$(ctl "$1" get "$2" --print-value-only "${@:4}")" = "$3" ]; }
+has() { found=$(ctl "$1" get "$2" --print-value-only "${@:4}") && [ "$found" = "$3" ]; }
 voters() { [ "$(ctl "$1" member list | grep -c ', started, .*false$')" = "$2" ]; }
 is_ready() { grep -q 'ready to serve client requests' "m$1.log"; }
 
@@ -27,7 +27,7 @@ retry() {
 # start N FLAG...
 start() {
   : >"m$1.log"
-  setpriv --pdeathsig KILL "$server" --name "m$1" --data-dir "m$1" --listen-peer-urls "$(peer "$1")" \
+  setpriv --pdeathsig KILL "$server" --name "m$1" --data-dir "m$1" --bcrypt-cost 4 --listen-peer-urls "$(peer "$1")" \
     --listen-client-urls "$(client "$1")" --advertise-client-urls "$(client "$1")" "${@:2}" >>"m$1.log" 2>&1 &
   pid[$1]=$!
 }
