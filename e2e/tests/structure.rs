@@ -477,7 +477,7 @@ const NODE_MODULES: [(&str, &[&str]); 23] = [
             "storage",
         ],
     ),
-    ("integrity", &["config", "routing", "storage", "transport"]),
+    ("integrity", &["config", "routing", "runtime", "storage", "transport"]),
     ("peer_service", &["integrity", "routing", "transport"]),
     ("join", &["node_info", "replica", "routing", "storage", "transport"]),
     ("formation", &["config", "join", "node_info", "transport"]),
