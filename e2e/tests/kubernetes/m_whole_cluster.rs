@@ -177,11 +177,12 @@ fn ten_tenants_come_back_from_s3_by_one_apply_after_their_namespace_was_deleted(
         wait_saved(&cluster, &s3, &format!("t{tenant}"), revision);
     }
     wait_saved(&cluster, &s3, "default", default.revision);
-    let window = &wait_covered(&cluster)["restorable"];
-    assert!(
-        window["from"].is_string() && window["until"].as_str() > first["restorable"]["until"].as_str(),
-        "{window}"
-    );
+    cluster.wait_object(SCHEDULE, "has a longer window", |found| {
+        let window = &found["status"]["restorable"];
+        let is_longer = window["from"].is_string() && window["until"].as_str() > first["restorable"]["until"].as_str();
+        is_longer.then_some(()).ok_or_else(|| window.to_string())
+    });
+    wait_covered(&cluster);
 
     kubectl(&testbed, &["delete", "namespace", &cluster.namespace, "--timeout=240s"]);
     let begun = Instant::now();
