@@ -3,7 +3,7 @@ use crate::manifest::{Content, FORMAT, MANIFEST, Manifest};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Path as UrlPath, Query, State};
-use axum::http::header::ETAG;
+use axum::http::header::{ETAG, LAST_MODIFIED};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,21 +40,21 @@ async fn answer(
     if key.contains("forbidden") {
         return StatusCode::FORBIDDEN.into_response();
     }
-    let e_tag = [(ETAG, "\"1\"")];
+    let version = [(ETAG, "\"1\""), (LAST_MODIFIED, "Thu, 01 Jan 2026 00:00:00 GMT")];
     match method.as_str() {
         "PUT" if headers.contains_key("x-amz-date") && !headers.contains_key("x-amz-checksum-sha256") => {
             StatusCode::BAD_REQUEST.into_response()
         }
         "PUT" => {
             objects.insert(key, body);
-            e_tag.into_response()
+            version.into_response()
         }
         "DELETE" => {
             objects.remove(&key);
             StatusCode::NO_CONTENT.into_response()
         }
         _ => match objects.get(&key) {
-            Some(object) => (e_tag, object.clone()).into_response(),
+            Some(object) => (version, object.clone()).into_response(),
             None => StatusCode::NOT_FOUND.into_response(),
         },
     }
@@ -160,7 +160,7 @@ async fn keeps_backups(bucket: &Bucket, storage: &Storage) {
     storage.write(&json, manifest.encode().into()).await.unwrap();
     assert!(bucket.objects.lock().unwrap().contains_key(&format!("here/{rows}")));
     // Without the megabytes in the message.
-    assert!(storage.read(&rows).await == Ok(object));
+    assert!(storage.read(&rows).await.unwrap() == object);
     assert_eq!(storage.manifests("orders").await, Ok(vec![manifest]));
 
     storage.delete(&folder).await.unwrap();
