@@ -24,7 +24,7 @@ fn declare(harness: &Harness, field: &str, value: Value) {
 /// A field of `spec`, an edit of it, and whether the cluster is so.
 type Edit = (&'static str, Value, fn(&Harness) -> bool);
 
-fn edits() -> [Edit; 11] {
+fn edits() -> [Edit; 15] {
     [
         ("version", json!("0.1.1"), |now| {
             now.images().iter().all(|image| image.ends_with(":0.1.1"))
@@ -58,6 +58,18 @@ fn edits() -> [Edit; 11] {
         ("volumeRetention", json!({"whenDeleted": "Delete"}), |now| {
             let claim = now.object("persistentvolumeclaims", "data-orders-0");
             claim["metadata"]["ownerReferences"][0]["kind"] == "RaftCluster"
+        }),
+        ("autoCompaction", json!({"revisions": 12345}), |now| {
+            settings(now).contains("12345")
+        }),
+        ("inheritedMetadata", json!({"labels": {"team": "a"}}), |now| {
+            now.object("configmaps", "orders")["metadata"]["labels"]["team"] == "a"
+        }),
+        ("service", json!({"type": "LoadBalancer"}), |now| {
+            now.object("services", "orders")["spec"]["type"] == "LoadBalancer"
+        }),
+        ("serviceAccount", json!({"labels": {"tier": "a"}}), |now| {
+            now.object("serviceaccounts", "orders")["metadata"]["labels"]["tier"] == "a"
         }),
         ("members", json!(5), |now| now.voters() == 5),
         // Last, because nothing changes afterwards.
@@ -110,8 +122,9 @@ async fn an_edit_of_any_field_takes_effect_although_the_size_stays() {
         harness.settle().await;
         unedited.remove(field);
     }
-    // The next test has a lost node, which this one needs.
-    assert_eq!(unedited, BTreeSet::from(["replaceLostMembersAfterSeconds".to_owned()]));
+    // The next test has a lost node, which the first needs. The second counts only for a new cluster.
+    let elsewhere = ["replaceLostMembersAfterSeconds", "restoreFrom"];
+    assert_eq!(unedited, BTreeSet::from(elsewhere.map(str::to_owned)));
 }
 
 #[tokio::test]
@@ -186,7 +199,8 @@ async fn a_cluster_that_is_down_is_not_called_available_whatever_stops_the_opera
             None => declare(&harness, "members", json!(4)),
         }
         harness.reconcile_times(3).await;
-        assert_eq!(harness.condition("Available").0, "Unknown", "{refused:?}");
+        let expected = if refused.is_some() { "Unknown" } else { "False" };
+        assert_eq!(harness.condition("Available").0, expected, "{refused:?}");
     }
 }
 
