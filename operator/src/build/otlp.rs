@@ -89,7 +89,7 @@ mod tests {
                 "token",
                 "/containers/0/env/0/valueFrom/secretKeyRef/name",
             ),
-            ("caSecretName", "ca", "/volumes/3/secret/secretName"),
+            ("caSecretName", "ca", "/volumes/2/secret/secretName"),
         ] {
             let (pod, hash) = built(json!({"endpoint": "https://otel", option: value}));
             assert_eq!(pod.pointer(place), Some(&json!(value)), "{pod}");

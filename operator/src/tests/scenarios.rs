@@ -5,7 +5,6 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, spec};
-use crate::error::ErrorAction;
 
 fn scale(harness: &Harness, members: u32) {
     harness.edit("raftclusters", "orders", |raw| raw["spec"]["members"] = json!(members));

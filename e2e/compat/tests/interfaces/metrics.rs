@@ -37,7 +37,10 @@ fn add_scrape(facts: &mut Facts, scrape: &str) {
     for line in scrape.lines() {
         if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
             // The text format has other words than OpenMetrics for the same series.
-            family = name.strip_suffix("_total").filter(|_| kind == "counter").unwrap_or(name);
+            family = name
+                .strip_suffix("_total")
+                .filter(|_| kind == "counter")
+                .unwrap_or(name);
             facts.add(family, if kind == "untyped" { "unknown" } else { kind });
         } else if let Some((_, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) {
             for label in labels.split('"').step_by(2).filter_map(|label| label.strip_suffix('=')) {
