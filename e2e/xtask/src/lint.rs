@@ -1,16 +1,18 @@
-//! `cargo xtask lint`: checks the GitHub workflows with actionlint, and JavaScript with ESLint and `tsc --checkJs`.
+//! `cargo xtask lint`: checks the GitHub workflows with actionlint, shell scripts with ShellCheck, and JavaScript with ESLint and `tsc --checkJs`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use althing_harness::command::run;
+use althing_harness::command::{run, run_inherited};
 use althing_harness::{Error, Result, npm, paths};
 
 use crate::tool;
 
 /// The JavaScript files that are not checked, one per line.
 const EXEMPT: &str = "e2e/lint/exempt.txt";
+/// The shell scripts that are older than their check.
+const EXEMPT_SCRIPTS: [&str; 2] = ["e2e/clients/curl/client.sh", "e2e/clients/etcdctl-3.4/client.sh"];
 const ESLINT_CONFIG: &str = "e2e/lint/eslint.config.cjs";
 
 const TSC_OPTIONS: [&str; 10] = [
@@ -47,6 +49,22 @@ pub(crate) fn javascript() -> Result<()> {
         ));
     }
     check_javascript(root, &exempt)
+}
+
+/// # Errors
+/// ShellCheck is not set up, or finds a mistake.
+pub(crate) fn shell() -> Result<()> {
+    let root = paths::checkout();
+    let listed = run(Command::new("git").args(["ls-files", "-z", "*.sh"]).current_dir(root))?;
+    let files = listed
+        .split_terminator('\0')
+        .filter(|file| !EXEMPT_SCRIPTS.contains(file));
+    run_inherited(
+        Command::new(tool::path("shellcheck")?)
+            .args(["--shell=bash", "--external-sources", "--source-path=SCRIPTDIR"])
+            .args(files)
+            .current_dir(root),
+    )
 }
 
 fn actionlint() -> Result<Command> {

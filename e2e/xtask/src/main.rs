@@ -55,7 +55,7 @@ enum Task {
     Advisories,
     /// Install what the checks need besides Rust: Kubernetes, etcd, clients, Chromium, linters. Starts no service.
     Setup,
-    /// Check the GitHub workflows and the JavaScript files.
+    /// Check the GitHub workflows, the shell scripts and the JavaScript files.
     Lint,
     /// Run benchmarks.
     Bench(forward::Arguments),
@@ -141,7 +141,11 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         Task::Ci(options) => checks::ci(options).map(exit_code),
         Task::Advisories => done(run_inherited(&mut tool::deny(paths::checkout(), &["advisories"])?)),
         Task::Setup => done(setup::run()),
-        Task::Lint => done(lint::workflows().and_then(|()| lint::javascript())),
+        Task::Lint => done(
+            lint::workflows()
+                .and_then(|()| lint::shell())
+                .and_then(|()| lint::javascript()),
+        ),
         Task::E2e(options) => done(end_to_end(&options)),
         Task::Chaos(options) => done(chaos::run(&options)),
         Task::Alerts(arguments) => Err(forward::exec("althing-bench", "alerts", &arguments).into()),

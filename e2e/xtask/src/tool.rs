@@ -5,7 +5,7 @@ use std::process::Command;
 
 use althing_harness::command::{self, run_inherited};
 use althing_harness::prebuilt::{self, Prebuilt};
-use althing_harness::{Result, host, paths};
+use althing_harness::{Error, Result, host, paths};
 
 /// A binary from conda-forge. Without micromamba, the same version is built from source.
 struct Tool {
@@ -17,9 +17,15 @@ enum ToolSource {
     /// The crate of the tool's name.
     Crate,
     GoPackage(&'static str),
+    /// Not built: the user installs the distribution's package.
+    System,
 }
 
-static TOOLS: [Tool; 4] = [
+static TOOLS: [Tool; 5] = [
+    Tool {
+        prebuilt: Prebuilt::conda("shellcheck", "0.11.0", &["shellcheck"], &["bin/shellcheck"]),
+        source: ToolSource::System,
+    },
     Tool {
         prebuilt: Prebuilt::conda("cargo-nextest", "0.9.132", &["cargo-nextest"], &["bin/cargo-nextest"]),
         source: ToolSource::Crate,
@@ -88,6 +94,9 @@ impl Tool {
     }
 
     fn build_root(&self) -> Result<PathBuf> {
+        if matches!(self.source, ToolSource::System) {
+            return Ok("/usr".into());
+        }
         let Prebuilt { name, version, .. } = self.prebuilt;
         Ok(paths::cache()?.join(format!("tools/{name}-{version}")))
     }
@@ -97,6 +106,10 @@ impl Tool {
         let root = self.build_root()?;
         eprintln!("  … building {name} {version}; with micromamba it would be downloaded");
         match self.source {
+            ToolSource::System => Err(Error::refused(
+                format!("{name} has no source build"),
+                format!("install micromamba, or the package {name}"),
+            )),
             ToolSource::GoPackage(package) => run_inherited(
                 command::go()
                     .args(["install", &format!("{package}@v{version}")])

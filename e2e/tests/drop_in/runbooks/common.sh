@@ -1,5 +1,6 @@
 # Usage, in an empty directory: bash RUNBOOK.sh SERVER ETCDCTL ETCDUTL HOST1 HOST2 HOST3
 set -eEuo pipefail
+# shellcheck disable=SC2034 # The runbooks use etcdutl.
 server=$1 etcdctl=$2 etcdutl=$3 host=("" "$4" "$5" "$6") pid=()
 trap 'tail -n 8 m?.log >&2; echo "failed in line $LINENO, from ${BASH_LINENO[*]}: $BASH_COMMAND" >&2' ERR
 trap 'for n in "${!pid[@]}"; do stop "$n" KILL; done' EXIT

@@ -33,6 +33,7 @@ pub(super) const CHECKS: &[Check] = &[
         )?)?)
     }),
     Check::always("workflows", |_| Ok(lint::workflows()?)),
+    Check::always("shell", |_| Ok(lint::shell()?)),
     Check::always("javascript", |_| Ok(lint::javascript()?)),
     Check::always("manifests", |_| manifests()),
     Check::long("alert-rules", &scopes::ALERT_RULES, |_| alert_rules()),
