@@ -19,7 +19,8 @@ retry has 3 key value
 # etcd refuses until all have been connected for 5 s.
 leaves() { ! fails_with 'unhealthy cluster' ctl 2 member remove "$1"; }
 retry leaves "$(id_of 1 2)"
-grep 'removed from cluster' response
+# etcd, which logs its package rafthttp, may stop before it responds. Althing must respond.
+grep -q rafthttp m2.log || grep 'removed from cluster' response
 stop 2
 retry voters 1 2
 retry ctl 1 member add m2 --peer-urls "$(peer 2)" >response
