@@ -1,0 +1,1 @@
+//! Certificates, keys and revocation lists, for members and for their clients.
