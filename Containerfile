@@ -27,6 +27,12 @@ RUN set -eu; \
     ln -s /althing-node /images/althing-node/usr/local/bin/etcd; \
     ln -s /althing-node /images/althing-node/usr/local/bin/althing-etcd
 
+# For exec probes and snapshot jobs, which expect them in etcd's image.
+FROM docker.io/library/golang:1.26-alpine AS etcd-tools
+WORKDIR /source
+COPY e2e/cluster/etcd .
+RUN CGO_ENABLED=0 go build -trimpath -ldflags='-s -w' -o /tools/ go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdutl/v3
+
 # The user is a number, so that Kubernetes can check `runAsNonRoot`.
 FROM scratch AS althing
 COPY --from=build /images/althing/ /
@@ -41,6 +47,7 @@ ENTRYPOINT ["/althing-node"]
 # In place of etcd's own image: started by root, under a command that manifests name.
 FROM scratch AS althing-etcd
 COPY --from=build /images/althing-node/ /
+COPY --from=etcd-tools /tools/ /usr/local/bin/
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 CMD ["/usr/local/bin/etcd"]
 

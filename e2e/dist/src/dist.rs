@@ -161,7 +161,7 @@ fn write_images(release: &Release, built: &[Programs], registry: &str, out: &Pat
             })
             .collect();
         let archive = out.join(format!("{}-{}.oci.tar", title.name, release.version));
-        image::write(&platforms, &archive)?;
+        title.write(&platforms, &archive)?;
     }
     Ok(())
 }

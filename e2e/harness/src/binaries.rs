@@ -57,9 +57,11 @@ const fn program(package: &'static str, name: &'static str) -> Program {
 
 /// The family that only benchmarks use.
 const BENCHMARK: &str = "benchmark";
+/// The family that only a long test uses.
+const ENVTEST: &str = "envtest";
 
 /// All third-party programs that the bed and the benchmarks use.
-pub const FAMILIES: [Family; 8] = [
+pub const FAMILIES: [Family; 9] = [
     Family {
         name: "kubernetes",
         version: "1.36.3",
@@ -143,6 +145,13 @@ pub const FAMILIES: [Family; 8] = [
         link: "",
         programs: &[program(".", "pause")],
     },
+    Family {
+        name: ENVTEST,
+        version: "1",
+        prebuilt: None,
+        link: "",
+        programs: &[program(".", "envtest")],
+    },
 ];
 
 /// The built programs.
@@ -158,7 +167,7 @@ impl Binaries {
     /// The set-up has not run, a download or a build fails. A failed build leaves nothing in the cache.
     pub fn build() -> Result<Self> {
         let runc = prebuilt::RUNC.installed()?;
-        let mut binaries = Self::build_some(|family| family.name != BENCHMARK)?;
+        let mut binaries = Self::build_some(|family| ![BENCHMARK, ENVTEST].contains(&family.name))?;
         binaries.folders.push(runc);
         Ok(binaries)
     }
@@ -337,6 +346,38 @@ pub(crate) fn go_build() -> Command {
     build
 }
 
+/// etcd's clients for an architecture, by its name in Go and in images.
+pub(crate) fn etcd_tools(architecture: &str) -> Result<Vec<PathBuf>> {
+    const TOOLS: [&str; 2] = ["etcdctl", "etcdutl"];
+    if matches!(
+        (std::env::consts::ARCH, architecture),
+        ("x86_64", "amd64") | ("aarch64", "arm64")
+    ) {
+        let built = Binaries::build_family("etcd")?;
+        return Ok(TOOLS.map(|tool| built.path(tool)).into());
+    }
+    let source = paths::checkout().join("e2e/cluster/etcd");
+    let name = format!("etcd-tools-{architecture}-{}", fingerprint(&source, "")?);
+    let directory = cached(&name, &format!("building etcd's tools for {architecture}"), |into| {
+        let mut build = go_build();
+        build.args(["-ldflags=-s -w", "-o"]).arg(into);
+        build.args(TOOLS.map(|tool| format!("go.etcd.io/etcd/{tool}/v3")));
+        run(build.env("GOARCH", architecture).current_dir(&source)).map(drop)
+    })?;
+    Ok(TOOLS.map(|tool| directory.join(tool)).into())
+}
+
+/// The root module of etcd's repository, in Go's cache.
+///
+/// # Errors
+/// It is not there, and cannot be downloaded.
+pub fn etcd_source() -> Result<PathBuf> {
+    let pinned_by = paths::checkout().join("e2e/cluster").join(BENCHMARK);
+    let ask = |arguments: &[&str]| run(go().args(arguments).arg("go.etcd.io/etcd/v3").current_dir(&pinned_by));
+    ask(&["mod", "download"])?;
+    Ok(ask(&["list", "-m", "-f", "{{.Dir}}"])?.trim().into())
+}
+
 /// The cargo profile of this code. Programs of ours that are built in it share its compiled crates.
 pub const OWN_PROFILE: &str = if cfg!(debug_assertions) { "dev" } else { "release" };
 
@@ -481,7 +522,11 @@ mod tests {
     use super::*;
 
     /// Families that have most of their packages in common.
-    const ALIKE: [&[&str]; 2] = [&["kubernetes", "provisioner"], &["containerd", "coredns", "helm"]];
+    const ALIKE: [&[&str]; 3] = [
+        &["provisioner", ENVTEST],
+        &["kubernetes", "provisioner"],
+        &["containerd", "coredns", "helm"],
+    ];
 
     /// The modules that a family requires, with their versions.
     fn required(family: &str) -> Vec<(String, String)> {

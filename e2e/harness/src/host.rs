@@ -98,6 +98,18 @@ const VALGRIND: Package = Package {
     name: "valgrind",
 };
 
+/// They make certificates, and evaluate etcd's monitoring mixin.
+const DROP_IN_PACKAGES: [Package; 2] = [
+    Package {
+        proof: "/usr/bin/openssl",
+        name: "openssl",
+    },
+    Package {
+        proof: "/usr/bin/jsonnet",
+        name: "jsonnet",
+    },
+];
+
 /// Uses our pages, and draws pictures of the dashboards. Without recommended packages it has no font.
 const BROWSER: [Package; 2] = [
     Package {
@@ -209,6 +221,7 @@ pub fn require_sql_clients() -> Result<()> {
 /// As [`install_packages`], or a toolchain is missing and so is micromamba.
 pub fn install_all() -> Result<()> {
     install_packages()?;
+    install(&DROP_IN_PACKAGES)?;
     install_browser()?;
     install_pngquant()?;
     install_sql_clients(true)?;

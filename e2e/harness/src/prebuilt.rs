@@ -48,6 +48,13 @@ pub(crate) const KUBERNETES: Prebuilt = Prebuilt::conda(
         "bin/kubectl",
     ],
 );
+/// kubeadm, with the API server and the client of its own version.
+pub const KUBEADM: Prebuilt = Prebuilt::conda(
+    "kubeadm",
+    KUBERNETES.version,
+    KUBERNETES.packages,
+    &["bin/kubeadm", "bin/kube-apiserver", "bin/kubectl"],
+);
 pub(crate) const HELM: Prebuilt = Prebuilt::conda("helm", "4.2.0", &["kubernetes-helm"], &["bin/helm"]);
 /// Statically linked, as its image requires.
 pub(crate) const COREDNS: Prebuilt = Prebuilt::conda("coredns", "1.8.4", &["coredns"], &["bin/coredns"]);
@@ -173,7 +180,7 @@ impl Prebuilt {
 /// A download fails, or a tool without a source build is not available.
 pub fn install(more: &[&Prebuilt]) -> Result<()> {
     let replaceable: &[&Prebuilt] = if source_is_chosen()? { &[] } else { &REPLACEABLE };
-    let wanted = [&REQUIRED, replaceable, &[&MINIO], more].concat();
+    let wanted = [&REQUIRED, replaceable, &[&MINIO, &KUBEADM], more].concat();
     if has_conda() {
         unpack_missing(&wanted, Registry::CondaForge)?;
     }

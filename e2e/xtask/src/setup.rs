@@ -1,6 +1,6 @@
 //! `cargo xtask setup`: installs what the checks need besides Rust and a C compiler. No other task changes the system.
 
-use althing_harness::binaries::Binaries;
+use althing_harness::binaries::{Binaries, etcd_source};
 use althing_harness::command::{self, run as run_program};
 use althing_harness::{Error, Result, clients, host, npm, paths};
 
@@ -29,6 +29,7 @@ pub(crate) fn run() -> Result<()> {
         npm::library(library)?;
     }
     Binaries::build()?;
+    etcd_source()?;
     let mut download = command::go();
     download.args(["mod", "download"]).args(KUBERNETES_MODULES);
     run_program(download.current_dir(paths::checkout().join("e2e/cluster/kubernetes")))?;

@@ -1,4 +1,4 @@
-//! Builds an OCI image with one layer from a program, without a Docker daemon.
+//! Builds an OCI image from a program, without a Docker daemon.
 //!
 //! The same input gives the same bytes: files are in a fixed order, without times or names of the build machine.
 //! Source: OCI Image Format Specification 1.1 (image layout, manifest, config).
@@ -49,6 +49,11 @@ pub enum Start {
     Named(&'static str),
 }
 
+/// Provides further static binaries for `/usr/local/bin`, by architecture.
+pub(super) type ImageTools = fn(&str) -> Result<Vec<PathBuf>>;
+
+pub(super) const NO_TOOLS: ImageTools = |_| Ok(Vec::new());
+
 /// A file or folder of a tar archive.
 struct Entry<'a> {
     path: &'a str,
@@ -69,10 +74,15 @@ enum Content<'a> {
 /// # Errors
 /// A program cannot be read, or needs libraries that are not named, or the archive cannot be written.
 pub fn write(platforms: &[Image], archive: &Path) -> Result<()> {
+    write_with_tools(platforms, NO_TOOLS, archive)
+}
+
+/// As [`write()`], with a layer for each tool.
+pub(super) fn write_with_tools(platforms: &[Image], tools: ImageTools, archive: &Path) -> Result<()> {
     let mut blobs = BTreeMap::new();
     let mut manifests = Vec::new();
     for image in platforms {
-        manifests.push(image.add_to(&mut blobs)?);
+        manifests.push(image.add_to(&mut blobs, tools)?);
     }
     let mut named = match manifests.as_slice() {
         [(_, manifest)] => manifest.clone(),
@@ -112,9 +122,9 @@ impl Image {
         write(std::slice::from_ref(self), archive)
     }
 
-    /// Adds the image's layer, config and manifest to the files of an image layout. Returns the program's architecture
+    /// Adds the image's layers, config and manifest to the files of an image layout. Returns the program's architecture
     /// and the manifest's descriptor.
-    fn add_to(&self, blobs: &mut BTreeMap<String, Vec<u8>>) -> Result<(&'static str, Value)> {
+    fn add_to(&self, blobs: &mut BTreeMap<String, Vec<u8>>, tools: ImageTools) -> Result<(&'static str, Value)> {
         let program = read(&self.program)?;
         if self.libraries.is_empty() && needs_interpreter(&program) {
             return Err(Error::refused(
@@ -132,7 +142,6 @@ impl Image {
         });
         let libraries = libraries.collect::<Result<_>>()?;
         let layer = layer(&entry_point, &program, self.names, &libraries).map_err(Error::io("pack", &self.program))?;
-        let layer_digest = sha256(&layer);
         let start = match self.start {
             Start::Program => {
                 json!({"Entrypoint": [entry_point], "User": format!("{USER}:{USER}"), "WorkingDir": "/", "Labels": self.labels})
@@ -142,21 +151,30 @@ impl Image {
             }
         };
         let architecture = architecture(&program);
+        let mut layers = vec![layer];
+        for tool in tools(architecture)? {
+            layers.push(tool_layer(&tool).map_err(Error::io("pack", &tool))?);
+        }
+        let descriptors = layers
+            .iter()
+            .map(|layer| descriptor("application/vnd.oci.image.layer.v1.tar", layer));
+        let descriptors: Vec<Value> = descriptors.collect();
+        let digests: Vec<&Value> = descriptors.iter().map(|layer| &layer["digest"]).collect();
         let config = bytes(&json!({
             "architecture": architecture,
             "os": "linux",
             "config": start,
-            // The layer is not compressed, so its digest is also that of its content.
-            "rootfs": {"type": "layers", "diff_ids": [layer_digest]},
+            // A layer is not compressed, so its digest is also that of its content.
+            "rootfs": {"type": "layers", "diff_ids": digests},
         }));
         let manifest = bytes(&json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST,
             "config": descriptor("application/vnd.oci.image.config.v1+json", &config),
-            "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer)],
+            "layers": descriptors,
         }));
         let described = descriptor(MANIFEST, &manifest);
-        for content in [layer, config, manifest] {
+        for content in layers.into_iter().chain([config, manifest]) {
             add_blob(blobs, content);
         }
         Ok((architecture, described))
@@ -231,6 +249,23 @@ fn layer(
     let mut builder = tar::Builder::new(Vec::new());
     for entry in &entries {
         append(&mut builder, entry)?;
+    }
+    builder.into_inner()
+}
+
+fn tool_layer(tool: &Path) -> std::io::Result<Vec<u8>> {
+    let path = format!("usr/local/bin/{}", tool.file_name().unwrap_or_default().display());
+    let (binary, mut builder) = (fs::read(tool)?, tar::Builder::new(Vec::new()));
+    let folders = folders_of(&path).map(|folder| (folder, Content::Folder));
+    for (path, content) in folders.chain([(path.as_str(), Content::File(&binary))]) {
+        append(
+            &mut builder,
+            &Entry {
+                path,
+                mode: 0o755,
+                content,
+            },
+        )?;
     }
     builder.into_inner()
 }

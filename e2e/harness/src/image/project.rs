@@ -5,7 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::oci::{ImageTools, NO_TOOLS, write_with_tools};
 use super::{Image, Start};
+use crate::binaries::etcd_tools;
 use crate::command::{self, run, run_inherited};
 use crate::error::{Error, Result};
 use crate::host::{self, IMAGE_TARGET};
@@ -24,31 +26,35 @@ pub const PROGRAMS: [&str; 3] = ["althing", "althing-node", "althing-operator"];
 /// The names under which the node's program is a member in place of etcd's.
 const ETCD: &[&str] = &["etcd", "althing-etcd"];
 
-/// All images, in the order of [`PROGRAMS`]. Both images of the node have the same layer.
+/// All images, in the order of [`PROGRAMS`]. Both images of the node have the same first layer.
 pub const TITLES: [Title; 4] = [
     Title {
         name: "althing",
         package: "althing",
         names: &[],
         start: Start::Program,
+        tools: NO_TOOLS,
     },
     Title {
         name: "althing-node",
         package: "althing-node",
         names: ETCD,
         start: Start::Program,
+        tools: NO_TOOLS,
     },
     Title {
         name: "althing-etcd",
         package: "althing-node",
         names: ETCD,
         start: Start::Named("etcd"),
+        tools: etcd_tools,
     },
     Title {
         name: "althing-operator",
         package: "althing-operator",
         names: &[],
         start: Start::Program,
+        tools: NO_TOOLS,
     },
 ];
 
@@ -61,6 +67,7 @@ pub struct Title {
     pub package: &'static str,
     names: &'static [&'static str],
     start: Start,
+    tools: ImageTools,
 }
 
 impl Title {
@@ -78,6 +85,28 @@ impl Title {
                 .map(|(label, value)| (format!("org.opencontainers.image.{label}"), value.to_owned()))
                 .into(),
         }
+    }
+
+    /// Writes its images for some architectures as one archive, with the tools that belong into it.
+    ///
+    /// # Errors
+    /// As [`super::write`], or a tool cannot be built.
+    pub fn write(&self, platforms: &[Image], archive: &Path) -> Result<()> {
+        write_with_tools(platforms, self.tools, archive)
+    }
+
+    /// Writes the image of a binary of this machine into a directory, with the libraries that it needs.
+    ///
+    /// # Errors
+    /// As [`Title::write`].
+    pub fn write_local(&self, program: PathBuf, directory: &Path) -> Result<Built> {
+        let image = Image {
+            libraries: libraries(&program)?,
+            ..self.image(program, "localhost")
+        };
+        let (name, archive) = (image.name.clone(), directory.join(format!("{}.tar", self.name)));
+        self.write(&[image], &archive)?;
+        Ok(Built { name, archive })
     }
 }
 
@@ -207,20 +236,7 @@ fn write_all(provide: impl Fn(&str, &Path) -> Result<()>) -> Result<Vec<Built>> 
     }
     TITLES
         .iter()
-        .map(|title| {
-            let program = program(title.package)?;
-            let libraries = libraries(&program)?;
-            let image = Image {
-                libraries,
-                ..title.image(program, "localhost")
-            };
-            let archive = folder.join(format!("{}.tar", title.name));
-            image.write(&archive)?;
-            Ok(Built {
-                name: image.name,
-                archive,
-            })
-        })
+        .map(|title| title.write_local(program(title.package)?, &folder))
         .collect()
 }
 
