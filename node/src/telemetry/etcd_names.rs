@@ -144,6 +144,17 @@ const SUMS: [(&str, &str, &str, &str); 17] = [
 const ANSWERS: &str = "althing_grpc_requests";
 const ENDED: &str = "althing_grpc_streams_ended";
 
+/// etcd's series exist before their first call. Without these, its dashboard shows no streams and no failure rate, and its alerts miss the
+/// first failures.
+const ZEROS: [(&str, &str); 6] = [
+    ("etcdserverpb.Watch/Watch", "Ok"),
+    ("etcdserverpb.Lease/LeaseKeepAlive", "Ok"),
+    ("etcdserverpb.KV/Range", "Unavailable"),
+    ("etcdserverpb.KV/Put", "Unavailable"),
+    ("etcdserverpb.KV/DeleteRange", "Unavailable"),
+    ("etcdserverpb.KV/Txn", "Unavailable"),
+];
+
 /// How gRPC calls the kind of a method.
 fn grpc_type(method: &str) -> &'static str {
     match method {
@@ -161,7 +172,12 @@ pub(crate) fn beside(page: &str, version: &str, quota_bytes: u64) -> String {
 
 fn etcds(page: &str, version: &str, quota_bytes: u64) -> String {
     let lines = page.lines().filter(|line| !line.starts_with('#'));
-    let samples: Vec<Sample<'_>> = lines.filter_map(Sample::read).collect();
+    let zeros = ZEROS.map(|(method, code)| Sample {
+        name: ANSWERS,
+        labels: [("method", method), ("code", code)].into(),
+        value: 0.0,
+    });
+    let samples: Vec<Sample<'_>> = lines.filter_map(Sample::read).chain(zeros).collect();
     let info = samples.iter().find(|sample| sample.name == "althing_member_info");
     let me = info.map(|info| info.label("member_id")).unwrap_or_default();
     let mut added = Page::default();
@@ -429,10 +445,17 @@ althing_grpc_streams_ended_total{method=\"etcdserverpb.Watch/Watch\"} 2
             etcd_server_leader_changes_seen_total 4
             grpc_server_started_total{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 9
             grpc_server_started_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 4
+            grpc_server_started_total{grpc_method="LeaseKeepAlive",grpc_service="etcdserverpb.Lease",grpc_type="bidi_stream"} 0
+            grpc_server_started_total{grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
+            grpc_server_started_total{grpc_method="DeleteRange",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
+            grpc_server_started_total{grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
             grpc_server_handled_total{grpc_code="OK",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 8
             grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"} 1
             grpc_server_handled_total{grpc_code="Unauthenticated",grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 1
             grpc_server_handled_total{grpc_code="OK",grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"} 2
+            grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
+            grpc_server_handled_total{grpc_code="Unavailable",grpc_method="DeleteRange",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
+            grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
             etcd_server_version{server_version="3.7.0"} 1
             etcd_server_quota_backend_bytes 8589934592"#]]
         .assert_eq(&samples.join("\n"));
