@@ -19,6 +19,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("althing-slots", &[]),
     ("althing-fsync", &[]),
     ("althing-bolt", &[]),
+    ("althing-tls", &[]),
+    ("althing-exposition", &[]),
     ("althing-wal", &["althing-raft"]),
     ("althing-kv", &["althing-raft", "althing-slots"]),
     ("althing-store", &["althing-raft", "althing-kv", "althing-fsync"]),
@@ -38,11 +40,23 @@ const ARROWS: &[(&str, &[&str])] = &[
     // Reads as a client of etcd, and writes as a client of the admin API.
     (
         "althing-backup",
-        &["althing-bolt", "althing-kv", "althing-proto", "althing-admin"],
+        &[
+            "althing-bolt",
+            "althing-kv",
+            "althing-proto",
+            "althing-admin",
+            "althing-tls",
+        ],
     ),
     (
         "althing-api",
-        &["althing-bolt", "althing-kv", "althing-auth", "althing-proto"],
+        &[
+            "althing-bolt",
+            "althing-kv",
+            "althing-auth",
+            "althing-proto",
+            "althing-exposition",
+        ],
     ),
     (
         "althing-node",
@@ -57,6 +71,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "althing-admin",
             "althing-insight",
             "althing-api",
+            "althing-tls",
         ],
     ),
     ("althing-lincheck", &[]),
@@ -74,7 +89,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("althing-playground", &["althing-sim"]),
     ("althing-plan", &["althing-crds", "althing-admin"]),
-    ("althing-operator", &["althing-crds", "althing-plan", "althing-admin"]),
+    (
+        "althing-operator",
+        &[
+            "althing-crds",
+            "althing-plan",
+            "althing-admin",
+            "althing-tls",
+            "althing-exposition",
+        ],
+    ),
     // As a client of the members: `althing kv`.
     (
         "althing",

@@ -3,17 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_admin::http::{FixedNameVerifier, describe, direct, read_body};
+use althing_admin::http::{describe, direct, read_body};
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, KeyspaceRequest, LabelsRequest, LayoutStatus, MemberList,
     NodeStatus, Problem, ProblemReason, TransferLeaderRequest, paths,
 };
 use reqwest::{ClientBuilder, Method, RequestBuilder};
-use rustls::client::WebPkiServerVerifier;
-use rustls::crypto::ring;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -102,20 +99,9 @@ impl AdminClient {
 
     /// Creates a client for the members of a cluster with TLS. Members without it can be called too.
     pub(crate) fn with_identity(identity: &Identity) -> Result<Self, rustls::Error> {
-        let mut authorities = RootCertStore::empty();
-        for authority in &identity.authorities {
-            authorities.add(authority.clone())?;
-        }
-        let host = ServerName::try_from(identity.host.clone())
-            .map_err(|_| rustls::Error::General(format!("{:?} is no host name", identity.host)))?;
-        let provider = Arc::new(ring::default_provider());
-        let inner = WebPkiServerVerifier::builder_with_provider(authorities.into(), Arc::clone(&provider)).build();
-        let inner = inner.map_err(|error| rustls::Error::General(error.to_string()))?;
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(FixedNameVerifier { name: host, inner }))
-            .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())?;
+        let own = (identity.chain.clone(), identity.key.clone_key());
+        let tls = althing_tls::client_config(identity.authorities.clone(), Some(&identity.host), Some(own))
+            .map_err(rustls::Error::General)?;
         Self::new(direct().tls_backend_preconfigured(tls))
     }
 

@@ -4,10 +4,11 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
+use althing_exposition::MetricsFormat;
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
@@ -63,14 +64,42 @@ fn alive(health: &Health) -> (StatusCode, String) {
     }
 }
 
-async fn metrics(State(registry): State<Arc<Registry>>) -> impl IntoResponse {
+async fn metrics(State(registry): State<Arc<Registry>>, headers: HeaderMap) -> Response {
+    let format = MetricsFormat::accepted(&headers).unwrap_or(MetricsFormat::OpenMetrics);
     let mut text = String::new();
     match prometheus_client::encoding::text::encode(&mut text, &registry) {
-        Ok(()) => (StatusCode::OK, [(header::CONTENT_TYPE, OPEN_METRICS)], text),
+        Ok(()) => format.respond(OPEN_METRICS, text.into()),
         Err(error) => (
             StatusCode::INTERNAL_SERVER_ERROR,
-            [(header::CONTENT_TYPE, "text/plain")],
             format!("cannot write metrics: {error}"),
-        ),
+        )
+            .into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::http::header::{ACCEPT, CONTENT_TYPE};
+    use prometheus_client::metrics::counter::Counter;
+
+    #[tokio::test]
+    async fn metrics_come_in_the_format_that_the_scraper_accepts() {
+        for (accept, content_type, line) in [
+            ("*/*", OPEN_METRICS, "# TYPE steps counter"),
+            (
+                "text/plain",
+                "text/plain; version=0.0.4; charset=utf-8",
+                "# TYPE steps_total counter",
+            ),
+        ] {
+            let mut registry = Registry::default();
+            registry.register("steps", "Steps", Counter::<u64>::default());
+            let headers = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
+            let response = metrics(State(Arc::new(registry)), headers).await;
+            assert_eq!(response.headers()[CONTENT_TYPE], content_type);
+            let page = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+            assert!(String::from_utf8_lossy(&page).contains(line), "{page:?}");
+        }
     }
 }

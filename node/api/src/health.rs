@@ -5,9 +5,9 @@
 use crate::client_certificate::{CommonName, user_and_keyspace};
 use crate::errors::{access_refused, status_of};
 use crate::keyspace::{Alarm, Consistency, Keyspace, KeyspaceError};
-use crate::metrics_format::MetricsFormat;
 use crate::one_look::OneLook;
 use crate::render::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
+use althing_exposition::MetricsFormat;
 use althing_kv::AccessError;
 use althing_kv::ops::{KeyRange, OpError, Range};
 use axum::Router;
@@ -224,7 +224,8 @@ pub(crate) fn refuse(status: &Status) -> Response {
 /// keyspaces, so clients whose certificate is for one of them do not get them.
 async fn metrics(State(probes): State<Arc<Probes>>, extensions: Extensions, headers: HeaderMap) -> Response {
     let common_name = extensions.get::<CommonName>();
-    if common_name.is_some_and(|name| user_and_keyspace(name.as_str()).is_some()) {
+    let names_keyspace = |name| user_and_keyspace(name).is_some() && probes.keyspace.user_of(name) != Some(name);
+    if common_name.map(CommonName::as_str).is_some_and(names_keyspace) {
         return refuse(&access_refused(AccessError::Denied));
     }
     let keyspace = Arc::clone(&probes.keyspace);

@@ -23,7 +23,6 @@ pub mod jwt;
 pub mod keyspace;
 mod lease_checks;
 mod logins;
-mod metrics_format;
 mod observe;
 mod one_look;
 mod origins;
@@ -40,13 +39,13 @@ mod unsent;
 mod virtual_hosts;
 mod write_coalescer;
 
+pub use althing_exposition::MetricsFormat;
 /// The wire types and services.
 pub use althing_proto as pb;
 pub use client_certificate::{ClientCertificate, CommonName, user_and_keyspace};
 pub use clients::{ClientId, ClientUse, Clients};
 pub use gateway::PATHS as GATEWAY_PATHS;
 pub use logins::{HASH_COSTS, LoginSettings, PASSWORD_BYTES_MAX, TOKEN_TTL, Tokens};
-pub use metrics_format::MetricsFormat;
 pub use observe::{Observer, is_stream};
 pub use one_look::OneLook;
 pub use origins::{NoOrigin, Origins};

@@ -1,17 +1,16 @@
 //! Certificates for calls to servers with TLS.
 
 use crate::BackupError;
-use althing_admin::http::{FixedNameVerifier, describe};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use althing_admin::http::{HostResolver, describe};
+use hyper_rustls::{DefaultServerNameResolver, FixedServerNameResolver, HttpsConnector, ResolveServerName};
 use hyper_util::client::legacy::connect::HttpConnector;
-use rustls::client::WebPkiServerVerifier;
-use rustls::crypto::ring;
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Uri};
+use tower::util::MapRequest;
 
 /// What a client shows to its servers, and what it asks of them. Without `Debug`: it has a private key.
 #[derive(Clone, Default)]
@@ -24,6 +23,9 @@ pub struct Tls {
     pub host: Option<String>,
 }
 
+/// Connects to one server, whichever URI it is asked for.
+pub type GrpcConnector<F> = MapRequest<HttpsConnector<HttpConnector<HostResolver>>, F>;
+
 fn unusable(what: impl ToString) -> BackupError {
     BackupError::Key {
         what: format!("the certificates cannot be used: {}", what.to_string()),
@@ -31,7 +33,21 @@ fn unusable(what: impl ToString) -> BackupError {
 }
 
 impl Tls {
-    /// For calls of etcd's API.
+    /// For calls of etcd's API, also without TLS. The endpoint must be connected with this connector.
+    ///
+    /// # Errors
+    /// As [`Tls::http_client`].
+    pub fn grpc(
+        &self,
+        server: Uri,
+    ) -> Result<(Endpoint, GrpcConnector<impl Fn(Uri) -> Uri + Send + use<>>), BackupError> {
+        // For `https`, tonic would add its own TLS.
+        let endpoint = Endpoint::from_static("http://connector.invalid").origin(server.clone());
+        let connector = self.wrap(HostResolver::connector(), vec![b"h2".to_vec()])?;
+        Ok((endpoint, MapRequest::new(connector, move |_| server.clone())))
+    }
+
+    /// For tonic's own TLS, which accepts fewer certificates than [`Tls::grpc`].
     #[must_use]
     pub fn for_clients(&self) -> ClientTlsConfig {
         let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&self.authorities));
@@ -54,35 +70,19 @@ impl Tls {
     }
 
     fn client_config(&self) -> Result<ClientConfig, BackupError> {
-        let mut roots = RootCertStore::empty();
-        for authority in CertificateDer::pem_slice_iter(&self.authorities) {
-            roots.add(authority.map_err(unusable)?).map_err(unusable)?;
-        }
-        let provider = Arc::new(ring::default_provider());
-        let tls = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
-            .map_err(unusable)?;
-        let tls = match &self.host {
-            Some(host) if !roots.is_empty() => {
-                let inner = WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build();
-                tls.dangerous()
-                    .with_custom_certificate_verifier(Arc::new(FixedNameVerifier {
-                        name: ServerName::try_from(host.clone()).map_err(unusable)?,
-                        inner: inner.map_err(unusable)?,
-                    }))
-            }
-            Some(_) | None => tls.with_root_certificates(roots),
+        let certificates = |pem: &[u8]| {
+            CertificateDer::pem_slice_iter(pem)
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(unusable)
         };
-        Ok(match &self.identity {
-            None => tls.with_no_client_auth(),
-            Some((certificate, key)) => {
-                let chain: Result<Vec<CertificateDer<'static>>, _> =
-                    CertificateDer::pem_slice_iter(certificate).collect();
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(unusable)?;
-                tls.with_client_auth_cert(chain.map_err(unusable)?, key)
-                    .map_err(unusable)?
-            }
-        })
+        let identity = match &self.identity {
+            Some((chain, key)) => Some((
+                certificates(chain)?,
+                PrivateKeyDer::from_pem_slice(key).map_err(unusable)?,
+            )),
+            None => None,
+        };
+        althing_tls::client_config(certificates(&self.authorities)?, self.host.as_deref(), identity).map_err(unusable)
     }
 
     /// As [`Tls::http_client`], for a program that uses hyper itself.
@@ -90,19 +90,20 @@ impl Tls {
     /// # Errors
     /// The same.
     pub fn connector(&self, connect: Duration) -> Result<HttpsConnector<HttpConnector>, BackupError> {
-        let tls = self.client_config()?;
         let mut tcp = HttpConnector::new();
         // The layer above it speaks HTTPS.
         tcp.enforce_http(false);
         tcp.set_connect_timeout(Some(connect));
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
-        Ok(match &self.host {
-            None => connector.enable_http1().wrap_connector(tcp),
-            Some(host) => {
-                let host = ServerName::try_from(host.clone()).map_err(unusable)?;
-                let connector = connector.with_server_name_resolver(FixedServerNameResolver::new(host));
-                connector.enable_http1().wrap_connector(tcp)
-            }
-        })
+        self.wrap(tcp, Vec::new())
+    }
+
+    fn wrap<T>(&self, tcp: T, alpn_protocols: Vec<Vec<u8>>) -> Result<HttpsConnector<T>, BackupError> {
+        let mut tls = self.client_config()?;
+        tls.alpn_protocols = alpn_protocols;
+        let names: Arc<dyn ResolveServerName + Send + Sync> = match self.host.clone().map(ServerName::try_from) {
+            Some(host) => Arc::new(FixedServerNameResolver::new(host.map_err(unusable)?)),
+            None => Arc::new(DefaultServerNameResolver::default()),
+        };
+        Ok(HttpsConnector::new(tcp, tls, false, names))
     }
 }

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use althing_plan::certificates::{AuthorityId, Validity};
+use althing_tls::{CaBundle, Purpose, certified_key, check_host};
 use ring::digest::{SHA256, digest};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::sign::CertifiedKey;
-use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use rustls::{CertificateError, Error};
 use x509_parser::time::ASN1Time;
 
 /// Where a certificate begins and ends in PEM (RFC 7468).
@@ -37,7 +36,7 @@ impl Pair {
     /// Whether key and certificate belong together, as far as that can be told.
     pub(super) fn fits(&self) -> bool {
         let key = self.private_key();
-        key.is_some_and(|key| CertifiedKey::from_der(self.chain(), key, &default_provider()).is_ok())
+        key.is_some_and(|key| certified_key(self.chain(), &key).is_ok())
     }
 }
 
@@ -81,7 +80,7 @@ pub(super) fn bundle(pem: &[u8]) -> Bundle {
     let sections = text.split_inclusive(END).filter_map(|section| {
         let pem = format!("{}\n", &section[section.find(BEGIN)?..]);
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
-        anchor_from_trusted_cert(&certificate).ok()?;
+        CaBundle::new(vec![certificate.clone()]).ok()?;
         Some((id(&certificate), Authority { certificate, pem }))
     });
     sections.collect()
@@ -111,25 +110,40 @@ pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
 
 /// Why members would refuse a certificate, for people; `None` if they accept it.
 pub(super) fn flaw(chain: &[CertificateDer<'_>], trusted: &Bundle, now: Duration) -> Option<&'static str> {
-    let authorities: Vec<_> = trusted.values().map(|authority| &authority.certificate).collect();
+    let cas = match CaBundle::new(trusted.values().map(|ca| ca.certificate.clone()).collect()) {
+        Ok(cas) => cas,
+        Err(error) => return Some(reason(&error)),
+    };
     // Members are both.
-    let usages = [KeyUsage::client_auth(), KeyUsage::server_auth()];
-    let judged = usages.map(|usage| verify(chain, &authorities, now, usage));
-    if let Some(error) = judged.into_iter().find_map(Result::err) {
+    let purposes = [Purpose::Client, Purpose::Server];
+    if let Some(error) = purposes
+        .into_iter()
+        .find_map(|purpose| find_path(chain, &cas, now, purpose).err())
+    {
         return Some(reason(&error));
     }
-    let has_ended = signed(chain, trusted).is_some_and(|signed| now >= signed.valid.ends);
-    has_ended.then_some("is signed by an authority that has ended")
+    if signed(chain, trusted).is_some_and(|signed| now >= signed.valid.ends) {
+        return Some("is signed by an authority that has ended");
+    }
+    let (certificate, intermediates) = chain.split_first()?;
+    let is_refused = |purpose| {
+        cas.verify(certificate, intermediates, purpose, UnixTime::since_unix_epoch(now))
+            .is_err()
+    };
+    purposes
+        .into_iter()
+        .any(is_refused)
+        .then_some("is signed by a CA whose dates, basicConstraints or key usages do not allow it")
 }
 
-fn reason(error: &webpki::Error) -> &'static str {
-    if matches!(error, webpki::Error::CertExpired { .. }) {
+fn reason(error: &Error) -> &'static str {
+    if *error == CertificateError::Expired.into() {
         "has ended"
-    } else if matches!(error, webpki::Error::CertNotValidYet { .. }) {
+    } else if *error == CertificateError::NotValidYet.into() {
         "is not valid yet"
-    } else if matches!(error, webpki::Error::RequiredEkuNotFoundContext(_)) {
+    } else if *error == CertificateError::InvalidPurpose.into() {
         "must be meant for clients and for servers (extended key usage), because members are both"
-    } else if matches!(error, webpki::Error::UnknownIssuer) {
+    } else if *error == CertificateError::UnknownIssuer.into() {
         "is not signed by an authority of ca.crt"
     } else {
         "is malformed, or not signed by an authority of ca.crt"
@@ -151,7 +165,13 @@ pub(super) fn signed(chain: &[CertificateDer<'_>], trusted: &Bundle) -> Option<S
     let begins = chain.iter().filter_map(validity).map(|valid| valid.begins);
     let at = begins.max()?;
     let found = trusted.iter().filter_map(|(id, authority)| {
-        let above = verify(chain, &[&authority.certificate], at, KeyUsage::client_auth()).ok()?;
+        let above = find_path(
+            chain,
+            &CaBundle::new(vec![authority.certificate.clone()]).ok()?,
+            at,
+            Purpose::Client,
+        )
+        .ok()?;
         let authority = validity(&authority.certificate).map(|valid| valid.ends);
         let ends = above.into_iter().chain(authority).fold(own.ends, Duration::min);
         Some(Signed {
@@ -169,35 +189,24 @@ pub(super) fn lasts(chain: &[CertificateDer<'_>], trusted: &Bundle) -> Option<Va
     signed.or_else(|| validity(chain.first()?))
 }
 
-/// Verifies a certificate as members do, and returns when the first of the certificates between it and its authority ends.
-fn verify(
+/// Finds the certificates between a certificate and its CA, and returns when the first of them ends.
+fn find_path(
     chain: &[CertificateDer<'_>],
-    authorities: &[&CertificateDer<'_>],
+    cas: &CaBundle,
     at: Duration,
-    usage: KeyUsage,
-) -> Result<Option<Duration>, webpki::Error> {
-    let (certificate, intermediates) = chain.split_first().ok_or(webpki::Error::BadDer)?;
-    let certificate = EndEntityCert::try_from(certificate)?;
-    let anchors = authorities.iter();
-    let anchors: Vec<_> = anchors.filter_map(|one| anchor_from_trusted_cert(one).ok()).collect();
-    let algorithms = default_provider().signature_verification_algorithms.all;
-    let at = UnixTime::since_unix_epoch(at);
-    let path = certificate.verify_for_usage(algorithms, &anchors, intermediates, at, usage, None, None)?;
-    let above = path.intermediate_certificates();
-    let ends = above.filter_map(|above| Some(validity(&above.der())?.ends));
-    let first_end = ends.min();
-    Ok(first_end)
+    purpose: Purpose,
+) -> Result<Option<Duration>, Error> {
+    let (certificate, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+    let above = cas.find_path(certificate, intermediates, purpose, UnixTime::since_unix_epoch(at))?;
+    Ok(above.into_iter().filter_map(validity).map(|valid| valid.ends).min())
 }
 
 /// Whether a certificate has all of these host names and addresses.
 pub(super) fn has_hosts(certificate: &CertificateDer<'_>, hosts: &[String]) -> bool {
-    let Ok(certificate) = EndEntityCert::try_from(certificate) else {
-        return false;
-    };
     hosts.iter().all(|host| {
         // Any name below a domain stands for all of them.
         let name = ServerName::try_from(host.replacen('*', "any", 1));
-        name.is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
+        name.is_ok_and(|name| check_host(certificate, &name).is_ok())
     })
 }
 

@@ -1,11 +1,11 @@
 //! The files of TLS as they were read, and what is in them.
 
 use crate::config::tls::CertificateFiles;
+use althing_tls::RevocationList;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, TrustAnchor};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use webpki::{CertRevocationList, OwnedCertRevocationList, anchor_from_trusted_cert};
 
 /// What some files held at one moment, or why one could not be read. Without `Debug`: there are private keys among them.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -59,28 +59,19 @@ impl Contents {
         Ok((chain, keys.swap_remove(0)))
     }
 
-    /// The authorities of a bundle, each with its certificate.
+    /// The certificates of a bundle.
     ///
     /// # Errors
     /// Names the file that cannot be used.
-    pub(super) fn authorities(
-        &self,
-        path: &Path,
-    ) -> Result<Vec<(TrustAnchor<'static>, CertificateDer<'static>)>, String> {
-        let certificates: Vec<CertificateDer<'static>> = self.sections(path, "certificate")?;
-        let anchors = certificates.into_iter().map(|certificate| {
-            let anchor = anchor_from_trusted_cert(&certificate).map(|anchor| anchor.to_owned());
-            anchor.map(|anchor| (anchor, certificate))
-        });
-        let anchors: Result<Vec<_>, _> = anchors.collect();
-        anchors.map_err(|error| format!("{} has a malformed certificate: {error}", path.display()))
+    pub(super) fn authorities(&self, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+        self.sections(path, "certificate")
     }
 
     /// Revocation lists, in PEM or, as etcd takes them, in DER.
     ///
     /// # Errors
     /// Names the file that cannot be used.
-    pub(super) fn revocation_lists(&self, path: &Path) -> Result<Vec<CertRevocationList<'static>>, String> {
+    pub(super) fn revocation_lists(&self, path: &Path) -> Result<Vec<RevocationList>, String> {
         /// DER begins with the tag of a sequence, and PEM with text.
         const SEQUENCE: u8 = 0x30;
         let bytes = self.bytes(path)?;
@@ -89,15 +80,8 @@ impl Contents {
         } else {
             self.sections(path, "revocation list")?
         };
-        let lists = lists.iter().map(|list| OwnedCertRevocationList::from_der(list));
-        let lists: Result<Vec<_>, _> = lists.collect();
-        let lists = lists.map_err(|error| {
-            format!(
-                "{} has no revocation list of version 2 (RFC 5280), or a malformed one: {error}",
-                path.display()
-            )
-        })?;
-        Ok(lists.into_iter().map(CertRevocationList::from).collect())
+        let lists: Result<Vec<_>, _> = lists.iter().map(|list| RevocationList::from_der(list)).collect();
+        lists.map_err(|error| format!("{} has a revocation list that cannot be used: {error}", path.display()))
     }
 }
 

@@ -5,11 +5,13 @@ use crate::config::tls::{CertificateFiles, ClientTls, PeerTls, TlsSettings, TlsV
 use crate::net::tls::files::Contents;
 use crate::net::tls::follow::Made;
 use crate::net::tls::trust::{Role, Trust, server_flaw};
+use althing_tls::{certified_key, explain};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
 
@@ -66,9 +68,8 @@ pub(super) fn for_clients(
     contents: &Contents,
 ) -> Result<Made<ForClients>, String> {
     let provider = provider(settings);
-    let algorithms = provider.signature_verification_algorithms;
     let trusted = clients.trusted.as_ref();
-    let trust = trusted.map(|files| Trust::read(contents, files, algorithms, Role::Client));
+    let trust = trusted.map(|files| Trust::read(contents, files, Role::Client));
     let trust = trust.transpose()?.map(Arc::new);
     let verifier: Arc<dyn ClientCertVerifier> = match &trust {
         Some(trust) => Arc::clone(trust) as Arc<dyn ClientCertVerifier>,
@@ -88,7 +89,7 @@ pub(super) fn for_clients(
             trust,
             versions,
         },
-        flaw: flaw.map(|error| format!("{}: {error}", clients.own.certificate.display())),
+        flaw: flaw.map(|error| format!("{}: {}", clients.own.certificate.display(), explain(&error))),
     })
 }
 
@@ -102,8 +103,7 @@ pub(super) fn for_members(
     contents: &Contents,
 ) -> Result<Made<ForMembers>, String> {
     let provider = provider(settings);
-    let algorithms = provider.signature_verification_algorithms;
-    let members = Trust::read(contents, &peers.trusted, algorithms, Role::Member)?;
+    let members = Trust::read(contents, &peers.trusted, Role::Member)?;
     // With a certificate for each direction, none is good for both.
     let (calling, called) = match &peers.calls_with {
         Some(_) => (members.for_role(Role::Client), members.for_role(Role::Server)),
@@ -116,14 +116,12 @@ pub(super) fn for_members(
     admin.alpn_protocols = alpn(HTTP);
     let mut port = server(&provider, TLS_13, Arc::new(calling), contents, &peers.own)?;
     port.alpn_protocols = alpn(PEERS);
-    let (chain, key) = contents.certificate(own)?;
-    let calls = ClientConfig::builder_with_provider(provider)
+    let mut calls = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(TLS_13)
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(called))
-        .with_client_auth_cert(chain, key);
-    let mut calls = calls.map_err(|error| unfit(own, &error))?;
+        .with_client_cert_resolver(identity(contents, own)?);
     calls.alpn_protocols = alpn(PEERS);
     calls.resumption = Resumption::disabled();
     Ok(Made {
@@ -143,7 +141,7 @@ fn member_flaw(trust: &Trust, contents: &Contents, own: &CertificateFiles) -> Re
         return Ok(None);
     };
     let refused = trust.check(certificate, intermediates, UnixTime::now()).err();
-    Ok(refused.map(|error| format!("{}: {error}", own.certificate.display())))
+    Ok(refused.map(|error| format!("{}: {}", own.certificate.display(), explain(&error))))
 }
 
 fn server(
@@ -153,13 +151,12 @@ fn server(
     contents: &Contents,
     own: &CertificateFiles,
 ) -> Result<ServerConfig, String> {
-    let (chain, key) = contents.certificate(own)?;
     let config = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(versions)
         .map_err(|error| error.to_string())?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key);
-    config.map(without_sessions).map_err(|error| unfit(own, &error))
+        .with_cert_resolver(identity(contents, own)?);
+    Ok(without_sessions(config))
 }
 
 /// No sessions are resumed: a client would come back without showing its certificate, which may have expired or been revoked since.
@@ -169,9 +166,12 @@ fn without_sessions(mut config: ServerConfig) -> ServerConfig {
     config
 }
 
-fn unfit(own: &CertificateFiles, error: &rustls::Error) -> String {
-    let (certificate, key) = (own.certificate.display(), own.key.display());
-    format!("the certificate {certificate} and the key {key} cannot be used together: {error}")
+fn identity(contents: &Contents, own: &CertificateFiles) -> Result<Arc<SingleCertAndKey>, String> {
+    let (chain, key) = contents.certificate(own)?;
+    certified_key(chain, &key).map_err(|error| {
+        let (certificate, key) = (own.certificate.display(), own.key.display());
+        format!("the certificate {certificate} and the key {key} cannot be used together: {error}")
+    })
 }
 
 fn provider(settings: &TlsSettings) -> Arc<CryptoProvider> {

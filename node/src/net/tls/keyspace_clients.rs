@@ -15,7 +15,6 @@ use crate::net::tls::handshakes::ForClients;
 use crate::net::tls::trust::{Role, Trust};
 use althing_api::{ClientCertificate, user_and_keyspace};
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
@@ -54,8 +53,7 @@ fn read(given: &str) -> Result<Trust, String> {
         revoked: None,
         names: AllowedNames::default(),
     };
-    let algorithms = ring::default_provider().signature_verification_algorithms;
-    Trust::read(&contents, &files, algorithms, Role::Client)
+    Trust::read(&contents, &files, Role::Client)
 }
 
 /// Checks authorities in PEM, before a keyspace gets them.

@@ -223,7 +223,10 @@ impl TlsSocket {
         if matches!(cause, Some(rustls::Error::InvalidMessage(_))) {
             port.refused(&self.socket, PLAIN_TEXT);
         } else {
-            port.refused(&self.socket, &error.to_string());
+            port.refused(
+                &self.socket,
+                &cause.map_or_else(|| error.to_string(), althing_tls::explain),
+            );
         }
     }
 

@@ -7,15 +7,15 @@
 use crate::config::tls::{AllowedNames, TrustFiles};
 use crate::net::tls::common_name::common_name;
 use crate::net::tls::files::Contents;
+use althing_tls::{
+    CaBundle, Purpose, RevocationList, check_dates_and_purpose, check_host, signature_schemes, verify_tls12_signature,
+    verify_tls13_signature,
+};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
-use std::time::Duration;
-use webpki::{Cert, CertRevocationList, EndEntityCert, KeyUsage, VerifiedPath};
-use x509_parser::x509::X509Version;
 
 /// What a certificate must be meant for, if it says what it is meant for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,14 +30,11 @@ pub(super) enum Role {
 }
 
 impl Role {
-    fn usages(self) -> &'static [KeyUsage] {
-        const CLIENT: &[KeyUsage] = &[KeyUsage::client_auth()];
-        const SERVER: &[KeyUsage] = &[KeyUsage::server_auth()];
-        const BOTH: &[KeyUsage] = &[KeyUsage::client_auth(), KeyUsage::server_auth()];
+    fn purposes(self) -> &'static [Purpose] {
         match self {
-            Self::Client => CLIENT,
-            Self::Member => BOTH,
-            Self::Server => SERVER,
+            Self::Client => &[Purpose::Client],
+            Self::Member => &[Purpose::Client, Purpose::Server],
+            Self::Server => &[Purpose::Server],
         }
     }
 }
@@ -45,13 +42,10 @@ impl Role {
 /// What is trusted.
 #[derive(Clone, Debug)]
 pub(super) struct Trust {
-    authorities: Vec<TrustAnchor<'static>>,
-    /// Their certificates, in the same order.
-    certificates: Arc<[CertificateDer<'static>]>,
-    revoked: Arc<[CertRevocationList<'static>]>,
+    authorities: CaBundle,
+    revoked: Arc<[RevocationList]>,
     common_names: Vec<String>,
     hosts: Vec<ServerName<'static>>,
-    algorithms: WebPkiSupportedAlgorithms,
     role: Role,
     /// Whether callers without a certificate are turned away.
     is_required: bool,
@@ -62,12 +56,7 @@ impl Trust {
     ///
     /// # Errors
     /// Names the file that cannot be used.
-    pub(super) fn read(
-        contents: &Contents,
-        files: &TrustFiles,
-        algorithms: WebPkiSupportedAlgorithms,
-        role: Role,
-    ) -> Result<Self, String> {
+    pub(super) fn read(contents: &Contents, files: &TrustFiles, role: Role) -> Result<Self, String> {
         let revoked = match &files.revoked {
             Some(file) => contents.revocation_lists(file)?,
             None => Vec::new(),
@@ -77,15 +66,13 @@ impl Trust {
             let name = ServerName::try_from(host.clone());
             name.map_err(|_| format!("{host:?} is neither a host name nor an address"))
         });
-        let authorities = contents.authorities(&files.authorities)?;
-        let (authorities, certificates): (Vec<_>, Vec<_>) = authorities.into_iter().unzip();
+        let authorities = CaBundle::new(contents.authorities(&files.authorities)?)
+            .map_err(|error| format!("{} has a malformed certificate: {error}", files.authorities.display()))?;
         Ok(Self {
             authorities,
-            certificates: certificates.into(),
             revoked: revoked.into(),
             common_names: common_names.clone(),
             hosts: hosts.collect::<Result<_, _>>()?,
-            algorithms,
             role,
             is_required: true,
         })
@@ -114,114 +101,37 @@ impl Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let parsed = EndEntityCert::try_from(certificate).map_err(refused)?;
-        let signed = |path: &VerifiedPath<'_>| self.check_authority(path, now);
-        for usage in self.role.usages() {
-            let (algorithms, authorities) = (self.algorithms.all, &self.authorities);
-            let path = parsed
-                .verify_for_usage(algorithms, authorities, intermediates, now, *usage, None, Some(&signed))
-                .map_err(refused)?;
-            if self.has_revoked(&parsed) || path.intermediate_certificates().any(|above| self.has_revoked(above)) {
+        for purpose in self.role.purposes() {
+            let issuers = self.authorities.verify(certificate, intermediates, *purpose, now)?;
+            if self.has_revoked(certificate) || issuers.into_iter().any(|issuer| self.has_revoked(issuer)) {
                 return Err(CertificateError::Revoked.into());
             }
         }
         // No rule is for a name that cannot be read, neither here nor where the name opens a keyspace.
         let common_name = common_name(certificate).map_err(|_| CertificateError::BadEncoding)?;
-        if self.allows(common_name, &parsed) {
+        if self.allows(common_name, certificate) {
             Ok(())
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())
         }
     }
 
-    /// Whether the authority at the end of a path may sign. webpki takes all that is in a bundle for an authority, for ever; Go, and so etcd,
-    /// does not. A certificate in a bundle that is no authority's stands for itself alone.
-    fn check_authority(&self, path: &VerifiedPath<'_>, now: UnixTime) -> Result<(), webpki::Error> {
-        let all = self.authorities.iter().zip(self.certificates.iter());
-        // One that was renewed with its old key is there twice.
-        let same = all.filter(|(authority, _)| *authority == path.anchor());
-        let judged = same.map(|(_, certificate)| {
-            if path.end_entity().der() == *certificate {
-                Ok(())
-            } else {
-                may_sign(certificate, now)
-            }
-        });
-        judged.reduce(Result::or).unwrap_or(Err(webpki::Error::UnknownIssuer))
+    fn has_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.revoked.iter().any(|list| list.revokes(certificate))
     }
 
-    /// Whether a list of the certificate's authority names it. The lists are as trusted as the bundle, because they come from the same
-    /// person. So their signatures and dates are not looked at. Authorities are told apart by their names: if two have the same one, the lists of
-    /// both count for both (docs/operate/tls.md).
-    fn has_revoked(&self, certificate: &Cert<'_>) -> bool {
-        let of_authority = |list: &&CertRevocationList<'_>| list.issuer() == certificate.issuer();
-        let mut lists = self.revoked.iter().filter(of_authority);
-        lists.any(|list| !matches!(list.find_serial(certificate.serial()), Ok(None)))
-    }
-
-    fn allows(&self, common_name: Option<String>, parsed: &EndEntityCert<'_>) -> bool {
+    fn allows(&self, common_name: Option<String>, certificate: &CertificateDer<'_>) -> bool {
         if self.common_names.is_empty() && self.hosts.is_empty() {
             return true;
         }
         common_name.is_some_and(|name| self.common_names.contains(&name))
-            || self
-                .hosts
-                .iter()
-                .any(|host| parsed.verify_is_valid_for_subject_name(host).is_ok())
-    }
-}
-
-/// Whether a certificate is an authority's, and valid now.
-fn may_sign(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), webpki::Error> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(|_| webpki::Error::BadDer)?;
-    // Some old authorities have certificates of the first version, which has no CA flag.
-    if certificate.version() != X509Version::V3 {
-        return Ok(());
-    }
-    let [not_before, not_after] = [certificate.validity().not_before, certificate.validity().not_after]
-        .map(|time| UnixTime::since_unix_epoch(Duration::from_secs(time.timestamp().try_into().unwrap_or(0))));
-    if now < not_before {
-        Err(webpki::Error::CertNotValidYet { time: now, not_before })
-    } else if now > not_after {
-        Err(webpki::Error::CertExpired { time: now, not_after })
-    } else if certificate.is_ca() {
-        Ok(())
-    } else {
-        Err(webpki::Error::EndEntityUsedAsCa)
+            || self.hosts.iter().any(|host| check_host(certificate, host).is_ok())
     }
 }
 
 /// Why no client accepts a certificate that a port shows, whichever authority has signed it.
 pub(super) fn server_flaw(chain: &[CertificateDer<'_>], now: UnixTime) -> Option<Error> {
-    // What webpki cannot read, others may.
-    let certificate = EndEntityCert::try_from(chain.first()?).ok()?;
-    let judged = certificate.verify_for_usage(&[], &[], &[], now, KeyUsage::server_auth(), None, None);
-    let is_certain =
-        |error: &webpki::Error| is_out_of_date(error) || matches!(error, webpki::Error::RequiredEkuNotFoundContext(_));
-    judged.err().filter(is_certain).map(refused)
-}
-
-fn is_out_of_date(error: &webpki::Error) -> bool {
-    matches!(
-        error,
-        webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. }
-    )
-}
-
-/// What the other end hears, in TLS's own words, and this member's log.
-fn refused(error: webpki::Error) -> Error {
-    let reason = if matches!(error, webpki::Error::UnknownIssuer) {
-        CertificateError::UnknownIssuer
-    } else if matches!(error, webpki::Error::CertExpired { .. }) {
-        CertificateError::Expired
-    } else if matches!(error, webpki::Error::CertNotValidYet { .. }) {
-        CertificateError::NotValidYet
-    } else if matches!(error, webpki::Error::RequiredEkuNotFoundContext(_)) {
-        CertificateError::InvalidPurpose
-    } else {
-        CertificateError::Other(OtherError(Arc::new(error)))
-    };
-    reason.into()
+    check_dates_and_purpose(chain.first()?, Purpose::Server, now).err()
 }
 
 impl ClientCertVerifier for Trust {
@@ -250,7 +160,7 @@ impl ClientCertVerifier for Trust {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.algorithms)
+        verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -259,11 +169,11 @@ impl ClientCertVerifier for Trust {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.algorithms)
+        verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        signature_schemes()
     }
 }
 
@@ -286,7 +196,7 @@ impl ServerCertVerifier for Trust {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.algorithms)
+        verify_tls12_signature(message, cert, dss)
     }
 
     fn verify_tls13_signature(
@@ -295,11 +205,11 @@ impl ServerCertVerifier for Trust {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.algorithms)
+        verify_tls13_signature(message, cert, dss)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        signature_schemes()
     }
 }
 
@@ -308,7 +218,6 @@ mod tests {
     use super::*;
     use crate::net::tls::testing::Authority;
     use rcgen::{CertificateParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
-    use rustls::crypto::ring;
 
     /// Trusts some authorities, and no certificate with this serial number of the first one.
     fn trust(authorities: &[&Authority], revoked: Option<u64>, names: AllowedNames, role: Role) -> Trust {
@@ -320,8 +229,7 @@ mod tests {
             revoked: revoked.map(|_| "list".into()),
             names,
         };
-        let algorithms = ring::default_provider().signature_verification_algorithms;
-        Trust::read(&contents, &files, algorithms, role).unwrap()
+        Trust::read(&contents, &files, role).unwrap()
     }
 
     fn judge(trust: &Trust, authority: &Authority, change: impl FnOnce(&mut CertificateParams)) -> Result<(), Error> {

@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use super::args::Members;
 use crate::args::Place;
 use crate::error::Error;
-use crate::kv::{Server, cause, endpoint};
+use crate::kv::{Server, cause, configure, endpoint};
 use crate::local::ports::admin_beside;
 use crate::run;
 
@@ -180,22 +180,21 @@ impl Reach {
                     };
                     return Ok(source.with_user(name.to_owned(), password.to_owned()).await?);
                 }
-                Err(error) => causes.push(format!("{address}: {}", cause(&error))),
+                Err(error) => causes.push(format!("{address}: {error}")),
             }
         }
         Err(Error::Unreachable { causes })
     }
 
-    async fn connect(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut found = endpoint(address, self.host.as_deref())?
+    async fn connect(&self, address: &str) -> Result<Channel, String> {
+        let server = endpoint(address)?.uri().clone();
+        let (endpoint, connector) = self.tls.grpc(server.clone()).map_err(|error| error.to_string())?;
+        configure(endpoint, &server, self.host.as_deref())
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-        if found.uri().scheme_str() == Some("https") {
-            found = found.tls_config(self.tls.for_clients())?;
-        }
-        found
-            .connect_with_connector(althing_admin::http::HostResolver::connector())
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .connect_with_connector(connector)
             .await
+            .map_err(|error| cause(&error))
     }
 
     /// The keyspace to load.

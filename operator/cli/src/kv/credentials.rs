@@ -4,7 +4,7 @@ use althing_proto::etcdserverpb::AuthenticateRequest;
 use althing_proto::etcdserverpb::auth_client::AuthClient;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::refused;
@@ -32,22 +32,11 @@ fn unusable(message: &str) -> Error {
 }
 
 impl Credentials {
-    /// Gives the certificates to a connection with TLS.
+    /// Reads the certificates.
     #[cfg(feature = "backup")]
-    pub(super) fn protect(&self, endpoint: Endpoint) -> Result<Endpoint, String> {
-        if endpoint.uri().scheme_str() != Some("https") {
-            return Ok(endpoint);
-        }
+    pub(super) fn tls(&self) -> Result<althing_backup::tls::Tls, Error> {
         let files = [&self.cacert, &self.cert, &self.private_key].map(Option::as_deref);
-        let tls = crate::backup::tls(files[0], files[1], files[2], None).map_err(|error| error.to_string())?;
-        let protected = endpoint.tls_config(tls.for_clients());
-        protected.map_err(|error| super::cause(&error))
-    }
-
-    /// `cargo althing` builds this program without TLS.
-    #[cfg(not(feature = "backup"))]
-    pub(super) fn protect(&self, endpoint: Endpoint) -> Result<Endpoint, String> {
-        Ok(endpoint)
+        crate::backup::tls(files[0], files[1], files[2], None)
     }
 
     /// Logs the user in. Members without users need no token, as with etcdctl.

@@ -195,20 +195,24 @@ pub(crate) fn cause(error: &dyn std::error::Error) -> String {
     cause.to_string()
 }
 
-/// How to reach an address, `HOST:PORT` or a URL. `host` is the host name in requests, which chooses the keyspace.
-pub(crate) fn endpoint(address: &str, host: Option<&str>) -> Result<Endpoint, tonic::transport::Error> {
+/// The endpoint of an address, `HOST:PORT` or a URL.
+pub(crate) fn endpoint(address: &str) -> Result<Endpoint, String> {
     let url = if address.contains("://") {
         address.to_owned()
     } else {
         format!("http://{address}")
     };
-    let endpoint = Endpoint::from_shared(url)?.connect_timeout(CONNECT_TIMEOUT);
-    let scheme = endpoint.uri().scheme_str().unwrap_or("http");
-    let origin = host.and_then(|host| format!("{scheme}://{host}").parse::<Uri>().ok());
-    Ok(match origin {
+    Endpoint::from_shared(url).map_err(|error| cause(&error))
+}
+
+/// Limits the time for connecting to `server`. `host` is the host name in requests, which chooses the keyspace.
+pub(crate) fn configure(endpoint: Endpoint, server: &Uri, host: Option<&str>) -> Endpoint {
+    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
+    let scheme = server.scheme_str().unwrap_or("http");
+    match host.and_then(|host| format!("{scheme}://{host}").parse::<Uri>().ok()) {
         Some(origin) => endpoint.origin(origin),
         None => endpoint,
-    })
+    }
 }
 
 impl Server {
@@ -228,9 +232,20 @@ impl Server {
     }
 
     async fn connect_to(&self, address: &str) -> Result<Channel, String> {
-        let found = endpoint(address, self.host.as_deref()).map_err(|error| cause(&error))?;
-        let protected = self.credentials.protect(found)?.timeout(CALL_TIMEOUT);
-        protected.connect().await.map_err(|error| cause(&error))
+        let found = endpoint(address)?;
+        let server = found.uri().clone();
+        let configured = |endpoint| configure(endpoint, &server, self.host.as_deref()).timeout(CALL_TIMEOUT);
+        // `cargo althing` builds this binary without TLS.
+        #[cfg(feature = "backup")]
+        if server.scheme_str() == Some("https") {
+            let tls = self.credentials.tls().map_err(|error| error.to_string())?;
+            let (endpoint, connector) = tls.grpc(server.clone()).map_err(|error| error.to_string())?;
+            return configured(endpoint)
+                .connect_with_connector(connector)
+                .await
+                .map_err(|error| cause(&error));
+        }
+        configured(found).connect().await.map_err(|error| cause(&error))
     }
 
     async fn client(&self) -> Result<KvClient<Connection>, Error> {

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::{Endpoint, Uri};
+use tonic::transport::{Channel, Endpoint, Uri};
 
 /// The keyspace of clients that name none.
 const DEFAULT_KEYSPACE: &str = "default";
@@ -126,11 +126,11 @@ impl Members {
     pub(super) fn connect(&self) -> Result<Vec<Member>, Error> {
         let tls = self.tls()?;
         let member = |address: &String| match self.reach(address, &tls) {
-            Ok(endpoint) => Ok(Member {
+            Ok(channel) => Ok(Member {
                 address: address.clone(),
-                channel: endpoint.connect_lazy(),
+                channel,
             }),
-            Err(error) => Err(Error::Unreachable(vec![format!("{address}: {}", cause(&error))])),
+            Err(error) => Err(Error::Unreachable(vec![format!("{address}: {error}")])),
         };
         self.endpoint.iter().map(member).collect()
     }
@@ -144,25 +144,30 @@ impl Members {
         })
     }
 
-    /// How to reach an address.
-    fn reach(&self, address: &str, tls: &Tls) -> Result<Endpoint, tonic::transport::Error> {
-        let mut endpoint = Endpoint::from_shared(url(address))?
+    /// A channel that connects at its first call.
+    fn reach(&self, address: &str, tls: &Tls) -> Result<Channel, String> {
+        let plain = Endpoint::from_shared(url(address)).map_err(|error| cause(&error))?;
+        let scheme = plain.uri().scheme_str().unwrap_or("http").to_owned();
+        if scheme != "https" {
+            return Ok(self.configure(plain, &scheme).connect_lazy());
+        }
+        let (endpoint, connector) = tls.grpc(plain.uri().clone()).map_err(|error| error.to_string())?;
+        Ok(self.configure(endpoint, &scheme).connect_with_connector_lazy(connector))
+    }
+
+    fn configure(&self, endpoint: Endpoint, scheme: &str) -> Endpoint {
+        let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-        let scheme = endpoint.uri().scheme_str().unwrap_or("http").to_owned();
         // The host name in requests chooses the keyspace.
         let origin = self.keyspace.as_ref();
-        let origin = origin.and_then(|name| format!("{scheme}://{name}").parse::<Uri>().ok());
-        if let Some(origin) = origin {
-            endpoint = endpoint.origin(origin);
+        match origin.and_then(|name| format!("{scheme}://{name}").parse::<Uri>().ok()) {
+            Some(origin) => endpoint.origin(origin),
+            None => endpoint,
         }
-        if scheme == "https" {
-            endpoint = endpoint.tls_config(tls.for_clients())?;
-        }
-        Ok(endpoint)
     }
 }
 
