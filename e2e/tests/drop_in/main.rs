@@ -5,6 +5,11 @@
     reason = "tests wait in real time, and a failing step is the test's failure"
 )]
 
+mod certificates;
+mod image;
+mod kubernetes;
+mod mixin;
+mod pki;
 mod runbooks;
 mod server;
 mod settings;
