@@ -5,13 +5,12 @@
 
 use crate::config::Config;
 use crate::config::tls::{AllowedNames, CertificateFiles, PeerTls, TrustFiles};
+use crate::storage::atomic_file;
 use althing_admin::address::host_port;
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use std::error::Error;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::{fs, io};
 
 /// PKCS#8 of an Ed25519 key up to its 32 bytes of seed (RFC 8410).
 const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
@@ -96,15 +95,5 @@ fn issue(
 fn store(path: &Path, pem: &str) -> io::Result<()> {
     let dir = path.parent().expect("invariant: the file lies in the volume");
     fs::create_dir_all(dir)?;
-    let aside = path.with_extension("new");
-    let mut file = File::options()
-        .create(true)
-        .truncate(true)
-        .write(true)
-        .mode(0o600)
-        .open(&aside)?;
-    file.write_all(pem.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(aside, path)?;
-    File::open(dir)?.sync_all()
+    atomic_file::replace_with_mode(path, pem.as_bytes(), 0o600)
 }

@@ -1,10 +1,10 @@
 //! The file by which a process that has found damage tells the next one what to do. It is removed when the member serves again.
 
 use crate::clock::wall_seconds;
+use crate::storage::atomic_file;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::Path;
+use std::{fs, io};
 
 const FILE: &str = "damage.json";
 
@@ -56,12 +56,7 @@ impl DamageRecord {
     /// # Errors
     /// If the disk refuses.
     pub(crate) fn write(&self, dir: &Path) -> io::Result<()> {
-        let new = dir.join(FILE).with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_all()?;
-        fs::rename(new, dir.join(FILE))?;
-        File::open(dir)?.sync_all()
+        atomic_file::replace(&dir.join(FILE), &serde_json::to_vec(self)?)
     }
 
     /// # Errors

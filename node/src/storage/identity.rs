@@ -3,11 +3,11 @@
 //! A member id is drawn at a volume's first boot and never changes (pitfall P30): a wiped volume comes back as another member.
 //! The cluster's id is added once, at bootstrap or when a leader first calls.
 
-use crate::storage::checked_json;
+use crate::storage::{atomic_file, checked_json};
 use althing_admin::volume::{IDENTITY_COPY, IDENTITY_FILE, LOCK_FILE, VolumeIdentity};
 use althing_raft::ids::MemberId;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Format of the identity that this release reads and writes. A start checks it before it opens the log and the state, which have
@@ -328,15 +328,7 @@ fn text(stored: &VolumeIdentity) -> Vec<u8> {
 
 /// Writes an identity so that a crash leaves the old file or the new one.
 fn store(path: &Path, stored: &VolumeIdentity) -> Result<(), IdentityError> {
-    let aside = path.with_extension("json.new");
-    let write = || {
-        let mut file = File::create(&aside)?;
-        file.write_all(&text(stored))?;
-        file.sync_all()?;
-        fs::rename(&aside, path)?;
-        File::open(path.parent().expect("invariant: the file lies in the volume"))?.sync_all()
-    };
-    write().map_err(failed("write", path))
+    atomic_file::replace(path, &text(stored)).map_err(failed("write", path))
 }
 
 /// The part of an identity that every format has.

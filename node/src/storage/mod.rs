@@ -1,5 +1,6 @@
 //! The volume: the log and the state machines that a start finds on it, the member that owns it, and its free space.
 
+pub(crate) mod atomic_file;
 mod checked_json;
 pub(crate) mod damage_record;
 pub(crate) mod damage_status;

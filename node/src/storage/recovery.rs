@@ -5,9 +5,9 @@
 //! survivors to go on. The next start carries it out, before anything is served: logs first, then the new cluster's id. A crash between them
 //! has the start after it do the same again, which changes nothing that is done.
 
-use crate::storage::checked_json;
 use crate::storage::identity::{Identity, IdentityError, decision_file};
 use crate::storage::volume::Volume;
+use crate::storage::{atomic_file, checked_json};
 use althing_admin::recovery::{RecoveryRequest, next_cluster_id};
 use althing_raft::entry::Payload;
 use althing_raft::ids::{GroupId, MemberId};
@@ -16,11 +16,11 @@ use althing_routing::revision_jump;
 use althing_shard::map::{KeyspaceState, ShardRecord};
 use althing_shard::meta::MetaState;
 use althing_wal::{GroupWrite, WalError};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// Groups whose changes go into one batch of the log, which is built in memory. Each takes some hundred bytes.
 const GROUPS_AT_ONCE: usize = 64;
@@ -211,20 +211,12 @@ pub(crate) fn decide(dir: &Path, decision: &Decision) -> Result<(), RecoveryErro
         None => {}
     }
     let path = decision_file(dir, decision.cluster);
-    write_durably(dir, path, &checked_json::encode(&decision.request()))
+    write_checked(path, &decision.request())
 }
 
-/// Writes a file in `dir` whole, or not at all.
-pub(super) fn write_durably(dir: &Path, path: PathBuf, text: &[u8]) -> Result<(), RecoveryError> {
-    let aside = path.with_extension("json.new");
-    let write = || {
-        let mut file = File::create(&aside)?;
-        file.write_all(text)?;
-        file.sync_all()?;
-        fs::rename(&aside, &path)?;
-        File::open(dir)?.sync_all()
-    };
-    write().map_err(|source| RecoveryError::Io {
+/// Writes what [`read_checked`] reads.
+pub(super) fn write_checked(path: PathBuf, object: &impl Serialize) -> Result<(), RecoveryError> {
+    atomic_file::replace(&path, &checked_json::encode(object)).map_err(|source| RecoveryError::Io {
         action: "write",
         path,
         source,

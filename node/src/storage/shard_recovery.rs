@@ -1,8 +1,7 @@
 //! The order to become the only voter of some shards. The next start carries it out, and deletes it before anything is served.
 
-use crate::storage::checked_json;
 use crate::storage::identity::Identity;
-use crate::storage::recovery::{RecoveryError, read_checked, survive, write_durably};
+use crate::storage::recovery::{RecoveryError, read_checked, survive, write_checked};
 use crate::storage::volume::Volume;
 use althing_raft::ids::GroupId;
 use althing_routing::revision_jump;
@@ -30,7 +29,7 @@ struct ShardOrder {
 
 /// Writes the order down.
 pub(crate) fn order(dir: &Path, shards: Vec<ForcedShard>) -> Result<(), RecoveryError> {
-    write_durably(dir, dir.join(ORDER_FILE), &checked_json::encode(&ShardOrder { shards }))
+    write_checked(dir.join(ORDER_FILE), &ShardOrder { shards })
 }
 
 /// Carries out the order, if there is one.
