@@ -336,7 +336,7 @@ pub(super) const FLAGS: &[Flag] = &[
     switch(does(
         "force-new-cluster",
         "false",
-        "the cluster id changes, and revisions jump ahead",
+        "ignored if the last start had it too; the cluster id changes, and revisions jump ahead",
     )),
     switch(idle("unsafe-no-fsync", "false", "what is acknowledged is on the disk")),
     // Not in the help.

@@ -43,10 +43,14 @@ impl StartOptions {
         {
             tracing::warn!(%error, "cannot create the file `member`, which keeps etcd from starting on this directory");
         }
-        if self.forces_new_cluster {
-            forced_recovery::go_on_alone(&mut identity, &mut volume)
-                .map_err(|error| NodeError::Refused(format!("--force-new-cluster: {error}")))?;
-        }
+        let forced = match self.forces_new_cluster {
+            // The takeover has obeyed the flag.
+            true if self.awaits_takeover => forced_recovery::mark_used(dir).map_err(Into::into),
+            true => forced_recovery::force_once(&mut identity, &mut volume),
+            false if config.self_managed => forced_recovery::rearm(dir).map_err(Into::into),
+            false => Ok(()),
+        };
+        forced.map_err(|error| NodeError::Refused(format!("--force-new-cluster: {error}")))?;
         if self.keeps_peer_address
             && identity.cluster().is_some()
             && let Some(address) = recorded_address(&volume, identity.member())

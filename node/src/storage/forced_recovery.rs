@@ -1,5 +1,9 @@
 //! etcd's `--force-new-cluster`: the [recovery](super::recovery) of this member, without asking whether the others live.
+//!
+//! The flag counts once. If it stayed in a manifest and counted at each start, the member would leave the peers that were added since,
+//! and both sides would take writes. Silent peers do not prove another disaster: they may only start later.
 
+use crate::storage::atomic_file;
 use crate::storage::identity::{Identity, draw};
 use crate::storage::recovery::{self, Decision, in_use};
 use crate::storage::volume::{FoundGroup, Volume};
@@ -10,6 +14,11 @@ use althing_shard::meta::{MetaState, map_rows};
 use althing_store::ops::Range;
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::path::Path;
+use std::{fs, io};
+
+/// Exists if the last start had the flag.
+const USED_MARKER: &str = "force-new-cluster.used";
 
 /// A group's members by its log, or by the committed part of it; `None` if it has lost its state.
 fn config(found: &FoundGroup, committed: bool) -> Option<ConfigState> {
@@ -38,8 +47,36 @@ fn mapped_shards(volume: &Volume) -> Option<Vec<GroupId>> {
     (state.version > 0).then(|| in_use(&state).map(|(group, _)| group).collect())
 }
 
-/// Makes this member the only one. Does nothing if it is, so a flag that stays in a manifest does no harm until members are added.
-pub(crate) fn go_on_alone(identity: &mut Identity, volume: &mut Volume) -> Result<(), Box<dyn Error>> {
+/// For a start with the flag.
+pub(crate) fn force_once(identity: &mut Identity, volume: &mut Volume) -> Result<(), Box<dyn Error>> {
+    let marker = identity.dir().join(USED_MARKER);
+    if marker.try_exists()? {
+        tracing::warn!(
+            "--force-new-cluster is ignored, because the last start had it too; remove the flag. If the quorum is lost again, start once \
+             without it, or delete {}",
+            marker.display()
+        );
+        return Ok(());
+    }
+    go_on_alone(identity, volume)?;
+    // After a crash before this, the member is still alone.
+    Ok(mark_used(identity.dir())?)
+}
+
+pub(crate) fn mark_used(dir: &Path) -> io::Result<()> {
+    atomic_file::replace(&dir.join(USED_MARKER), &[])
+}
+
+/// For a start without the flag: the next start with it counts.
+pub(crate) fn rearm(dir: &Path) -> io::Result<()> {
+    match fs::remove_file(dir.join(USED_MARKER)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Makes this member the only one. Does nothing if it is.
+fn go_on_alone(identity: &mut Identity, volume: &mut Volume) -> Result<(), Box<dyn Error>> {
     let (survivor, Some(cluster)) = (identity.member(), identity.cluster()) else {
         return Ok(());
     };

@@ -70,7 +70,7 @@ impl Takeover {
             return refuse("it is gone, and the takeover has not ended; put it back, or empty the data directory");
         }
         let data = EtcdData::read(found, wal_dir)?;
-        let is_alone = std::mem::take(&mut options.forces_new_cluster) || data.members.len() == 1;
+        let is_alone = options.forces_new_cluster || data.members.len() == 1;
         if !has_cluster {
             let Some(me) = data.members.iter().find(|member| member.id == data.member) else {
                 return refuse(format!(
