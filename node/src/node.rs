@@ -390,6 +390,7 @@ impl Node {
             looks: Arc::default(),
             logins,
             reads: setup.config.tls.admin_reads,
+            has_public_ca: options.has_public_peer_ca,
         };
         // For the admin pages of other members.
         peer_service.describe_by(Arc::new(admin.clone()));

@@ -65,6 +65,8 @@ pub(crate) struct Context {
     pub(crate) logins: LoginSettings,
     /// Which callers may read.
     pub(crate) reads: AdminReads,
+    /// The key of the peers' CA is public, so a certificate proves nothing.
+    pub(crate) has_public_ca: bool,
 }
 
 /// Serves until the task is aborted: an operator watches a node go down through it. It has as many connections as `connections_max`.

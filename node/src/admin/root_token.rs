@@ -1,7 +1,7 @@
 //! Logs a backup in as `root` of any keyspace, so that it needs no tenant's password.
 //!
-//! This gives the caller nothing new: its certificate also opens the peer port, which replicates all data. Without TLS the
-//! caller has shown nothing, and gets no token.
+//! This gives the caller nothing new: its certificate also opens the peer port, which replicates all data. Without TLS, or with
+//! `--peer-auto-tls`, the caller has shown nothing, and gets no token.
 
 use super::Context;
 use super::access::Caller;
@@ -35,10 +35,10 @@ pub(super) async fn root_token(
     let Some(root) = auth.users().get(ROOT).filter(|_| auth.enabled()) else {
         return Ok(Json(RootToken { token: None }));
     };
-    if !caller.is_verified() {
+    if !caller.is_verified() || context.has_public_ca {
         return Err(refuse(
             ProblemReason::Forbidden,
-            "the keyspace has users, and an admin port without TLS logs nobody in",
+            "the keyspace has users, and an admin port without TLS logs nobody in; nor does one with --peer-auto-tls",
         ));
     }
     tracing::info!(keyspace = name, "a caller of the admin API logs in as root");

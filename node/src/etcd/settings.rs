@@ -274,6 +274,7 @@ impl<'a> Reader<'a> {
                 .map(|port| port.addr.clone())
                 .collect(),
             keeps_peer_address,
+            has_public_peer_ca: self.auto_tls.peers,
             forces_new_cluster: values.is_on("force-new-cluster"),
             checks_reconfiguration: values.get("strict-reconfig-check") != Some("false"),
             awaits_takeover: false,

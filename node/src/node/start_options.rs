@@ -19,6 +19,8 @@ pub(crate) struct StartOptions {
     pub(crate) optional_tls_addrs: Vec<ListenAddress>,
     /// The address in the list of members wins over `Config::advertise_peer`.
     pub(crate) keeps_peer_address: bool,
+    /// etcd's `--peer-auto-tls`.
+    pub(crate) has_public_peer_ca: bool,
     pub(crate) forces_new_cluster: bool,
     /// etcd's `--strict-reconfig-check`.
     pub(crate) checks_reconfiguration: bool,
