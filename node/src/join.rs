@@ -63,6 +63,10 @@ pub(crate) struct Joiner {
     state: Mutex<JoinState>,
     /// The cluster whose first log the empty volume holds, so that other founders may begin it; 0 if there is none.
     holds: AtomicU64,
+    /// What a founder that holds none shows instead; 0 if it proposes nothing.
+    proposal: AtomicU64,
+    /// Whether the other founders have begun without this one, and invite it.
+    is_awaited: AtomicBool,
     /// Whether a founder has listened for members that look for its predecessor. Others do not count on it before.
     listened: AtomicBool,
     /// Such a call, until it is looked into.
@@ -119,6 +123,8 @@ impl Joiner {
             way,
             state: Mutex::new(state),
             holds: AtomicU64::new(held.unwrap_or_default()),
+            proposal: AtomicU64::new(0),
+            is_awaited: AtomicBool::new(false),
             listened: AtomicBool::new(false),
             sought: std::sync::Mutex::default(),
         })
@@ -128,6 +134,31 @@ impl Joiner {
     #[must_use]
     pub(crate) fn holds(&self) -> Option<u64> {
         Some(self.holds.load(Ordering::Acquire)).filter(|cluster| *cluster != 0)
+    }
+
+    /// Whether the first log that the volume holds lacks some listed members.
+    pub(crate) async fn is_pledged(&self) -> bool {
+        let state = self.state.lock().await;
+        let meta = state.half_born.get(&GroupId::META);
+        self.holds().is_some() && meta.is_some_and(|found| first_log::invites(&found.start))
+    }
+
+    pub(crate) fn set_proposal(&self, proposal: u64) {
+        self.proposal.store(proposal, Ordering::Release);
+    }
+
+    /// Has a founder wait for a leader's call instead.
+    pub(crate) fn accept_invitation(&self) {
+        self.is_awaited.store(true, Ordering::Release);
+    }
+
+    #[must_use]
+    pub(crate) fn way(&self) -> Way {
+        if self.is_awaited.load(Ordering::Acquire) {
+            Way::Invited
+        } else {
+            self.way
+        }
     }
 
     /// Whether other founders may count on this one.
@@ -156,7 +187,7 @@ impl Joiner {
             self.begin(&mut state, cluster)?;
             return Ok(Some(cluster));
         }
-        match self.way {
+        match self.way() {
             Way::Operated if !state.half_born.is_empty() => return Err(JoinError::HalfBorn),
             Way::Invited if !state.half_born.is_empty() => self.forget_first_log(&mut state).await?,
             Way::Operated | Way::Invited => {}
@@ -218,10 +249,10 @@ impl Joiner {
     ///
     /// # Errors
     /// If the disk refuses.
-    pub(crate) async fn hold(&self, start: &Start) -> Result<(), JoinError> {
+    pub(crate) async fn hold(&self, starts: [Start; 2]) -> Result<(), JoinError> {
         let mut state = self.state.lock().await;
         if state.identity.cluster().is_none() {
-            self.write_first_log(&mut state, [start.clone(), start.clone()]).await?;
+            self.write_first_log(&mut state, starts).await?;
             self.holds.store(state.held().unwrap_or_default(), Ordering::Release);
         }
         Ok(())
@@ -294,13 +325,13 @@ impl Adopt for Joiner {
     }
 
     fn prospect(&self) -> HelloReply {
-        match self.way {
+        match self.way() {
             Way::Operated => HelloReply::Accepted,
             Way::Invited => HelloReply::Waits,
             // It cannot tell yet whether it has a cluster.
             Way::Founds if !self.listened.load(Ordering::Acquire) => HelloReply::OtherCluster { cluster: 0 },
             Way::Founds => HelloReply::Founds {
-                cluster: self.holds.load(Ordering::Acquire),
+                cluster: self.holds().unwrap_or_else(|| self.proposal.load(Ordering::Acquire)),
             },
         }
     }

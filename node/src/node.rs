@@ -342,6 +342,7 @@ impl Node {
         let joiner = Arc::new(joiner);
         let formation = initial_cluster.map(|initial| Formation {
             initial,
+            rules: options.formation.clone(),
             node: Arc::clone(&setup.node),
             transport: Arc::clone(&transport),
             joiner: Arc::clone(&joiner),

@@ -110,6 +110,7 @@ impl Etcd {
         let mut command = etcd_command("/usr/local/bin/etcd");
         command
             .env("NOTIFY_SOCKET", self.dir.path().join("notify"))
+            .env("ALTHING_INITIAL_QUORUM", "all")
             .args(["--name", self.name])
             .arg("--data-dir")
             .arg(self.data_dir())

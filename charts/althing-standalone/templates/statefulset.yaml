@@ -110,6 +110,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             # For `kubectl port-forward`: by this port keys are restored and imported. Nothing outside of the pod reaches it.
             - {name: ALTHING_ADMIN_ADDR, value: "127.0.0.1:2381"}
+            # Members that have lost their volumes form no second cluster while another is down.
+            - {name: ALTHING_INITIAL_QUORUM, value: all}
             {{- if .Values.auth.rbac.create }}
             - {name: ALTHING_ROOT_PASSWORD_FILE, value: /etc/althing/root/password}
             {{- end }}

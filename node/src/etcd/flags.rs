@@ -160,7 +160,7 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "initial-cluster",
         "${name}=${initial-advertise-peer-urls}",
-        "a new cluster begins when all listed members are there",
+        "a majority waits 5 s for the others; more than nine members must all be there",
     ),
     does("initial-cluster-state", "new", ""),
     does("initial-cluster-token", "etcd-cluster", ""),

@@ -94,6 +94,7 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
         wal_dir,
         mut idle,
     } = settings::translate(&values, base, machine)?;
+    options.formation.needs_all = needs_all_members().map_err(one)?;
     let takeover = etcd_data.map(|found| {
         Takeover::prepare(&found, wal_dir.as_deref(), has_cluster, &mut config, &mut options)
             .map_err(|error| one(format!("cannot take over etcd's data in {}: {error}", found.display())))
@@ -139,6 +140,15 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
         options,
         takeover,
     })))
+}
+
+fn needs_all_members() -> Result<bool, String> {
+    let value = std::env::var_os("ALTHING_INITIAL_QUORUM").unwrap_or_default();
+    match &*value.to_string_lossy() {
+        "" | "majority" => Ok(false),
+        "all" => Ok(true),
+        other => Err(format!("ALTHING_INITIAL_QUORUM must be majority or all, not {other:?}")),
+    }
 }
 
 /// Joins flags and environment, or takes the configuration file alone, as etcd does.

@@ -277,7 +277,7 @@ impl<'a> Reader<'a> {
             has_public_peer_ca: self.auto_tls.peers,
             forces_new_cluster: values.is_on("force-new-cluster"),
             checks_reconfiguration: values.get("strict-reconfig-check") != Some("false"),
-            awaits_takeover: false,
+            ..StartOptions::default()
         };
         config.name = name.to_owned();
         config.client_addrs = clients.into_iter().map(|port| port.addr).collect();

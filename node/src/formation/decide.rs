@@ -1,11 +1,13 @@
 //! Whether an empty volume helps to found a cluster, and which one. Pure.
 
+mod majority;
+
 use crate::config::InitialCluster;
 use crate::join::first_log::cluster_of;
 use crate::transport::handshake::{Place, Standing};
 use althing_raft::ids::MemberId;
 use bytes::Bytes;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// What the other listed members have answered in one round, by name.
@@ -22,6 +24,11 @@ pub(super) struct Own<'a> {
     pub(super) holds: Option<u64>,
     /// Whether it has listened for members of a cluster that look for its predecessor.
     pub(super) listened: bool,
+    /// Whether `holds` lacks some listed members. It then holds no other.
+    pub(super) is_pledged: bool,
+    /// Whether it has waited long enough for absent members.
+    pub(super) stops_waiting: bool,
+    pub(super) listed_ids: &'a BTreeMap<String, u64>,
 }
 
 /// A cluster to be founded.
@@ -31,6 +38,8 @@ pub(super) struct Plan {
     pub(super) cluster: u64,
     /// The first voters in the order of their names, each with its name and address as all members store them.
     pub(super) founders: Vec<(MemberId, Bytes)>,
+    /// The invitations of the other listed members.
+    pub(super) absent: Vec<(MemberId, Bytes)>,
 }
 
 /// What an empty node does next.
@@ -40,6 +49,10 @@ pub(super) enum Decision {
     Wait(Vec<String>),
     /// Ask again: it has not listened for long enough.
     Listen,
+    /// Show this to the other founders, and ask again.
+    Propose(u64),
+    /// Ask again: not all founders are there with the same pledge.
+    KeepPledge,
     /// Write the first log of this cluster. The others may begin it from then on.
     Hold(Plan),
     /// Ask again: these do not hold the same first log.
@@ -83,6 +96,12 @@ pub(super) fn decide(initial: &InitialCluster, own: Own<'_>, seen: &Seen) -> Dec
             None => missing.push(listed.clone()),
         }
     }
+    if own.listened
+        && clusters.is_empty()
+        && let Some(decision) = majority::decide(initial, own, seen)
+    {
+        return decision;
+    }
     // One that is missing may have begun the cluster whose first log this volume holds.
     let other = clusters.first().filter(|_| own.holds.is_none() || missing.is_empty());
     if other.is_none() && !missing.is_empty() {
@@ -96,7 +115,7 @@ pub(super) fn decide(initial: &InitialCluster, own: Own<'_>, seen: &Seen) -> Dec
         return Decision::Late { name, cluster };
     }
     let members = names.into_iter().map(|(member, name)| (name, member)).collect();
-    let plan = Plan::of(initial, &members);
+    let plan = Plan::of(initial, &members, own.listed_ids);
     if own.holds != Some(plan.cluster) {
         return Decision::Hold(plan);
     }
@@ -112,26 +131,54 @@ pub(super) fn decide(initial: &InitialCluster, own: Own<'_>, seen: &Seen) -> Dec
 }
 
 impl Plan {
-    /// The cluster that these members found; each listed name has one.
-    fn of(initial: &InitialCluster, members: &BTreeMap<&str, MemberId>) -> Self {
-        let founders = initial.members.iter().map(|(name, address)| {
-            let context = context(name, address, &initial.token);
-            (members[name.as_str()], context)
+    /// The cluster that these of the listed members found.
+    fn of(initial: &InitialCluster, members: &BTreeMap<&str, MemberId>, listed_ids: &BTreeMap<String, u64>) -> Self {
+        let absent = initial
+            .members
+            .keys()
+            .filter(|name| !members.contains_key(name.as_str()))
+            .map(|name| {
+                let id = invitation_of(initial, name);
+                (id, Bytes::from(context(initial, name, Some(id.0)).to_string()))
+            });
+        let absent: Vec<_> = absent.collect();
+        let founders = members.iter().map(|(name, member)| {
+            let mut context = context(initial, name, listed_ids.get(*name).copied());
+            if !absent.is_empty() {
+                // So the cluster's id depends on the whole list.
+                context["without"] = cluster_of(&absent).into();
+            }
+            (*member, Bytes::from(context.to_string()))
         });
         let founders: Vec<_> = founders.collect();
         Self {
             cluster: cluster_of(&founders),
             founders,
+            absent,
         }
     }
 }
 
+/// The id under which a cluster awaits a listed member that was absent when it began.
+pub(super) fn invitation_of(initial: &InitialCluster, name: &str) -> MemberId {
+    MemberId(cluster_of(&[(
+        MemberId(0),
+        context(initial, name, None).to_string().into(),
+    )]))
+}
+
 /// What all members store about a founder, until it says the rest itself: a `MemberInfo`, and the token, by which clusters differ that have
 /// the same members. Written here word for word, because the founders may be of different builds, and their logs must begin with the same bytes.
-fn context(name: &str, address: &str, token: &str) -> Bytes {
-    json!({"clientUrls": [], "name": name, "peerAddress": address, "token": token})
-        .to_string()
-        .into()
+fn context(initial: &InitialCluster, name: &str, listed_id: Option<u64>) -> Value {
+    // In the order of the keys, which not every build of serde_json restores.
+    let mut context = json!({"clientUrls": []});
+    if let Some(id) = listed_id {
+        context["invitation"] = json!({"id": id, "votes": true});
+    }
+    context["name"] = name.into();
+    context["peerAddress"] = json!(initial.members.get(name));
+    context["token"] = initial.token.as_str().into();
+    context
 }
 
 #[cfg(test)]

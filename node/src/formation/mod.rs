@@ -14,7 +14,17 @@
 //! majority is enough, as in etcd. Before, nothing is final: members with different lists hold different first logs, say so, and begin anew
 //! with the right list.
 //!
-//! # Why there is never a second cluster
+//! # Without all members
+//!
+//! When the same majority of the list has answered for `ABSENT_TIME`, each of them *proposes* the cluster of just these founders. Once all of
+//! them propose it, or one holds it, a founder holds it too. That is a *pledge*: its volume never holds another first log. They begin when all
+//! have pledged. Two majorities share a volume, so no two clusters serve unless a volume is lost. The first log invites the absent members,
+//! which join as after `MemberAdd`, each with the id of its own volume.
+//!
+//! As in etcd, a majority of empty volumes then forms a second cluster if no member of the first answers or calls in that time.
+//! [`FormationRules::needs_all`] rules that out.
+//!
+//! # Why all members together never form a second cluster
 //!
 //! *A volume is in one cluster only*, because it stores the cluster's id, and a lost volume comes back with another member id. So nothing
 //! changes for a cluster that exists: each node that starts with its volume goes on in it, whatever its list says.
@@ -36,7 +46,7 @@
 //!
 //! # What it costs
 //!
-//! The first start needs all listed members at the same time; etcd needs a majority. It takes seconds longer, because all listen first.
+//! The first start takes seconds longer than etcd's, because all listen first. A founder that stops in step 2 or 3 is waited for.
 //!
 //! A founder goes by answers that are moments old. If another one loses its volume in these moments, the rest may hold the first log of another
 //! cluster by the time that the founder names this one, and be too few for a majority. No write was acknowledged then. The nodes say which member
@@ -45,13 +55,13 @@
 mod decide;
 
 use crate::config::InitialCluster;
-use crate::join::{JoinError, Joiner};
+use crate::join::{JoinError, Joiner, Way, first_log};
 use crate::node_info::NodeInfo;
 use crate::transport::Transport;
 use crate::transport::handshake::Place;
-use althing_raft::io::Start;
 use althing_shard::frame::Hello;
-use decide::{Decision, Own, Plan, Seen, decide};
+use decide::{Decision, Own, Plan, Seen, decide, invitation_of};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -65,6 +75,21 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const LISTEN_TIME: Duration = Duration::from_millis(2_500);
 /// The same where only members on this machine can call: none of their calls is lost. They call every second, and the rest is for a slow one.
 const LOCAL_LISTEN_TIME: Duration = Duration::from_millis(1_500);
+/// How long a majority waits for the other listed members, which may be starting too, and may have a cluster.
+const ABSENT_TIME: Duration = Duration::from_secs(5);
+/// How long a node that sees a cluster waits for the call that invites it: its own name may have to reach the DNS first.
+const INVITATION_TIME: Duration = Duration::from_secs(35);
+
+/// How the listed members form their cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FormationRules {
+    /// A majority is not enough.
+    pub(crate) needs_all: bool,
+    /// This member's name in the list, if that is another than its own.
+    pub(crate) listed_name: Option<String>,
+    /// The ids by which clients know the members already, by name.
+    pub(crate) listed_ids: BTreeMap<String, u64>,
+}
 
 /// Why a node forms no cluster.
 #[derive(Debug, thiserror::Error)]
@@ -111,6 +136,7 @@ impl From<JoinError> for FormationError {
 /// Forms the cluster of a node that was started with a list.
 pub(crate) struct Formation {
     pub(crate) initial: InitialCluster,
+    pub(crate) rules: FormationRules,
     pub(crate) node: Arc<NodeInfo>,
     pub(crate) transport: Arc<Transport>,
     pub(crate) joiner: Arc<Joiner>,
@@ -122,7 +148,9 @@ impl Formation {
     /// # Errors
     /// If it must not found one, or cannot.
     pub(crate) async fn run(&self) -> Result<(), FormationError> {
-        let name = &self.node.advertised.name;
+        let name = self.listed_name();
+        let (mut present, mut present_since) = (Vec::new(), Instant::now());
+        let (mut has_seen_cluster, mut late_since) = (false, None);
         let mut quiet_since = Instant::now();
         let mut told = String::new();
         while self.node.cluster().is_none() {
@@ -134,13 +162,32 @@ impl Formation {
                 Some(call) => self.look_into(&call).await?,
                 None => None,
             };
+            if self.joiner.way() == Way::Invited {
+                tokio::time::sleep(INTERVAL).await;
+                continue;
+            }
+            if !seen.keys().eq(&present) {
+                (present, present_since) = (seen.keys().cloned().collect::<Vec<_>>(), Instant::now());
+            }
+            has_seen_cluster |= seen
+                .values()
+                .any(|standing| matches!(standing.place, Place::Cluster(_)));
             let own = Own {
                 name,
                 member: self.node.me,
                 holds: self.joiner.holds(),
                 listened: listened && doubt.is_none(),
+                is_pledged: self.joiner.is_pledged().await,
+                stops_waiting: !self.rules.needs_all && !has_seen_cluster && present_since.elapsed() >= ABSENT_TIME,
+                listed_ids: &self.rules.listed_ids,
             };
-            let news = match decide(&self.initial, own, &seen) {
+            let decision = decide(&self.initial, own, &seen);
+            self.joiner.set_proposal(if let Decision::Propose(proposal) = decision {
+                proposal
+            } else {
+                0
+            });
+            let news = match decision {
                 Decision::Hold(plan) => {
                     self.hold(plan).await?;
                     continue;
@@ -150,15 +197,21 @@ impl Formation {
                     continue;
                 }
                 Decision::Late { name: other, cluster } => {
-                    let name = name.clone();
-                    return Err(FormationError::Late { name, other, cluster });
-                }
+if self.rules.needs_all || late_since.get_or_insert_with(Instant::now).elapsed() >= INVITATION_TIME {
+let name = name.to_owned();
+return Err(FormationError::Late { name, other, cluster });
+}
+format!("{other} belongs to cluster {cluster:016x}; waits for its invitation")
+}
+Decision::Propose(_) => format!("proposes to begin with only {}: they need the same --initial-cluster and --initial-cluster-token", present.join(", ")),
+Decision::KeepPledge => "waits for the majority with which it has agreed to begin. If one of them is lost and the cluster never \
+                     served, empty the data directories of all members".to_owned(),
                 Decision::Listen => {
                     "listens for members of a cluster that this address belonged to, before it founds one".to_owned()
                 }
                 Decision::Wait(missing) => format!(
-                    "waits for {}: a new cluster begins when all members of --initial-cluster are there",
-                    missing.join(", ")
+                    "waits for {}: a new cluster begins when {} members of --initial-cluster are there",
+                    missing.join(", "), if self.rules.needs_all || own.holds.is_some() { "all" } else { "most" }
                 ),
                 Decision::Agree(others) => format!(
                     "waits for {} to agree: all members need the same --initial-cluster and --initial-cluster-token, and \
@@ -186,14 +239,19 @@ impl Formation {
     }
 
     /// A call for another member at this address: the cluster that the caller names may have had a member here. Says why that cannot be told
-    /// yet; `None` if the caller is not what it said.
+    /// yet; `None` if the caller is not what it said, or invites this node.
     ///
     /// # Errors
     /// If there is such a cluster.
     async fn look_into(&self, call: &Hello) -> Result<Option<String>, FormationError> {
         let (cluster, member, address) = (call.cluster, call.to, &call.address);
         let standing = tokio::time::timeout(ANSWER_TIMEOUT, self.transport.standing_at(address)).await;
+        let is_invitation = member == invitation_of(&self.initial, self.listed_name());
         match standing {
+            Ok(Ok(standing)) if standing.place == Place::Cluster(cluster) && is_invitation => {
+                self.joiner.accept_invitation();
+                Ok(None)
+            }
             Ok(Ok(standing)) if standing.place == Place::Cluster(cluster) => Err(FormationError::Replaced {
                 name: self.node.advertised.name.clone(),
                 cluster,
@@ -208,18 +266,18 @@ impl Formation {
     }
 
     async fn hold(&self, plan: Plan) -> Result<(), JoinError> {
-        if plan.founders.len() == 1 {
+        if plan.founders.len() == 1 && self.rules.listed_ids.is_empty() {
             // No other log must begin with the same bytes, so this one has all that the node says of itself.
             return self.joiner.bootstrap(plan.cluster, false).await;
         }
-        self.joiner.hold(&Start::founded(plan.founders)).await
+        self.joiner.hold(first_log::founded(plan.founders, plan.absent)).await
     }
 
     /// Asks all other listed members at the same time.
     async fn look(&self) -> Seen {
         let mut asked = JoinSet::new();
         for (name, address) in &self.initial.members {
-            if *name == self.node.advertised.name {
+            if name == self.listed_name() {
                 continue;
             }
             let (transport, name, address) = (Arc::clone(&self.transport), name.clone(), address.clone());
@@ -238,9 +296,13 @@ impl Formation {
         asked.join_all().await.into_iter().flatten().collect()
     }
 
+    fn listed_name(&self) -> &str {
+        self.rules.listed_name.as_ref().unwrap_or(&self.node.advertised.name)
+    }
+
     fn listen_time(&self) -> Duration {
         let address = &self.node.advertised.peer_address;
-        let local = ["127.", "localhost:", "[::1]:"]
+        let local = ["127.", "localhost:", "[::1]:", "unix://"]
             .iter()
             .any(|local| address.starts_with(local));
         if local { LOCAL_LISTEN_TIME } else { LISTEN_TIME }

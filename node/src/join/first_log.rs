@@ -1,6 +1,6 @@
 //! The first log of a new cluster, which all its founders begin with.
 
-use althing_raft::entry::{ConfigStep, Payload};
+use althing_raft::entry::{ConfigChange, ConfigStep, Payload};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::Start;
 use althing_routing::lifecycle::command_entry;
@@ -39,6 +39,26 @@ pub(super) fn loading(birth: Start, founder: MemberId, name: &str) -> [Start; 2]
     [meta, shard]
 }
 
+/// The first logs of the meta group and the first shard. The former ends with the invitations of `absent` members.
+pub(crate) fn founded(founders: Vec<(MemberId, Bytes)>, absent: Vec<(MemberId, Bytes)>) -> [Start; 2] {
+    let shard = Start::founded(founders);
+    let mut meta = shard.clone();
+    for (invitation, context) in absent {
+        meta.then(Payload::Config(ConfigChange {
+            request: 0,
+            step: ConfigStep::AddLearner(invitation),
+            context,
+        }));
+    }
+    [meta, shard]
+}
+
+/// Whether [`founded`] has made this log of the meta group with absent members.
+pub(super) fn invites(meta: &Start) -> bool {
+    let last = meta.entries.last().map(|entry| &entry.payload);
+    matches!(last, Some(Payload::Config(change)) if matches!(change.step, ConfigStep::AddLearner(_)))
+}
+
 /// The id of the cluster that these members found, each with what all members store about it. It follows from nothing else: so all founders
 /// find the same one, and a volume that holds the first log knows it whatever its node is told.
 pub(crate) fn cluster_of(founders: &[(MemberId, Bytes)]) -> u64 {
@@ -55,8 +75,10 @@ pub(crate) fn cluster_of(founders: &[(MemberId, Bytes)]) -> u64 {
 pub(super) fn cluster_in(start: &Start) -> Option<u64> {
     let founders = start.entries.iter().filter_map(|entry| match &entry.payload {
         Payload::Config(change) => match change.step {
-            ConfigStep::AddLearner(member) => Some((member, change.context.clone())),
-            ConfigStep::Promote(_) | ConfigStep::Remove(_) | ConfigStep::EnterJoint(_) | ConfigStep::LeaveJoint => None,
+            ConfigStep::Promote(member) => Some((member, change.context.clone())),
+            ConfigStep::AddLearner(_) | ConfigStep::Remove(_) | ConfigStep::EnterJoint(_) | ConfigStep::LeaveJoint => {
+                None
+            }
         },
         Payload::Noop | Payload::Command(_) | Payload::Reads(_) => None,
     });
@@ -121,5 +143,8 @@ mod tests {
             "a part of the log is another cluster's"
         );
         assert_eq!(cluster_in(&Start::default()), None);
+        let [meta, shard] = founded(three[..2].to_vec(), three[2..].to_vec());
+        assert_eq!(cluster_in(&meta), cluster_in(&shard));
+        assert!(invites(&meta) && !invites(&Start::founded(three)));
     }
 }

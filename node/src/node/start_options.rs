@@ -3,6 +3,7 @@
 use super::NodeError;
 use crate::config::Config;
 use crate::config::listen_address::ListenAddress;
+use crate::formation::FormationRules;
 use crate::storage;
 use crate::storage::identity::Identity;
 use crate::storage::volume::Volume;
@@ -26,6 +27,7 @@ pub(crate) struct StartOptions {
     pub(crate) checks_reconfiguration: bool,
     /// Clients wait until etcd's data is loaded.
     pub(crate) awaits_takeover: bool,
+    pub(crate) formation: FormationRules,
 }
 
 impl StartOptions {

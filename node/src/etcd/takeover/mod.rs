@@ -93,6 +93,7 @@ impl Takeover {
             File::create(dir.join(PLANNED))?;
             File::open(&dir)?.sync_all()?;
         }
+        options.formation.needs_all = true;
         options.awaits_takeover = true;
         Ok(Self { dir, data })
     }

@@ -21,6 +21,9 @@ const OWN: Own<'static> = Own {
     member: MemberId(1),
     holds: None,
     listened: true,
+    is_pledged: false,
+    stops_waiting: false,
+    listed_ids: &BTreeMap::new(),
 };
 
 /// A member that founds a cluster and holds no first log yet.
@@ -159,6 +162,8 @@ struct Machine {
     member: MemberId,
     holds: Option<u64>,
     cluster: Option<u64>,
+    is_pledged: bool,
+    proposal: Option<u64>,
     runs: bool,
     /// What the process has heard since it began.
     seen: Seen,
@@ -178,6 +183,8 @@ struct World {
     sought: Option<usize>,
     /// A rule is broken: every member counts as a founder that agrees.
     careless: bool,
+    /// A majority does not wait for the others.
+    stops_waiting: bool,
     random: u64,
 }
 
@@ -188,6 +195,8 @@ impl World {
             member: MemberId(number as u64 + 1),
             holds: None,
             cluster: None,
+            is_pledged: false,
+            proposal: None,
             runs: false,
             seen: Seen::new(),
         });
@@ -199,6 +208,7 @@ impl World {
             served: BTreeSet::new(),
             sought: None,
             careless: false,
+            stops_waiting: false,
             random: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1,
         }
     }
@@ -241,7 +251,9 @@ impl World {
         if from != to && asks.runs && asked.runs {
             let standing = Standing {
                 member: asked.member,
-                place: asked.cluster.map_or(Place::Founds(asked.holds), Place::Cluster),
+                place: asked
+                    .cluster
+                    .map_or(Place::Founds(asked.holds.or(asked.proposal)), Place::Cluster),
             };
             self.machines[from].seen.insert(name(to), standing);
         }
@@ -271,10 +283,15 @@ impl World {
             name: &name(at),
             member: machine.member,
             holds: machine.holds,
-            listened: true,
+            is_pledged: machine.is_pledged,
+            stops_waiting: self.stops_waiting,
+            ..OWN
         };
+        machine.proposal = None;
         match decide(&machine.initial, own, &seen) {
+            Decision::Propose(proposal) => machine.proposal = Some(proposal),
             Decision::Hold(plan) => {
+                machine.is_pledged = !plan.absent.is_empty();
                 machine.holds = Some(plan.cluster);
                 let founders = plan.founders.iter().map(|(member, _)| *member).collect();
                 self.plans.insert(plan.cluster, founders);
@@ -284,8 +301,12 @@ impl World {
                 machine.cluster = Some(cluster);
                 self.founded.insert(cluster);
             }
-            Decision::Wait(_) | Decision::Listen | Decision::Agree(_) | Decision::Late { .. } | Decision::Twice(..) => {
-            }
+            Decision::Wait(_)
+            | Decision::KeepPledge
+            | Decision::Listen
+            | Decision::Agree(_)
+            | Decision::Late { .. }
+            | Decision::Twice(..) => {}
         }
     }
 
@@ -458,5 +479,96 @@ fn two_of_three_serve_whichever_volume_is_lost_once_two_have_begun() {
                 assert_eq!((world.founded.len(), world.machines[lost].cluster), (1, None));
             }
         }
+    }
+}
+
+#[test]
+fn the_context_of_a_founder_has_the_bytes_that_earlier_releases_write() {
+    let plan = planned(&initial(2), &seen(&[(1, 2, FREE)]));
+    assert_eq!(
+        plan.founders[0].1,
+        r#"{"clientUrls":[],"name":"m0","peerAddress":"m0:2380","token":"etcd-cluster"}"#
+    );
+}
+
+#[test]
+fn only_a_majority_with_one_list_begins_without_the_others() {
+    for (listed, present, other_list, begun) in [
+        (3, 2, false, 2),
+        (5, 3, false, 3),
+        (3, 1, false, 0),
+        (4, 2, false, 0),
+        (3, 2, true, 0),
+    ] {
+        let mut world = World::new(listed, 0);
+        world.stops_waiting = true;
+        if other_list {
+            world.machines[0]
+                .initial
+                .members
+                .insert(name(2), "elsewhere:2380".to_owned());
+        }
+        world.settle(&Vec::from_iter(0..present));
+        let pledged = world.machines.iter().filter(|machine| machine.is_pledged).count();
+        assert_eq!((pledged, world.begun()), (begun, begun), "{present} of {listed}");
+    }
+}
+
+#[test]
+fn a_pledge_is_followed_although_the_absent_member_has_just_come() {
+    let mut world = World::new(3, 0);
+    world.stops_waiting = true;
+    (0..2).for_each(|at| world.start(at));
+    (0..2).for_each(|at| world.round(at));
+    assert!(world.machines[1].is_pledged && !world.machines[0].is_pledged);
+    world.settle(&[2, 1, 0]);
+    assert_eq!(
+        (world.founded.len(), world.begun(), world.machines[2].cluster),
+        (1, 2, None)
+    );
+}
+
+#[test]
+fn no_partitions_make_two_majorities_serve() {
+    let splits = |count: usize, seed| {
+        let mut world = World::new(count, seed);
+        world.stops_waiting = true;
+        (0..count).for_each(|at| world.start(at));
+        let mut sides = world.draw(1 << count);
+        (0..300).any(|_| {
+            let (event, at) = (world.draw(20), world.draw(count));
+            if event == 0 {
+                sides = world.draw(1 << count);
+            }
+            // By the answers of its last turn.
+            world.decide(at);
+            world.machines[at].seen.clear();
+            for other in (0..count).filter(|other| (sides >> other) & 1 == (sides >> at) & 1) {
+                world.ask(at, other);
+            }
+            world.serve()
+        })
+    };
+    for seed in 0..SEEDS {
+        assert!(!splits(3, seed) && !splits(5, seed), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_pledge_keeps_a_founder_out_of_a_second_majority() {
+    for keeps_pledge in [true, false] {
+        let mut world = World::new(5, 0);
+        world.stops_waiting = true;
+        (0..3).for_each(|at| world.start(at));
+        (0..3).for_each(|at| world.round(at));
+        // m2 has pledged, and does not hear that the two others begin.
+        world.settle(&[0, 1]);
+        assert!(!world.serve() && world.begun() == 2);
+        (0..2).for_each(|at| world.machines[at].runs = false);
+        if !keeps_pledge {
+            (world.machines[2].holds, world.machines[2].is_pledged) = (None, false);
+        }
+        world.settle(&[2, 3, 4]);
+        assert_eq!(world.serve(), !keeps_pledge);
     }
 }
