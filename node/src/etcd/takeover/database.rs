@@ -25,6 +25,12 @@ pub(super) struct EtcdMember {
     pub(super) is_learner: bool,
 }
 
+#[derive(Deserialize)]
+struct ConfState {
+    #[serde(default)]
+    voters: Vec<u64>,
+}
+
 #[derive(Clone, PartialEq, Message)]
 struct EtcdLease {
     #[prost(int64, tag = "1")]
@@ -92,10 +98,24 @@ impl EtcdDatabase {
     }
 
     pub(super) fn members(&mut self) -> io::Result<Vec<EtcdMember>> {
-        self.bucket("members")?
-            .values()
-            .map(|json| Ok(serde_json::from_slice(json)?))
-            .collect()
+        let rows = self.bucket("members")?.into_values();
+        let mut members = rows
+            .map(|json| serde_json::from_slice(&json))
+            .collect::<Result<Vec<EtcdMember>, _>>()?;
+        let meta = self.bucket("meta")?;
+        // Early releases of 3.5 never update the row of an added member: it lacks the name and the promotion.
+        if !meta.contains_key(&b"storageVersion"[..])
+            && let Some(json) = meta.get(&b"confState"[..])
+        {
+            let ConfState { voters } = serde_json::from_slice(json)?;
+            for member in members.iter_mut().filter(|member| voters.contains(&member.id)) {
+                member.is_learner = false;
+                if member.name.is_empty() {
+                    member.name = format!("{:x}", member.id);
+                }
+            }
+        }
+        Ok(members)
     }
 
     pub(super) fn alarms(&mut self) -> io::Result<Vec<AlarmType>> {
@@ -154,5 +174,39 @@ impl EtcdDatabase {
             }));
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+
+    #[test]
+    fn a_promotion_counts_that_etcd_3_5_has_not_written_to_the_members_row() {
+        let row = |key: &str, json: &str| (key.as_bytes().to_vec(), json.as_bytes().to_vec());
+        let learner = |id| {
+            row(
+                id,
+                &format!(r#"{{"id":{id},"peerURLs":["http://m{id}:2380"],"isLearner":true}}"#),
+            )
+        };
+        let meta = [row(
+            "confState",
+            r#"{"voters":[10],"learners":[11],"auto_leave":false}"#,
+        )];
+        let buckets = vec![
+            ("key", Bucket::new()),
+            ("members", ["10", "11"].map(learner).into()),
+            ("meta", meta.into()),
+        ];
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&althing_bolt::file(buckets)).unwrap();
+        let members = EtcdDatabase::open(&file).unwrap().members().unwrap();
+        let found: Vec<_> = members
+            .iter()
+            .map(|member| (member.name.as_str(), member.is_learner))
+            .collect();
+        assert_eq!(found, [("a", false), ("", true)]);
     }
 }

@@ -82,12 +82,18 @@ impl Takeover {
                 config.advertise_peer = Some(address(me)?);
             }
             let members = if is_alone {
-                BTreeMap::from([(config.name.clone(), config.advertise_peer.clone().unwrap_or_default())])
-            } else if me.name == config.name {
-                founders(&data.members)?
+                BTreeMap::from([(me.name.clone(), config.advertise_peer.clone().unwrap_or_default())])
             } else {
-                return refuse(format!("it is that of the member {:?}; give that --name", me.name));
+                founders(&data.members)?
             };
+            // This one last: alone, it may share its name with a lost member.
+            let ids = data
+                .members
+                .iter()
+                .chain([me])
+                .map(|member| (member.name.clone(), member.id));
+            options.formation.listed_ids = ids.collect();
+            options.formation.listed_name = Some(me.name.clone());
             let token = format!("takeover-{:x}", data.cluster);
             config.initial_cluster = Some(InitialCluster { members, token });
             File::create(dir.join(PLANNED))?;

@@ -25,6 +25,20 @@ struct Logged {
     request: Option<Request>,
 }
 
+/// A request to the v2 store, which has no envelope.
+#[derive(Clone, PartialEq, Message)]
+struct V2Request {
+    #[prost(string, tag = "2")]
+    method: String,
+    #[prost(string, tag = "3")]
+    path: String,
+}
+
+/// Whether etcd 3.5 publishes a member's attributes or the cluster's version by it, as after each start.
+fn is_v2_publication(data: &[u8]) -> bool {
+    V2Request::decode(data).is_ok_and(|request| request.method == "PUT" && request.path.starts_with("/0/"))
+}
+
 #[derive(Clone, PartialEq, Message)]
 struct Sender {
     #[prost(string, tag = "2")]
@@ -77,7 +91,7 @@ impl LoggedWrite {
         if entry.kind != 0 {
             return Err("a change of the members");
         }
-        if entry.data.is_empty() {
+        if entry.data.is_empty() || is_v2_publication(&entry.data) {
             return Ok(None);
         }
         let logged = Logged::decode(&entry.data[..]).map_err(|_| "an unknown request")?;
@@ -313,5 +327,29 @@ fn holds(compare: &pb::Compare, kv: Option<&KeyValue>) -> bool {
         Ok(CompareResult::Greater) => order.is_gt(),
         Ok(CompareResult::Less) => order.is_lt(),
         Err(_) => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_v2_requests_only_etcds_own_are_skipped() {
+        for (path, is_skipped) in [
+            ("/0/members/a/attributes", true),
+            ("/0/version", true),
+            ("/1/key", false),
+        ] {
+            let request = V2Request {
+                method: "PUT".to_owned(),
+                path: path.to_owned(),
+            };
+            let entry = EtcdEntry {
+                data: request.encode_to_vec(),
+                ..EtcdEntry::default()
+            };
+            assert_eq!(matches!(LoggedWrite::of(&entry, None), Ok(None)), is_skipped, "{path}");
+        }
     }
 }
