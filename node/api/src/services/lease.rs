@@ -1,10 +1,10 @@
 //! `etcdserverpb.Lease`: keys that are deleted unless a client renews them.
 
-use super::stream::{Answers, end_of, until};
-use crate::access::Gate;
+use super::stream::{Answers, end_of, unless_leaderless, until};
+use crate::access::{Gate, requires_leader};
 use crate::clients::Counts;
 use crate::errors::{status_of, ttl_too_large};
-use crate::keyspace::Keyspace;
+use crate::keyspace::{Header, Keyspace, KeyspaceError};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
 use althing_kv::ops::LeaseId;
@@ -45,6 +45,18 @@ async fn renew(
         id,
         ttl: ttl.unwrap_or(0),
     })
+}
+
+/// The leader's leases. Without a quorum, those of this member, as in etcd.
+async fn list(keyspace: &dyn Keyspace, may_be_stale: bool) -> Result<(Header, Vec<LeaseId>), KeyspaceError> {
+    let listed = unless_leaderless(keyspace, keyspace.leases()).await;
+    match listed.unwrap_or(Err(KeyspaceError::NoLeader)) {
+        Err(error) if may_be_stale && !keyspace.has_leader() => {
+            let leases = keyspace.local_leases().await.map_err(|_| error)?;
+            Ok((keyspace.header(), leases.into_iter().map(|(lease, _)| lease).collect()))
+        }
+        listed => listed,
+    }
 }
 
 #[tonic::async_trait]
@@ -117,8 +129,11 @@ impl pb::lease_server::Lease for LeaseService {
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let may_be_stale = !requires_leader(&request);
         let (keyspace, _) = self.gate.admit(request)?;
-        let (header, leases) = keyspace.leases().await.map_err(|error| status_of(&error))?;
+        let (header, leases) = list(&*keyspace, may_be_stale)
+            .await
+            .map_err(|error| status_of(&error))?;
         Ok(Response::new(pb::LeaseLeasesResponse {
             header: Some(render::header(header)),
             leases: leases.into_iter().map(|LeaseId(id)| pb::LeaseStatus { id }).collect(),

@@ -12,7 +12,7 @@ mod sorter;
 mod users;
 
 use super::chunks::Chunks;
-use super::stream::{Answers, ahead};
+use super::stream::{Answers, ahead, unless_leaderless};
 use crate::errors::status_of;
 use crate::keyspace::{Consistency, Keyspace, KeyspaceError};
 use crate::pb::etcdserverpb as pb;
@@ -245,7 +245,12 @@ impl Snapshot {
     async fn take(keyspace: Arc<dyn Keyspace>) -> Result<Self, Status> {
         let (mut tries, mut consistency) = (1, Consistency::Linearizable);
         let (header, contents) = loop {
-            match Contents::read(&keyspace, consistency).await {
+            let read = Box::pin(Contents::read(&keyspace, consistency));
+            let read = match consistency {
+                Consistency::Linearizable => unless_leaderless(&*keyspace, read).await,
+                Consistency::Serializable => Some(read.await),
+            };
+            match read.unwrap_or_else(|| Err(KeyspaceError::NoLeader.into())) {
                 // The read has waited out an election. Runbooks for a lost quorum begin with a survivor's snapshot.
                 Err(Failure::Keyspace(
                     KeyspaceError::NoLeader | KeyspaceError::Timeout | KeyspaceError::LeaderChanged,

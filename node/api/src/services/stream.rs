@@ -2,7 +2,7 @@
 
 use crate::access::{Gate, requires_leader};
 use crate::errors::status_of;
-use crate::keyspace::KeyspaceError;
+use crate::keyspace::{Keyspace, KeyspaceError};
 use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use std::time::Duration;
@@ -59,6 +59,21 @@ pub(super) fn closed<M>(request: &Request<M>) -> BoxFuture<'static, Status> {
     .boxed()
 }
 
+/// Runs a call that needs a leader. `None` if there is none for longer than an election takes.
+pub(super) async fn unless_leaderless<T>(keyspace: &dyn Keyspace, call: impl Future<Output = T>) -> Option<T> {
+    let leaderless = async {
+        let mut leader = LeaderWatch::new(true);
+        while !leader.is_missed(keyspace.has_leader()) {
+            leader.due().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        outcome = call => Some(outcome),
+        () = leaderless => None,
+    }
+}
+
 /// Finds out for a stream that requires a leader when there has been none for long.
 pub(super) struct LeaderWatch {
     /// `None`: the client requires none.
@@ -69,7 +84,11 @@ pub(super) struct LeaderWatch {
 
 impl LeaderWatch {
     pub(super) fn of<M>(request: &Request<M>) -> Self {
-        let looks = requires_leader(request).then(|| {
+        Self::new(requires_leader(request))
+    }
+
+    fn new(is_required: bool) -> Self {
+        let looks = is_required.then(|| {
             let mut looks = interval(LEADER_INTERVAL);
             // A client that does not read holds the looks up, and they must not follow each other at once afterwards.
             looks.set_missed_tick_behavior(MissedTickBehavior::Delay);

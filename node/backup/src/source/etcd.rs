@@ -245,7 +245,12 @@ impl Source for EtcdSource {
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError> {
         let call = || async {
             let mut client = LeaseClient::new(self.calls.channel.clone()).max_decoding_message_size(usize::MAX);
-            let answer = client.lease_leases(self.calls.request(LeaseLeasesRequest {})).await?;
+            let mut request = self.calls.request(LeaseLeasesRequest {});
+            // A member that is cut off would list its own copy.
+            request
+                .metadata_mut()
+                .insert("hasleader", AsciiMetadataValue::from_static("true"));
+            let answer = client.lease_leases(request).await?;
             Ok::<_, Status>(answer.into_inner().leases)
         };
         let listed = self.calls.patiently(call).await;
