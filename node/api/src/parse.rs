@@ -90,7 +90,7 @@ pub fn range_stream(request: pb::RangeRequest) -> Result<(Range, Consistency), S
     if range.filters() {
         return Err(Status::unimplemented("RangeStream does not support revision filters"));
     }
-    Ok((Range { sort: None, ..range }, consistency))
+    Ok((range, consistency))
 }
 
 /// Parses a write of one key.

@@ -185,3 +185,19 @@ async fn a_compaction_in_the_middle_ends_the_stream_with_etcds_error() {
     let compacted = "etcdserver: mvcc: required revision has been compacted";
     assert_eq!((status.code(), status.message()), (Code::OutOfRange, compacted));
 }
+
+#[tokio::test]
+async fn each_chunk_is_sorted_by_itself_and_no_key_is_missed_or_repeated() {
+    let server = filled(["e", "d", "c", "b", "a"].map(str::to_owned)).await;
+    let request = RangeRequest {
+        sort_target: SortTarget::Mod.into(),
+        ..all()
+    };
+    let chunks = chunks(&server, request, async {}).await.unwrap();
+    let keys: Vec<_> = chunks
+        .into_iter()
+        .flat_map(|chunk| chunk.kvs)
+        .map(|kv| kv.key)
+        .collect();
+    assert_eq!(keys, ["b", "a", "d", "c", "e"]);
+}

@@ -429,11 +429,13 @@ async fn a_member_gets_one_peer_url_that_others_can_connect_to() {
         cluster.member_update(MemberUpdateRequest { id, peer_ur_ls }).await
     };
     update(0xa, &["http://b:2380"]).await.expect("changed");
+    update(0xa, &["http://b:2380", "http://c:2380"])
+        .await
+        .expect("the first counts");
     for (id, urls, code, text) in [
         (9, &["http://b:2380"][..], Code::NotFound, "member not found"),
         (0xa, &["http://b"], Code::InvalidArgument, "it has no port"),
-        (0xa, &[], Code::InvalidArgument, "none or several"),
-        (0xa, &["http://b:2380"; 2], Code::InvalidArgument, "none or several"),
+        (0xa, &[], Code::InvalidArgument, "has none"),
     ] {
         let refused = refusal(update(id, urls).await);
         assert!(refused.0 == code && refused.1.contains(text), "{refused:?}");

@@ -69,10 +69,16 @@ impl PortLog {
     /// A caller is turned away.
     pub(super) fn refused(&self, caller: &Socket, reason: &str) {
         let from = caller.peer_addr().map(tracing::field::display);
+        // In etcd's words, which log rules and test frameworks look for.
+        let endpoint = match self.callers {
+            Caller::Client => "client",
+            Caller::Admin => "admin",
+            Caller::Peer => "peer",
+        };
         if self.is_news(reason) {
-            tracing::warn!(port = %self.port, from, reason, "a caller cannot connect; others with this reason are not logged within the hour");
+            tracing::warn!(port = %self.port, from, reason, "rejected connection on {endpoint} endpoint; others with this reason are not logged within the hour");
         } else {
-            tracing::debug!(port = %self.port, from, reason, "a caller cannot connect");
+            tracing::debug!(port = %self.port, from, reason, "rejected connection on {endpoint} endpoint");
         }
     }
 

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// Between two looks at the quota: it changes with the settings of the leader.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The same while there is none: a new cluster takes any amount until then.
+const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps the quota as it should be, while this node leads the meta group, until the task is aborted.
 pub(crate) async fn keep(
@@ -20,7 +22,13 @@ pub(crate) async fn keep(
     status: Arc<GroupStatus>,
 ) {
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        let has_quota = shard_maps
+            .current()
+            .state
+            .keyspaces
+            .get(&KeyspaceId::DEFAULT)
+            .is_some_and(|record| record.quota_bytes.is_some());
+        tokio::time::sleep(if has_quota { INTERVAL } else { FIRST_INTERVAL }).await;
         let leads = status.soft(GroupId::META).is_some_and(|soft| soft.role == Role::Leader);
         let shard_map = shard_maps.current();
         let Some(change) = change(&shard_map.state, quota_bytes).filter(|_| leads) else {

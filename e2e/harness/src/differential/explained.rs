@@ -54,7 +54,7 @@ pub static EXPLAINED: [Explained; 8] = [
     Explained {
         name: "stream sorted by chunk",
         reason: "if a RangeStream names what to sort by but no order, etcd sorts each chunk by itself and may go on from \
-                 the wrong key; Althing answers in the order of keys",
+                 the wrong key; Althing's chunks have other sizes",
         shards: false,
         explains: |step, etcd, althing| {
             let by_chunk = |range: &RangeRequest| {

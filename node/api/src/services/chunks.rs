@@ -5,7 +5,7 @@ use crate::errors::status_of;
 use crate::keyspace::{Consistency, Header, Keyspace, KeyspaceError};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
-use althing_kv::ops::{KeyRange, Range, RangeResult, Revision};
+use althing_kv::ops::{KeyRange, KeyValue, Range, RangeResult, Revision, SortTarget};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use std::sync::Arc;
@@ -29,6 +29,8 @@ fn next_bytes(bytes: u64, keys: usize) -> u64 {
 pub(super) struct Chunks {
     keyspace: Arc<dyn Keyspace>,
     range: Range,
+    /// As in etcd, each chunk is sorted by itself.
+    sort_target: Option<SortTarget>,
     consistency: Consistency,
     /// The header of the first read, which the answer ends with.
     header: Option<Header>,
@@ -48,6 +50,16 @@ fn after(keys: &KeyRange, key: &Bytes) -> KeyRange {
     }
 }
 
+fn sort(kvs: &mut [KeyValue], target: Option<SortTarget>) {
+    match target {
+        None | Some(SortTarget::Key) => {}
+        Some(SortTarget::Version) => kvs.sort_by_key(|kv| kv.version),
+        Some(SortTarget::Create) => kvs.sort_by_key(|kv| kv.create_revision),
+        Some(SortTarget::Mod) => kvs.sort_by_key(|kv| kv.mod_revision),
+        Some(SortTarget::Value) => kvs.sort_by(|one, other| one.value.cmp(&other.value)),
+    }
+}
+
 impl Chunks {
     pub(super) fn new(keyspace: &Arc<dyn Keyspace>, range: Range, consistency: Consistency) -> Self {
         // Chunks of a serializable read may come from replicas that are not equally far, so all of them read at what
@@ -58,7 +70,9 @@ impl Chunks {
         };
         Self {
             keyspace: Arc::clone(keyspace),
+            sort_target: range.sort.map(|(target, _)| target),
             range: Range {
+                sort: None,
                 revision: range.revision.or(present),
                 bytes_max: Some(CHUNK_BYTES),
                 ..range
@@ -87,7 +101,7 @@ impl Chunks {
 
     /// The next chunk. The last one has a header.
     pub(super) async fn next(&mut self) -> Result<pb::RangeResponse, KeyspaceError> {
-        let (header, found) = self.keyspace.range(self.range.clone(), self.consistency).await?;
+        let (header, mut found) = self.keyspace.range(self.range.clone(), self.consistency).await?;
         let header = *self.header.get_or_insert(header);
         self.range.revision = self.range.revision.or(Some(header.revision));
         if self.range.count_only {
@@ -99,6 +113,7 @@ impl Chunks {
         }
         let last = found.kvs.last().filter(|_| found.more);
         let rest = last.map(|last| after(&self.range.keys, &last.key));
+        sort(&mut found.kvs, self.sort_target);
         let mut count = self.sent;
         match rest {
             Some(rest) if self.range.limit != Some(0) => {

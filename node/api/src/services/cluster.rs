@@ -111,8 +111,9 @@ impl pb::cluster_server::Cluster for ClusterService {
         let administer = althing_auth::Request::Administer;
         let checked = keyspace.check(administer, Consistency::Linearizable).await;
         checked.map_err(|error| status_of(&error))?;
-        let [url] = &request.peer_ur_ls[..] else {
-            return Err(bad_urls("the request has none or several"));
+        // Of several, peers call the first.
+        let [url, ..] = &request.peer_ur_ls[..] else {
+            return Err(bad_urls("the request has none"));
         };
         let moved = keyspace.move_member(request.id, url.clone()).await;
         match moved.map_err(|error| status_of(&error))? {

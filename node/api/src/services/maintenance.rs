@@ -4,17 +4,40 @@ use super::snapshot;
 use super::stream::{Answers, closed, until};
 use crate::access::Gate;
 use crate::errors::{status_of, unsupported};
-use crate::keyspace::{Consistency, HashQuery, Keyspace};
+use crate::keyspace::{Alarm, Consistency, HashQuery, HistoryHash, Keyspace};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::metadata::KEYSPACE_ID;
 use crate::render;
 use althing_auth::Request as Asked;
 use althing_kv::ops::Revision;
+use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Response, Status};
 
 /// The cluster's version as answers about downgrades have it: without the patch.
 const CLUSTER_VERSION: &str = "3.7";
+
+/// How long a request to disarm `NOSPACE` waits for its end: the scheduler looks every second, and etcdctl waits for five.
+const DISARM_TIMEOUT: Duration = Duration::from_secs(3);
+const DISARM_INTERVAL: Duration = Duration::from_millis(20);
+
+/// etcd's hash of no keys. JSON would omit a 0.
+const EMPTY_HASH: u32 = 1_084_519_789;
+
+fn hash_field(hash: HistoryHash) -> u32 {
+    if hash.sum == 0 { EMPTY_HASH } else { hash.short() }
+}
+
+/// Lets the next put succeed, if the client has made room.
+async fn await_room(keyspace: &dyn Keyspace) {
+    let cleared = async {
+        while keyspace.alarms().contains(&Alarm::NoSpace) {
+            tokio::time::sleep(DISARM_INTERVAL).await;
+        }
+    };
+    // The response lists an alarm that remains.
+    let _ = tokio::time::timeout(DISARM_TIMEOUT, cleared).await;
+}
 
 /// Whether a text is a version that etcd understands: `3.6` or `3.6.0`.
 fn is_version(text: &str) -> bool {
@@ -64,6 +87,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         };
         check(&*keyspace, asked).await?;
         match AlarmAction::try_from(request.action) {
+            Ok(AlarmAction::Deactivate) if request.alarm() == pb::AlarmType::Nospace => await_room(&*keyspace).await,
             Ok(AlarmAction::Get | AlarmAction::Deactivate) => {}
             Ok(AlarmAction::Activate) | Err(_) => {
                 return Err(unsupported(
@@ -121,7 +145,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         let (header, hash) = keyspace.hash(present).await.map_err(|error| status_of(&error))?;
         Ok(Response::new(pb::HashResponse {
             header: Some(render::header(header)),
-            hash: hash.short(),
+            hash: hash_field(hash),
         }))
     }
 
@@ -134,7 +158,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         let (header, hash) = keyspace.hash(query).await.map_err(|error| status_of(&error))?;
         Ok(Response::new(pb::HashKvResponse {
             header: Some(render::header(header)),
-            hash: hash.short(),
+            hash: hash_field(hash),
             compact_revision: hash.from.0,
             hash_revision: hash.upto.0,
         }))
