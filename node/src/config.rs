@@ -4,6 +4,7 @@ pub mod corrupt_checks;
 pub mod listen_address;
 pub mod logins;
 pub(crate) mod memory;
+pub(crate) mod peer_url;
 pub mod tls;
 
 use althing_admin::address::{check_collector, check_host_port, check_url};

@@ -168,18 +168,12 @@ impl Ports {
             let tls = tls.client_port().filter(|_| config.tls.protects(addr));
             clients.push(listen(addr.clone(), &config.client_addrs, Caller::Client, tls, "clients").await?);
         }
-        let peer_addrs = [&[config.peer_addr.into()], &options.more_peer_addrs[..]].concat();
-        let peers = listen(
-            config.peer_addr.into(),
-            &peer_addrs,
-            Caller::Peer,
-            tls.peer_port(),
-            "peers",
-        )
-        .await?;
+        let peer_addrs = &options.peer_addrs;
+        let first = peer_addrs.first().cloned().unwrap_or_else(|| config.peer_addr.into());
+        let peers = listen(first, peer_addrs, Caller::Peer, tls.peer_port(), "peers").await?;
         let mut more_peers = Vec::new();
-        for addr in &options.more_peer_addrs {
-            more_peers.push(listen(addr.clone(), &peer_addrs, Caller::Peer, tls.peer_port(), "peers").await?);
+        for addr in peer_addrs.iter().skip(1) {
+            more_peers.push(listen(addr.clone(), peer_addrs, Caller::Peer, tls.peer_port(), "peers").await?);
         }
         let admin = match config.admin_addr {
             Some(addr) => Some(listen(addr.into(), &[], Caller::Admin, tls.admin_port(), "admin API").await?),

@@ -80,7 +80,7 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "listen-peer-urls",
         "http://localhost:2380",
-        "all with TLS or all without; one must have a port",
+        "all with TLS or all without",
     ),
     does(
         "listen-client-urls",

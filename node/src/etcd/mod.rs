@@ -15,7 +15,7 @@ mod supervisor;
 mod takeover;
 mod wal_dir;
 
-use crate::config::{Config, ConfigError, RunArgs};
+use crate::config::{Config, ConfigError, RunArgs, peer_url};
 use crate::formation::FormationError;
 use crate::log_output;
 use crate::node::{Node, NodeError, StartOptions};
@@ -103,10 +103,12 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     let mut notes = Vec::new();
     if !machine.initialised && config.initial_cluster.is_none() {
         notes.push(format!(
-            "waits for a member of the cluster to call: `etcdctl member add {} --peer-urls={}://{}`",
+            "waits for a member of the cluster to call: `etcdctl member add {} --peer-urls={}`",
             config.name,
-            config.tls.peer_scheme(),
-            config.advertise_peer.as_deref().unwrap_or_default()
+            peer_url::url_of(
+                config.tls.peer_scheme(),
+                config.advertise_peer.as_deref().unwrap_or_default()
+            )
         ));
     }
     // As etcd does: what it stores is not for every user of the machine.

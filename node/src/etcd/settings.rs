@@ -7,13 +7,14 @@ use super::flags::{Fate, Flag, GATES};
 use super::given::{Values, switched};
 use crate::config::listen_address::ListenAddress;
 use crate::config::logins::LoginArgs;
+use crate::config::peer_url::{self, unix_socket};
 use crate::config::tls::{TlsArgs, scheme};
 use crate::config::{
     Config, ConfigError, ELECTION_FACTOR_MIN, HEARTBEAT_MIN, InitialCluster, LogFormat, NAME_BYTES_MAX,
     PROGRESS_INTERVAL_MIN, REQUEST_BYTES_MAX, RunArgs, TXN_OPS_MAX,
 };
 use crate::node::StartOptions;
-use althing_admin::address::{AddressError, host_port};
+use althing_admin::address::AddressError;
 use althing_api::HASH_COSTS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -171,7 +172,7 @@ impl<'a> Reader<'a> {
         let given_url = values.get("initial-advertise-peer-urls");
         // Files made from etcd's sample spell the default out.
         let is_unset = given_url.is_none_or(|url| {
-            url == DEFAULT_PEER_URL && peer_addr.is_some_and(|addr| !same_place(&addr.to_string(), "localhost:2380"))
+            url == DEFAULT_PEER_URL && peer_addr.is_none_or(|addr| !same_place(&addr.to_string(), "localhost:2380"))
         });
         let keeps_peer_address = self.machine.initialised && is_unset;
         let own = match peer_addr.filter(|addr| keeps_peer_address && addr.port() != 0) {
@@ -228,10 +229,11 @@ impl<'a> Reader<'a> {
             name: Some("default".to_owned()),
             data_dir: Some(data_dir(values).to_str()?.to_owned()),
             client_addr: stand_in(),
-            peer_addr: Some(peer_addr?.to_string()),
+            peer_addr: peer_addr.map(|addr| addr.to_string()).or_else(stand_in),
             admin_addr: base.admin_addr.clone().or_else(stand_in),
             advertise_client: None,
-            advertise_peer: Some(own?),
+            // Replaced below: it may be a Unix socket.
+            advertise_peer: Some("localhost:2380".to_owned()),
             heartbeat_interval: heartbeat.map(milliseconds),
             election_timeout: election.map(milliseconds),
             max_request_bytes: max_request_bytes.map(|bytes| bytes.to_string()),
@@ -266,7 +268,7 @@ impl<'a> Reader<'a> {
             }
         };
         let options = StartOptions {
-            more_peer_addrs: peers[1..].to_vec(),
+            peer_addrs: peers,
             optional_tls_addrs: clients
                 .iter()
                 .chain(&metrics)
@@ -283,6 +285,7 @@ impl<'a> Reader<'a> {
         config.client_addrs = clients.into_iter().map(|port| port.addr).collect();
         config.metrics_addrs = metrics.into_iter().map(|port| port.addr).collect();
         config.advertise_client = advertise_client;
+        config.advertise_peer = Some(own?);
         config.tls = tls;
         config.admin_addr = config.admin_addr.filter(|_| base.admin_addr.is_some());
         config.initial_cluster = initial_cluster;
@@ -311,9 +314,9 @@ impl<'a> Reader<'a> {
                 .network()
                 .map_or((true, true), |addr| (false, addr.ip().is_loopback()))
         });
-        if ports.iter().all(|port| port.addr.network().is_none()) {
+        if ports.is_empty() {
             self.problems
-                .push("--listen-peer-urls needs a URL with a host and a port, for the other members".to_owned());
+                .push("--listen-peer-urls has no URL that can be used".to_owned());
         }
         self.peers_have_tls = ports.iter().any(|port| port.has_tls);
         if self.peers_have_tls && ports.iter().any(|port| port.has_plain) {
@@ -370,18 +373,21 @@ impl<'a> Reader<'a> {
     /// The address of a URL. etcd's examples advertise `0.0.0.0`, which leads nowhere: clients are told this machine's address instead. A
     /// member with such an address for its peers can only be alone.
     fn reachable(&self, url: &str, for_peers: bool) -> Result<String, String> {
-        let has_tls = url.starts_with("https://");
+        let has_tls = url.starts_with("https://") || url.starts_with("unixs:");
         // A member that is alone calls no peer, and at later starts only the host and the port count.
         let is_listed =
             for_peers && !self.machine.initialised && self.values.get("initial-advertise-peer-urls").is_some();
-        if is_listed && has_tls != self.peers_have_tls && (has_tls || url.starts_with("http://")) {
+        if is_listed
+            && has_tls != self.peers_have_tls
+            && (has_tls || url.starts_with("http://") || url.starts_with("unix:"))
+        {
             return Err(format!(
                 "--listen-peer-urls has {}://, and either all members speak TLS to each other or none does",
                 scheme(self.peers_have_tls)
             ));
         }
-        match host_port(url) {
-            Ok(address) => Ok(address.to_owned()),
+        match peer_url::address_of(url) {
+            Ok(address) => Ok(address),
             Err(AddressError::Unspecified) => {
                 let port = url.trim_end_matches('/').rsplit(':').next().unwrap_or_default();
                 let host = self.machine.address.filter(|_| !for_peers);
@@ -389,9 +395,6 @@ impl<'a> Reader<'a> {
                 let port = port.parse().ok().filter(|port: &u16| *port > 0);
                 let port = port.ok_or_else(|| AddressError::Port.to_string())?;
                 Ok(SocketAddr::new(host, port).to_string())
-            }
-            Err(AddressError::Scheme) if url.starts_with("unix") => {
-                Err("other members need a host and a port".to_owned())
             }
             Err(error) => Err(error.to_string()),
         }
@@ -436,7 +439,9 @@ impl<'a> Reader<'a> {
             Some(listed) => {
                 let scheme = scheme(self.peers_have_tls);
                 self.problems.push(format!(
-                    "--initial-cluster has {name}={scheme}://{listed} but --initial-advertise-peer-urls is {scheme}://{own}"
+                    "--initial-cluster has {name}={} but --initial-advertise-peer-urls is {}",
+                    peer_url::url_of(scheme, listed),
+                    peer_url::url_of(scheme, own)
                 ));
             }
             None => self.problems.push(format!(
@@ -550,7 +555,13 @@ pub(super) fn preferred(addresses: impl Iterator<Item = String>) -> Option<Strin
     let is_local = |address: &str| {
         address.starts_with("localhost:") || address.parse().is_ok_and(|addr: SocketAddr| addr.ip().is_loopback())
     };
-    addresses.min_by_key(|address| (is_local(address), address.clone()))
+    addresses.min_by_key(|address| {
+        (
+            peer_url::socket_file(address).is_some(),
+            is_local(address),
+            address.clone(),
+        )
+    })
 }
 
 /// Name and value of `NAME=BOOL`.
@@ -605,18 +616,6 @@ fn listen_port(url: &str) -> Result<Listen, &'static str> {
         has_tls,
         has_plain: !has_tls,
     })
-}
-
-/// The file of a URL for a Unix socket, and whether TLS is spoken there. As in etcd, `unix://localhost:2379` is the file `localhost:2379` in
-/// the working directory.
-fn unix_socket(url: &str) -> Option<(bool, &str)> {
-    let (scheme, file) = url.split_once(':')?;
-    let has_tls = match scheme {
-        "unix" => false,
-        "unixs" => true,
-        _ => return None,
-    };
-    Some((has_tls, file.strip_prefix("//").unwrap_or(file)))
 }
 
 /// A time as the node's own settings have it.

@@ -440,13 +440,10 @@ fn what_has_no_counterpart_is_refused_by_name_unless_it_is_the_default() {
         ),
         ("--feature-gates=Colour=true", "\"Colour\" is no gate of etcd 3.7"),
         (
-            "--listen-peer-urls=unix:///x",
-            "--listen-peer-urls needs a URL with a host and a port",
+            "--listen-peer-urls=unix://",
+            "--listen-peer-urls has no URL that can be used",
         ),
-        (
-            "--initial-advertise-peer-urls=unix:///x",
-            "unix:///x cannot be used: other members need a host and a port",
-        ),
+        ("--initial-advertise-peer-urls=unix://", "unix:// cannot be used"),
         (
             "--listen-client-urls=unix:// --advertise-client-urls=http://a:1",
             "unix:// names no file",

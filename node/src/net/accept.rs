@@ -24,8 +24,8 @@ use tokio::net::TcpListener;
 /// Wait after a failed accept (the machine is out of file descriptors), so that it does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Where clients of a Unix socket come from: this machine.
-const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// The other end of a Unix socket: this machine.
+pub(super) const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 enum Listener {
     Tcp(TcpListener),

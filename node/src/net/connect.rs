@@ -1,8 +1,11 @@
 //! Opens connections to other members: all that a member opens, but for those to a collector of traces and metrics, which are the
 //! exporter's own.
 
+use crate::config::peer_url::socket_file;
+use crate::net::accept::HERE;
 use crate::net::connection::Connection;
 use crate::net::resolver::Resolver;
+use crate::net::socket::Socket;
 use crate::net::socket_options::tune;
 use crate::net::tls::CallTls;
 use althing_shard::frame::Purpose;
@@ -10,7 +13,7 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -45,7 +48,7 @@ impl Connector {
         }
     }
 
-    /// Begins to connect to `HOST:PORT`. A name may lead to several addresses, and only the caller can tell which of them the member has
+    /// Begins to connect to a peer's address. A name may lead to several, and only the caller can tell which of them the member has
     /// that it wants.
     ///
     /// # Errors
@@ -60,14 +63,21 @@ impl Connector {
             end: Instant::now() + CONNECT_TIMEOUT,
             under_way: JoinSet::new(),
         };
-        let addresses = self.resolver.addresses(name, CONNECT_TIMEOUT).await?;
+        let file = socket_file(name);
+        let addresses = match file {
+            Some(_) => vec![HERE],
+            None => self.resolver.addresses(name, CONNECT_TIMEOUT).await?,
+        };
         for (addr, number) in addresses.into_iter().zip(0..) {
-            let (tls, name) = (self.tls.clone(), server_name(name, addr));
+            let (tls, name, file) = (self.tls.clone(), server_name(name, addr), file.map(str::to_owned));
             attempts.under_way.spawn(async move {
                 tokio::time::sleep(ADDRESS_STAGGER * number).await;
-                let socket = TcpStream::connect(addr).await?;
+                let socket = match file {
+                    Some(file) => Socket::Unix(UnixStream::connect(file).await?),
+                    None => Socket::Tcp(TcpStream::connect(addr).await?),
+                };
                 let connection = match tls {
-                    None => Connection::plain(socket),
+                    None => Connection::Plain(socket, None),
                     Some(tls) => Connection::Tls(Box::new(tls.connect(socket, name)?)),
                 };
                 tune(&connection, purpose, election_timeout)?;

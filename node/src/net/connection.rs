@@ -13,7 +13,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, tcp, unix};
+use tokio::net::{tcp, unix};
 
 /// An open connection, served by the runtime that it was accepted, connected or attached in.
 #[derive(Debug)]
@@ -83,7 +83,8 @@ enum BorrowedWriteHalf<'a> {
 
 impl Connection {
     /// Plain text that no port has accepted.
-    pub(crate) fn plain(socket: TcpStream) -> Self {
+    #[cfg(test)]
+    pub(crate) fn plain(socket: tokio::net::TcpStream) -> Self {
         Self::Plain(Socket::Tcp(socket), None)
     }
 

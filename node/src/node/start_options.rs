@@ -14,8 +14,8 @@ use althing_routing::member_info::MemberInfo;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StartOptions {
-    /// Beside `Config::peer_addr`.
-    pub(crate) more_peer_addrs: Vec<ListenAddress>,
+    /// In place of `Config::peer_addr`, unless it is empty.
+    pub(crate) peer_addrs: Vec<ListenAddress>,
     /// Ports with TLS that serve plain text too.
     pub(crate) optional_tls_addrs: Vec<ListenAddress>,
     /// The address in the list of members wins over `Config::advertise_peer`.

@@ -15,10 +15,9 @@ mod source;
 mod wal;
 
 use super::settings::preferred;
-use crate::config::{Config, InitialCluster};
+use crate::config::{Config, InitialCluster, peer_url};
 use crate::node::{Node, StartOptions};
 use crate::storage::etcd_guard::{self, KEPT, LOADING, MEMBER, PLANNED, holds_files};
-use althing_admin::address::host_port;
 use database::EtcdMember;
 use source::EtcdData;
 use std::collections::BTreeMap;
@@ -136,9 +135,9 @@ impl Takeover {
 }
 
 fn address(member: &EtcdMember) -> io::Result<String> {
-    let usable = member.peer_urls.iter().filter_map(|url| host_port(url).ok());
-    preferred(usable.map(str::to_owned)).map_or_else(
-        || refuse(format!("member {:x} has no peer URL with a host and a port", member.id)),
+    let usable = member.peer_urls.iter().filter_map(|url| peer_url::address_of(url).ok());
+    preferred(usable).map_or_else(
+        || refuse(format!("member {:x} has no peer URL that can be used", member.id)),
         Ok,
     )
 }

@@ -33,7 +33,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// Between two looks at the files, which are few and small. What has not changed since the last one is taken.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -95,10 +94,10 @@ impl CallTls {
     ///
     /// # Errors
     /// If rustls refuses its settings.
-    pub(super) fn connect(&self, socket: TcpStream, name: ServerName<'static>) -> io::Result<TlsSocket> {
+    pub(super) fn connect(&self, socket: Socket, name: ServerName<'static>) -> io::Result<TlsSocket> {
         let settings = Arc::clone(&self.0.get().calls);
         let session = ClientConnection::new(settings, name).map_err(io::Error::other)?;
-        Ok(TlsSocket::new(Socket::Tcp(socket), Session::Client(session), None))
+        Ok(TlsSocket::new(socket, Session::Client(session), None))
     }
 }
 
