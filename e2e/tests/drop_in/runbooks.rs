@@ -1,4 +1,4 @@
-//! Each script in `runbooks` passes with both servers, and does not know which one it has.
+//! The scripts in `runbooks`. Those that pass with both servers do not know which one they have.
 
 use althing_harness::command::run;
 use althing_harness::paths::checkout;
@@ -8,7 +8,11 @@ use althing_launcher::{bound, reserve_host};
 use crate::server::{binary, tool};
 
 fn passes_with_both(script: &str) {
-    for system in [System::Etcd, System::Althing] {
+    passes_with(&[System::Etcd, System::Althing], script);
+}
+
+fn passes_with(systems: &[System], script: &str) {
+    for &system in systems {
         let dir = tempfile::tempdir().unwrap();
         let hosts = [(); 3].map(|()| reserve_host().unwrap().to_string());
         let mut bash = bound();
@@ -52,4 +56,34 @@ fn members_restart_without_their_bootstrap_flags() {
 #[ignore = "needs etcd: cargo xtask setup"]
 fn a_cluster_moves_to_tls() {
     passes_with_both("move-to-tls.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_majority_begins_and_the_last_member_joins_once() {
+    passes_with_both("majority.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn peers_use_unix_sockets() {
+    passes_with_both("unix-peers.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_put_succeeds_right_after_the_alarm_is_disarmed() {
+    passes_with_both("no-space.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_forgotten_force_new_cluster_splits_nothing_and_serves_the_next_disaster() {
+    passes_with(&[System::Althing], "forgotten-force.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_generated_peer_certificate_gets_no_root_token() {
+    passes_with(&[System::Althing], "auto-tls-admin.sh");
 }

@@ -17,11 +17,11 @@ pub(crate) fn tool(name: &str) -> PathBuf {
     Binaries::installed("etcd").unwrap().path(name)
 }
 
-/// The server's binary, under a name of etcd's.
+/// The server's binary, under a name of etcd's. `ALTHING_TEST_ETCD` names another release of etcd.
 pub(crate) fn binary(system: System, dir: &Path) -> PathBuf {
     let link = dir.join("althing-etcd");
     match system {
-        System::Etcd => return tool("etcd"),
+        System::Etcd => return std::env::var_os("ALTHING_TEST_ETCD").map_or_else(|| tool("etcd"), PathBuf::from),
         System::Althing if link.exists() => {}
         System::Althing => std::os::unix::fs::symlink(build_node(OWN_PROFILE).unwrap(), &link).unwrap(),
     }

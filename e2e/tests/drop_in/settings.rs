@@ -39,6 +39,7 @@ const VALID: &[&str] = &[
     "metrics=extensive listen-metrics-urls=http://@:2381",
     "listen-client-urls=http://@:2379,unix://clients:0",
     "listen-client-urls=http://@:2379,https://@:2379 auto-tls=true",
+    "listen-peer-urls=unix://peers:0 initial-advertise-peer-urls=unix://peers:0",
     "listen-peer-urls=http://@:0 initial-advertise-peer-urls=http://@:2380",
     "listen-peer-urls=http://@:2380,http://@:2390 initial-advertise-peer-urls=http://@:2390,http://@:2380",
     "listen-peer-urls=https://@:2380 initial-advertise-peer-urls=https://@:2380 peer-auto-tls=true",
@@ -62,7 +63,6 @@ const INVALID: &[&str] = &[
 /// Flags with different outcomes: whether etcd serves, and words of the row in the manual.
 const DIFFERENT: &[(&str, bool, &str)] = &[
     ("host-whitelist=@", true, "`--host-whitelist`"),
-    ("listen-peer-urls=unix://peers:0", true, "peers only on Unix sockets"),
     (
         "listen-peer-urls=http://@:2380,https://@:2390 peer-auto-tls=true",
         true,

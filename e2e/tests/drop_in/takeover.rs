@@ -1,5 +1,6 @@
 //! Althing starts on the data directories of a real etcd.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -93,6 +94,12 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
     let mut servers = [(); 3].map(|()| Server::new());
     let (runtime, list) = (Runtime::new().unwrap(), list(&servers));
     assert!(serve(&mut servers, System::Etcd));
+    // Without the client URLs, which come a moment later.
+    let members = |server: &Server| -> BTreeSet<String> {
+        let listed = etcdctl(server, "member list");
+        listed.lines().map(|row| row.split(", ").take(4).collect()).collect()
+    };
+    let etcds_members = members(&servers[0]);
     let value = |key: &str| key.repeat(1_000);
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
     let writers = [0, 1, 2, 3, 4, 5].map(|writer| {
@@ -154,6 +161,7 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
     }
     assert!(serve(&mut servers, System::Althing));
     servers.iter().for_each(has_all);
+    assert_eq!(members(&servers[0]), etcds_members);
     etcdctl(&servers[2], "put after takeover");
 
     for server in &mut servers {

@@ -13,6 +13,7 @@ id_of() { ctl "$1" member list | grep -F "//${host[$2]}:" | cut -d, -f1; }
 has() { found=$(ctl "$1" get "$2" --print-value-only "${@:4}") && [ "$found" = "$3" ]; }
 voters() { [ "$(ctl "$1" member list | grep -c ', started, .*false$')" = "$2" ]; }
 is_ready() { grep -q 'ready to serve client requests' "m$1.log"; }
+is_leaderless() { ctl "$1" endpoint status -w fields | grep '"Leader" : 0$'; }
 
 # fails_with WORDS COMMAND...
 fails_with() { ! "${@:2}" >response 2>&1 && grep -q "$1" response; }
@@ -40,8 +41,11 @@ stop() {
   unset "pid[$1]"
 }
 
+# start_listed N MEMBERS FLAG...
+start_listed() { start "$1" --initial-advertise-peer-urls "$(peer "$1")" --initial-cluster "$2" "${@:3}"; }
+
 bootstrap() {
-  for n; do start "$n" --initial-advertise-peer-urls "$(peer "$n")" --initial-cluster "$(cluster "$@")"; done
+  for n; do start_listed "$n" "$(cluster "$@")"; done
   for n; do retry is_ready "$n"; done
   retry ctl 1 put key value
 }
@@ -49,6 +53,6 @@ bootstrap() {
 # join N MEMBER...: starts an added member with an empty directory.
 join() {
   rm -rf "m$1"
-  start "$1" --initial-advertise-peer-urls "$(peer "$1")" --initial-cluster "$(cluster "$@")" --initial-cluster-state existing
+  start_listed "$1" "$(cluster "$@")" --initial-cluster-state existing
   retry is_ready "$1"
 }

@@ -6,12 +6,12 @@ ctl 1 put leased value --lease "$lease"
 has 1 leased value
 stop 2 KILL
 stop 3 KILL
-is_leaderless() { ctl 1 endpoint status -w fields | grep '"Leader" : 0$'; }
-retry is_leaderless
+retry is_leaderless 1
 
 has 1 key value --consistency s
 ctl 1 member list --consistency s
 ctl 1 endpoint hashkv
+ctl 1 lease list | grep "$lease"
 ctl 1 defrag
 ctl 1 snapshot save survivor.db
 
