@@ -154,8 +154,8 @@ const READY_INTERVAL: Duration = Duration::from_millis(50);
 /// The ports that a node listens on from its start.
 struct Ports {
     clients: Vec<Acceptor>,
-    peers: Acceptor,
-    more_peers: Vec<Acceptor>,
+    /// At least one.
+    peers: Vec<Acceptor>,
     admin: Option<Acceptor>,
     /// Ports for metrics and checks of health alone.
     metrics: Vec<Acceptor>,
@@ -168,12 +168,23 @@ impl Ports {
             let tls = tls.client_port().filter(|_| config.tls.protects(addr));
             clients.push(listen(addr.clone(), &config.client_addrs, Caller::Client, tls, "clients").await?);
         }
-        let peer_addrs = &options.peer_addrs;
-        let first = peer_addrs.first().cloned().unwrap_or_else(|| config.peer_addr.into());
-        let peers = listen(first, peer_addrs, Caller::Peer, tls.peer_port(), "peers").await?;
-        let mut more_peers = Vec::new();
-        for addr in peer_addrs.iter().skip(1) {
-            more_peers.push(listen(addr.clone(), peer_addrs, Caller::Peer, tls.peer_port(), "peers").await?);
+        let mut peer_ports = options.peer_addrs.clone();
+        if peer_ports.is_empty() {
+            peer_ports.push((config.peer_addr.into(), true));
+        }
+        let peer_addrs: Vec<_> = peer_ports.iter().map(|(addr, _)| addr.clone()).collect();
+        let mut peers = Vec::new();
+        for (addr, has_tls) in peer_ports {
+            peers.push(
+                listen(
+                    addr,
+                    &peer_addrs,
+                    Caller::Peer,
+                    tls.peer_port().filter(|_| has_tls),
+                    "peers",
+                )
+                .await?,
+            );
         }
         let admin = match config.admin_addr {
             Some(addr) => Some(listen(addr.into(), &[], Caller::Admin, tls.admin_port(), "admin API").await?),
@@ -184,8 +195,12 @@ impl Ports {
             let tls = tls.metrics_port().filter(|_| config.tls.protects(addr));
             metrics.push(listen(addr.clone(), &config.metrics_addrs, Caller::Admin, tls, "metrics").await?);
         }
-        let addrs = config.client_addrs.iter().chain(&config.metrics_addrs);
-        for (port, addr) in clients.iter_mut().chain(&mut metrics).zip(addrs) {
+        let addrs = config
+            .client_addrs
+            .iter()
+            .chain(&config.metrics_addrs)
+            .chain(&peer_addrs);
+        for (port, addr) in clients.iter_mut().chain(&mut metrics).chain(&mut peers).zip(addrs) {
             if options.optional_tls_addrs.contains(addr) {
                 port.allow_plain_text();
             }
@@ -193,7 +208,6 @@ impl Ports {
         Ok(Self {
             clients,
             peers,
-            more_peers,
             admin,
             metrics,
         })
@@ -213,7 +227,7 @@ impl Ports {
         let peer_address = config.advertise_peer.clone();
         let advertised = MemberInfo {
             name: config.name.clone(),
-            peer_address: peer_address.unwrap_or_else(|| self.peers.addr().to_string()),
+            peer_address: peer_address.unwrap_or_else(|| self.peers[0].addr().to_string()),
             client_urls,
             ..MemberInfo::default()
         };
@@ -285,7 +299,7 @@ impl Node {
         let disk = Arc::new(VolumeStatus::measured(&setup));
         tracing::info!(
             member = %setup.node.me, name = setup.config.name, version = env!("CARGO_PKG_VERSION"),
-            clients = ports.clients.first().map(|port| display(port.addr())), peers = %ports.peers.addr(),
+            clients = ports.clients.first().map(|port| display(port.addr())), peers = %ports.peers[0].addr(),
             admin = ports.admin_addr().map(display),
             shards = volume.groups.len(), "the volume is open"
         );
@@ -296,7 +310,7 @@ impl Node {
         integrity::begin(&setup.config, volume.damage.as_ref(), &replicas.stores);
         let triage = integrity::FatalErrorTriage::install(&replicas.stores, &volume.engine);
         let steps = replicas.steps(volume.engine.clone(), volume.retired);
-        let connector = Connector::new(tls.calls());
+        let connector = Connector::new(tls.calls().filter(|_| !options.calls_in_plain_text));
         let transport = Transport::new(
             &setup,
             &replicas,
@@ -349,6 +363,9 @@ impl Node {
         let client_slots = Arc::new(ConnectionSlots::new(connections.clients));
         let mut member = LocalMember::new(&setup, &replicas, Arc::clone(&disk), health, Arc::clone(&client_slots));
         member.reconfiguration_check = options.checks_reconfiguration.then(|| Arc::clone(&transport));
+        if options.calls_in_plain_text {
+            member.peer_scheme = scheme(false);
+        }
         member.takeover.set_pending(options.awaits_takeover);
         let member = Arc::new(member);
         let keyspace = RoutedKeyspace::by_id(Arc::clone(&member), Arc::clone(&layer));
@@ -408,8 +425,8 @@ impl Node {
         tasks.spawn(Arc::clone(&member).count_connections(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
         let initial_peers = setup.config.initial_peers.clone();
-        let peers_each = connections.peers.div_ceil(1 + ports.more_peers.len());
-        for port in ports.more_peers.into_iter().chain([ports.peers]) {
+        let peers_each = connections.peers.div_ceil(ports.peers.len());
+        for port in ports.peers {
             tasks.spawn(listener::run(
                 port,
                 Arc::clone(&transport),

@@ -87,3 +87,9 @@ fn a_forgotten_force_new_cluster_splits_nothing_and_serves_the_next_disaster() {
 fn a_generated_peer_certificate_gets_no_root_token() {
     passes_with(&[System::Althing], "auto-tls-admin.sh");
 }
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn peers_move_to_tls_and_none_is_cut_off() {
+    passes_with(&[System::Althing], "peer-tls-in-rounds.sh");
+}

@@ -40,6 +40,7 @@ const VALID: &[&str] = &[
     "listen-client-urls=http://@:2379,unix://clients:0",
     "listen-client-urls=http://@:2379,https://@:2379 auto-tls=true",
     "listen-peer-urls=unix://peers:0 initial-advertise-peer-urls=unix://peers:0",
+    "listen-peer-urls=http://@:2380,https://@:2390 initial-advertise-peer-urls=http://@:2380 peer-auto-tls=true",
     "listen-peer-urls=http://@:0 initial-advertise-peer-urls=http://@:2380",
     "listen-peer-urls=http://@:2380,http://@:2390 initial-advertise-peer-urls=http://@:2390,http://@:2380",
     "listen-peer-urls=https://@:2380 initial-advertise-peer-urls=https://@:2380 peer-auto-tls=true",
@@ -64,7 +65,8 @@ const INVALID: &[&str] = &[
 const DIFFERENT: &[(&str, bool, &str)] = &[
     ("host-whitelist=@", true, "`--host-whitelist`"),
     (
-        "listen-peer-urls=http://@:2380,https://@:2390 peer-auto-tls=true",
+        "listen-peer-urls=http://@:2380,https://@:2390 peer-auto-tls=true \
+         initial-advertise-peer-urls=http://@:2380,https://@:2390",
         true,
         "peer URLs with and without TLS",
     ),

@@ -27,6 +27,10 @@ pub(crate) fn address_of(url: &str) -> Result<String, AddressError> {
     }
 }
 
+pub(crate) fn has_tls(url: &str) -> bool {
+    url.starts_with("https:") || url.starts_with("unixs:")
+}
+
 pub(crate) fn socket_file(address: &str) -> Option<&str> {
     address.strip_prefix(UNIX)
 }

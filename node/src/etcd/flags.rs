@@ -80,7 +80,7 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "listen-peer-urls",
         "http://localhost:2380",
-        "all with TLS or all without",
+        "with TLS and without, peers are called as the advertised URL says",
     ),
     does(
         "listen-client-urls",

@@ -81,6 +81,7 @@ pub(super) fn translate(values: &Values, base: &RunArgs, machine: Machine) -> Re
         problems: Vec::new(),
         notes: Vec::new(),
         peers_have_tls: false,
+        calls_have_tls: false,
         auto_tls: AutoTls::default(),
     };
     let mut idle = reader.judge_all();
@@ -106,8 +107,10 @@ struct Reader<'a> {
     problems: Vec<String>,
     /// Settings that change nothing because of others.
     notes: Vec<String>,
-    /// What `--listen-peer-urls` says. It holds for all members.
+    /// Whether any peer port speaks TLS.
     peers_have_tls: bool,
+    /// The same for the calls to all peers.
+    calls_have_tls: bool,
     auto_tls: AutoTls,
 }
 
@@ -168,7 +171,7 @@ impl<'a> Reader<'a> {
             .iter()
             .map(|(scheme, address)| format!("{scheme}://{address}"))
             .collect();
-        let peer_addr = peers.first().and_then(ListenAddress::network);
+        let peer_addr = peers.first().and_then(|port| port.addr.network());
         let given_url = values.get("initial-advertise-peer-urls");
         // Files made from etcd's sample spell the default out.
         let is_unset = given_url.is_none_or(|url| {
@@ -268,10 +271,12 @@ impl<'a> Reader<'a> {
             }
         };
         let options = StartOptions {
-            peer_addrs: peers,
+            peer_addrs: peers.iter().map(|port| (port.addr.clone(), port.has_tls)).collect(),
+            calls_in_plain_text: !self.calls_have_tls,
             optional_tls_addrs: clients
                 .iter()
                 .chain(&metrics)
+                .chain(&peers)
                 .filter(|port| port.has_tls && port.has_plain)
                 .map(|port| port.addr.clone())
                 .collect(),
@@ -307,7 +312,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Where to listen for peers, first the port that other machines can reach.
-    fn peer_ports(&mut self) -> Vec<ListenAddress> {
+    fn peer_ports(&mut self) -> Vec<Listen> {
         let mut ports = self.listen("listen-peer-urls", DEFAULT_PEER_URL);
         ports.sort_by_key(|port| {
             port.addr
@@ -319,11 +324,24 @@ impl<'a> Reader<'a> {
                 .push("--listen-peer-urls has no URL that can be used".to_owned());
         }
         self.peers_have_tls = ports.iter().any(|port| port.has_tls);
-        if self.peers_have_tls && ports.iter().any(|port| port.has_plain) {
-            self.problems
-                .push("--listen-peer-urls has URLs with TLS and without it, and members speak one of them".to_owned());
+        self.calls_have_tls = self.peers_have_tls;
+        if self.peers_have_tls
+            && let Some(plain) = ports.iter().find(|port| port.has_plain)
+        {
+            self.notes
+                .push(format!("--listen-peer-urls: TLS does not protect {}", plain.addr));
+            let schemes: BTreeSet<_> = self
+                .list("initial-advertise-peer-urls")
+                .into_iter()
+                .map(peer_url::has_tls)
+                .collect();
+            if schemes.len() != 1 {
+                self.problems.push("--listen-peer-urls has URLs with TLS and without it, so --initial-advertise-peer-urls must have one kind: \
+                     this member calls its peers that way".to_owned());
+            }
+            self.calls_have_tls = schemes.contains(&true);
         }
-        ports.into_iter().map(|port| port.addr).collect()
+        ports
     }
 
     /// Ports to listen on, each once.
@@ -373,17 +391,17 @@ impl<'a> Reader<'a> {
     /// The address of a URL. etcd's examples advertise `0.0.0.0`, which leads nowhere: clients are told this machine's address instead. A
     /// member with such an address for its peers can only be alone.
     fn reachable(&self, url: &str, for_peers: bool) -> Result<String, String> {
-        let has_tls = url.starts_with("https://") || url.starts_with("unixs:");
+        let has_tls = peer_url::has_tls(url);
         // A member that is alone calls no peer, and at later starts only the host and the port count.
         let is_listed =
             for_peers && !self.machine.initialised && self.values.get("initial-advertise-peer-urls").is_some();
         if is_listed
-            && has_tls != self.peers_have_tls
+            && has_tls != self.calls_have_tls
             && (has_tls || url.starts_with("http://") || url.starts_with("unix:"))
         {
             return Err(format!(
                 "--listen-peer-urls has {}://, and either all members speak TLS to each other or none does",
-                scheme(self.peers_have_tls)
+                scheme(self.calls_have_tls)
             ));
         }
         match peer_url::address_of(url) {
@@ -437,7 +455,7 @@ impl<'a> Reader<'a> {
         match members.get(&name) {
             Some(listed) if same_place(listed, own) => {}
             Some(listed) => {
-                let scheme = scheme(self.peers_have_tls);
+                let scheme = scheme(self.calls_have_tls);
                 self.problems.push(format!(
                     "--initial-cluster has {name}={} but --initial-advertise-peer-urls is {}",
                     peer_url::url_of(scheme, listed),

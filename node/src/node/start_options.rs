@@ -14,8 +14,10 @@ use althing_routing::member_info::MemberInfo;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StartOptions {
-    /// In place of `Config::peer_addr`, unless it is empty.
-    pub(crate) peer_addrs: Vec<ListenAddress>,
+    /// In place of `Config::peer_addr`, unless it is empty; each with whether it speaks TLS.
+    pub(crate) peer_addrs: Vec<(ListenAddress, bool)>,
+    /// Peers are called without TLS, even if a peer port has it.
+    pub(crate) calls_in_plain_text: bool,
     /// Ports with TLS that serve plain text too.
     pub(crate) optional_tls_addrs: Vec<ListenAddress>,
     /// The address in the list of members wins over `Config::advertise_peer`.

@@ -30,7 +30,7 @@ retry has 1 key together
 add_second
 stop 2 KILL
 restart
-retry is_leaderless 1
+retry grep -q 'the volume is open' m1.log
 restart --force-new-cluster
 retry has 1 key together
 retry voters 1 1
