@@ -58,13 +58,13 @@ use crate::status::RaftClusterStatus;
 )]
 #[serde(rename_all = "camelCase")]
 pub struct RaftClusterSpec {
-    /// How many members: an odd number from 1 to 9, or 0 to stop the cluster for a while.
+    /// How many members: an odd number from 1 to 9, any from 11 to 1000, or 0 to stop the cluster for a while.
     /// With 0 no pod runs and every volume is kept; the same members come back with the old number.
-    #[schemars(range(min = 0, max = 9))]
+    #[schemars(range(min = 0, max = 1000))]
     #[x_kube(
-        validation = Rule::new("self >= 0 && self <= 9").message("spec.members must be 1, 3, 5, 7 or 9, or 0 to stop all members"),
-        validation = Rule::new("self % 2 == 1 || self == 0")
-            .message("spec.members must be odd; write 1, 3, 5, 7 or 9, or 0 to stop all members: an even number tolerates no more failures than one member fewer")
+        validation = Rule::new("self >= 0 && self <= 1000").message("spec.members must be 1, 3, 5, 7 or 9, from 11 to 1000, or 0 to stop all members"),
+        validation = Rule::new("self % 2 == 1 || self == 0 || self > 10")
+            .message("spec.members must be odd; write 1, 3, 5, 7 or 9, any number from 11 to 1000, or 0 to stop all members: an even number tolerates no more failures than one member fewer")
     )]
     pub members: i32,
     /// Version of the members' binary, the tag of their image. For a rollback, set the previous version.

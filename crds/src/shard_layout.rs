@@ -71,8 +71,8 @@ pub struct ShardLayoutSpec {
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 1024").message("spec.shards must be from 1 to 1024"))]
     pub shards: i32,
-    /// Replicas of each shard: an odd number. Not given: every member holds one. More than the cluster has members means every
-    /// member.
+    /// Replicas of each shard: an odd number. Not given: every member holds one, up to 7; above nine members, 3.
+    /// More than the cluster has members means every member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 9))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 9 && self % 2 == 1")

@@ -152,7 +152,7 @@ pub struct MemberStatus {
     /// The id that lives in its volume; none before its first boot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_id: Option<String>,
-    /// Leader, Voter, Learner or None.
+    /// Leader, Voter, NonVoter, Learner or None.
     pub role: String,
     /// Whether it serves linearizable requests.
     pub ready: bool,

@@ -18,11 +18,16 @@ use crate::rules;
 use crate::shard_layout::{DeletionPolicy, KeyspaceLimits, Partitioning, Reads, ShardLayout};
 use crate::status::ServedMembers;
 
-/// The number of members: odd, 1 to 9, or 0 while the cluster is stopped.
+/// The number of members: odd up to 9, any from 11 on, or 0 while the cluster is stopped.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct MemberCount(u32);
 
 impl MemberCount {
+    /// The smallest cluster in which only some members vote. Ten members are nine and a stand-in.
+    pub const LARGE_MIN: u32 = 11;
+    /// The largest cluster.
+    pub const MAX: u32 = 1_000;
+
     /// The number.
     #[must_use]
     pub fn get(self) -> u32 {
@@ -197,14 +202,14 @@ impl TryFrom<&RaftCluster> for ValidatedCluster {
         let name = raw.name_any();
         let mut problems = rules::broken(&rules::CLUSTER, raw);
         let spec = &raw.spec;
-        let members = u32::try_from(spec.members)
-            .ok()
-            .filter(|count| *count == 0 || (1..=9).contains(count) && count % 2 == 1);
+        let members = u32::try_from(spec.members).ok().filter(|count| {
+            *count <= MemberCount::MAX && (*count == 0 || count % 2 == 1 || *count >= MemberCount::LARGE_MIN)
+        });
         if members.is_none() {
             note(
                 &mut problems,
                 "spec.members",
-                "spec.members must be 1, 3, 5, 7 or 9, or 0 to stop all members",
+                "spec.members must be 1, 3, 5, 7 or 9, from 11 to 1000, or 0 to stop all members",
             );
         }
         for (path, metadata) in [

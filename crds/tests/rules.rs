@@ -93,18 +93,18 @@ fn broken_rules_are_listed_in_the_order_of_the_fields() {
 }
 
 #[test]
-fn members_are_odd_and_from_one_to_nine_or_none() {
-    for members in [0, 1, 3, 5, 7, 9] {
+fn members_are_odd_up_to_nine_or_any_number_up_to_a_thousand_or_none() {
+    for members in [0, 1, 3, 5, 7, 9, 11, 12, 1000] {
         cluster_accepted("/spec/members", json!(members));
     }
-    for members in [2, 4, 8] {
+    for members in [2, 4, 8, 10] {
         cluster_refused(
             "/spec/members",
             json!(members),
             "spec.members must be odd; write 1, 3, 5, 7 or 9",
         );
     }
-    for members in [-1, 11] {
+    for members in [-1, 1001] {
         cluster_refused("/spec/members", json!(members), "spec.members must be 1, 3, 5, 7 or 9");
     }
 }

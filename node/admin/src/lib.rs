@@ -374,7 +374,7 @@ pub struct Member {
     pub peer_address: String,
     /// URLs for clients.
     pub client_urls: Vec<String>,
-    /// Whether it is a learner.
+    /// Whether it waits for its promotion. False for a non-voter of a large cluster, which the meta group lists as a learner.
     pub learner: bool,
 }
 

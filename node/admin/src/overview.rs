@@ -53,8 +53,10 @@ pub enum ClusterRole {
     Leader,
     /// It votes.
     Voter,
-    /// It has no vote.
+    /// It waits for its promotion.
     Learner,
+    /// It holds shards and serves clients, in a large cluster where others vote.
+    NonVoter,
 }
 
 /// The writes that a shard takes.

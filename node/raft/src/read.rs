@@ -22,6 +22,9 @@ const ROUNDS_MAX: usize = 4;
 const ROUND_GAP: Duration = Duration::from_millis(1);
 /// Limit on requests of followers that wait at a leader. Each stands for a whole batch of reads.
 const PEER_ASKS_MAX: usize = 4_096;
+/// With more learners, a round asks only voters. If each learner's read caused a heartbeat to all others, messages would
+/// grow with the square of their number.
+const ASKED_LEARNERS_MAX: usize = 5;
 /// A read without an answer is given up after this many election timeouts: there is no leader, or none can be reached.
 const PATIENCE_ELECTION_TIMEOUTS: u32 = 5;
 
@@ -285,7 +288,12 @@ impl Raft {
         }
         Mark::RoundWidened.hit();
         self.reads.widens_at = None;
-        for peer in self.peers() {
+        let asked = if self.members.learners.len() > ASKED_LEARNERS_MAX {
+            self.members.voting()
+        } else {
+            self.peers()
+        };
+        for peer in asked {
             self.heartbeat_to(peer);
         }
     }

@@ -83,7 +83,13 @@ impl Raft {
 
     /// Sends every follower the entries that it lacks, as far as flow control allows.
     pub(crate) fn replicate(&mut self) {
-        for peer in self.peers() {
+        // This runs in every step, also in a group with a thousand members that lack nothing.
+        let last = self.log.last_index();
+        let lacks = |progress: &Progress| {
+            progress.next <= last || (matches!(progress.flow, Flow::Probe { .. }) && progress.matched < last)
+        };
+        let behind = self.progress.iter().filter(|(_, progress)| lacks(progress));
+        for peer in behind.map(|(peer, _)| *peer).collect::<Vec<_>>() {
             self.replicate_to(peer, false);
         }
         self.hurry_transfer();

@@ -360,7 +360,7 @@ mod tests {
         refused(
             &CLUSTER.replace("members: 3", "member: 3"),
             &expect![[r#"
-            orders.yaml, document 1 (RaftCluster orders): spec.members: is missing; it must be given (How many members: an odd number from 1 to 9, or 0 to stop the cluster for a while)
+            orders.yaml, document 1 (RaftCluster orders): spec.members: is missing; it must be given (How many members: an odd number from 1 to 9, any from 11 to 1000, or 0 to stop the cluster for a while)
             orders.yaml, document 1 (RaftCluster orders): spec.member: is not a field here; did you mean `members`?
         "#]],
         );
@@ -406,7 +406,7 @@ mod tests {
         refused(
             &text,
             &expect![[r#"
-            orders.yaml, document 1 (RaftCluster orders): spec.members must be odd; write 1, 3, 5, 7 or 9, or 0 to stop all members: an even number tolerates no more failures than one member fewer
+            orders.yaml, document 1 (RaftCluster orders): spec.members must be odd; write 1, 3, 5, 7 or 9, any number from 11 to 1000, or 0 to stop all members: an even number tolerates no more failures than one member fewer
             orders.yaml, document 2 (ShardLayout orders): spec.port cannot be 2379, 2380 or 2381: the members use them for clients, peers and admin; write another one such as 2479
         "#]],
         );
