@@ -2,6 +2,7 @@
 //!
 //! JSON, so that old versions can ignore new fields. It is small and rare.
 
+use althing_raft::entry::ConfigState;
 use althing_raft::ids::MemberId;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,9 @@ pub struct MemberInfo {
     /// How the member came, if a client invited it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invitation: Option<Invitation>,
+    /// Set before a member of a large cluster gives up its vote: it tells a non-voter from a learner.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_promoted: bool,
 }
 
 /// A client named an address where a member will listen, as in etcd's `MemberAdd`. Until the member is there, the
@@ -64,6 +68,18 @@ impl MemberInfo {
         self.invitation.is_some_and(|invitation| invitation.id == member.0)
     }
 
+    /// Whether the member waits for its promotion; `config` is the meta group's.
+    #[must_use]
+    pub fn is_learner(&self, member: MemberId, config: &ConfigState) -> bool {
+        !self.was_promoted && config.learners.contains(&member)
+    }
+
+    /// Whether it is a full member without a vote in the meta group.
+    #[must_use]
+    pub fn is_non_voter(&self, member: MemberId, config: &ConfigState) -> bool {
+        self.was_promoted && config.learners.contains(&member)
+    }
+
     /// What is to be written down in place of this, when the member itself says `said`; `None` if this is right.
     #[must_use]
     pub fn corrected(&self, said: &Self) -> Option<Self> {
@@ -75,6 +91,7 @@ impl MemberInfo {
         (!holds && !said.peer_address.is_empty()).then(|| Self {
             overridden: None,
             invitation: self.invitation,
+            was_promoted: self.was_promoted,
             ..said.clone()
         })
     }
@@ -89,6 +106,7 @@ impl MemberInfo {
             peer_address: to.peer_address,
             client_urls: to.client_urls,
             invitation: self.invitation,
+            was_promoted: self.was_promoted,
         }
     }
 
@@ -177,6 +195,16 @@ mod tests {
             (invited.invitation, said.client_urls)
         );
         assert_eq!(invited.moved(at("a:1").addresses()).invitation, invited.invitation);
+    }
+
+    #[test]
+    fn a_non_voter_that_moves_does_not_become_a_learner() {
+        let info = MemberInfo {
+            was_promoted: true,
+            ..at("old:1")
+        };
+        assert!(info.corrected(&at("new:1")).unwrap().was_promoted);
+        assert!(info.moved(at("new:1").addresses()).was_promoted);
     }
 
     #[test]

@@ -197,6 +197,9 @@ pub struct ViewDto {
     /// Whether its volume or its memory has no room for what it can do without.
     #[serde(default)]
     pub is_crowded: bool,
+    /// Whether its release can be a non-voter of a large cluster.
+    #[serde(default)]
+    pub serves_without_vote: bool,
     /// All its groups, each with a number that changes whenever what is told of it does.
     pub groups: BTreeMap<u64, u64>,
     /// Those that the caller does not know as they are.

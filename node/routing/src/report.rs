@@ -45,10 +45,15 @@ impl<P: Platform> Reporter<P> {
     /// All groups, in full where the caller does not know them as they are.
     pub(crate) async fn view(&self, known: &BTreeMap<u64, u64>) -> ViewDto {
         let mut view = self.platform.about();
+        view.serves_without_vote = true;
         let views = self.platform.views().await;
         let mut tracked = self.tracked.lock().await;
         tracked.retain(|group, _| self.platform.store(*group).is_some());
         for (group, seen) in views {
+            // No plan needs it, and it lists all members: together the reports would grow with the square of their number.
+            if group == GroupId::META && seen.raft.soft.role == Role::Learner {
+                continue;
+            }
             let Some(seen) = self.look(group, seen, &mut tracked) else {
                 continue;
             };

@@ -21,9 +21,12 @@ use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
 use althing_shard::map::MemberRecord;
 use althing_shard::meta::{MetaChange, MetaState};
-use althing_shard::scheduler::{Action, FailedMerges, Limits, MemberView, Observed, Pending, Step, schedule, to_begin};
+use althing_shard::scheduler::{
+    Action, FailedMerges, Limits, MemberView, Observed, Pending, Step, meta_voters, schedule, to_begin,
+};
 use althing_store::ops::{Command, OpResult};
 use althing_store::{Mvcc, StateStore};
+use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -224,7 +227,7 @@ impl<P: Platform> Scheduler<P> {
         // What comes before the plan may take seconds, and no member was silent meanwhile.
         let now = self.platform.now();
         self.set_seen(Arc::clone(&seen));
-        let moved = self.write_down(&memory.infos).await;
+        let moved = self.write_down(&memory.infos).await || self.move_votes(&state, &seen, now).await;
         let plan = schedule(&state, &seen, now, &self.limits);
         self.platform.note(PlatformEvent::Planned(&plan, &state));
         self.set_pending(plan.pending);
@@ -273,10 +276,10 @@ impl<P: Platform> Scheduler<P> {
     /// its answer counts when it comes.
     async fn look(&self, memory: &mut Memory) -> Observed {
         // The members before the configuration: a learner that is added in between must not pass for a voter.
-        let (mut table, learners) = self
+        let (mut table, config) = self
             .local
             .store(GroupId::META)
-            .map(|store| (store.members(), store.applied().config.learners))
+            .map(|store| (store.members(), store.applied().config))
             .unwrap_or_default();
         table.retain(|member, context| !MemberInfo::decode(context).is_awaited(*member));
         memory.members.retain(|member, _| table.contains_key(member));
@@ -285,9 +288,11 @@ impl<P: Platform> Scheduler<P> {
         for (member, context) in table {
             let view = memory.members.entry(member).or_default();
             view.context = context;
-            view.is_learner = learners.contains(&member);
+            let info = MemberInfo::decode(&view.context);
+            view.is_learner = info.is_learner(member, &config);
+            view.is_non_voter = info.is_non_voter(member, &config);
             if view.name.is_empty() {
-                view.name = MemberInfo::decode(&view.context).name;
+                view.name = info.name;
             }
         }
         // What is known must be known before members are asked for the rest.
@@ -346,6 +351,37 @@ impl<P: Platform> Scheduler<P> {
                 false
             }
         }
+    }
+
+    /// Takes one step towards the voters that the meta group should have; says whether there may be more.
+    async fn move_votes(&self, state: &MetaState, seen: &Observed, now: Now) -> bool {
+        let Some((target, expected)) = meta_voters(state, seen, now, &self.limits) else {
+            return false;
+        };
+        let Ok(store) = self.local.store(GroupId::META) else {
+            return false;
+        };
+        // Both are at least as new as `expected`. If they are newer, the step is refused.
+        let (config, table) = (store.applied().config, store.members());
+        let unmarked = config.voters.difference(&target.voters).find_map(|member| {
+            let mut info = MemberInfo::decode(table.get(member)?);
+            let was_marked = std::mem::replace(&mut info.was_promoted, true);
+            (!was_marked).then(|| (ConfigStep::AddLearner(*member), info.encode()))
+        });
+        let (voters, is_last) = (target.voters.clone(), unmarked.is_none());
+        let (step, context) = unmarked.unwrap_or((ConfigStep::EnterJoint(target), Bytes::new()));
+        let request = GroupRequest::Configure {
+            step,
+            context,
+            expected,
+        };
+        let changed = self.platform.ask(GroupId::META, request).await;
+        match &changed {
+            Ok(_) if is_last => tracing::info!(?voters, "the meta group has other voters"),
+            Ok(_) => {}
+            Err(error) => tracing::debug!(%error, "the meta group's voters do not change yet"),
+        }
+        changed.is_ok()
     }
 
     /// Has steps done, all at the same time, and waits for them for a while; what came of them shows in a later look.
@@ -424,6 +460,7 @@ impl Memory {
         view.name = form.name;
         view.labels = form.labels;
         view.is_crowded = form.is_crowded;
+        view.needs_vote = !form.serves_without_vote;
         view.heard = Some(now);
         view.groups.retain(|group, _| form.groups.contains_key(&group.0));
         for group in form.changed {
@@ -438,7 +475,6 @@ mod tests {
     use super::*;
     use althing_store::ops::Put;
     use althing_store::{ApplyItem, MemStore, Sweep};
-    use bytes::Bytes;
 
     #[test]
     fn earlier_shard_maps_are_deleted_once_there_are_many() {

@@ -62,6 +62,14 @@ impl ShardMap {
         }
         groups
     }
+
+    /// The groups that a member is listed for, without those whose replicas may be moving.
+    #[must_use]
+    pub fn settled_groups_for(&self, member: MemberId) -> BTreeSet<GroupId> {
+        let mut groups = self.state.placed_on(member);
+        groups.retain(|group| self.state.operation_on(*group).is_none());
+        groups
+    }
 }
 
 /// Keeps a map as new as this member's replica of the meta group.

@@ -92,10 +92,10 @@ pub(super) async fn members(State(context): State<Context>) -> Json<MemberList> 
         let info = MemberInfo::decode(context);
         Member {
             id: id.to_string(),
+            learner: info.is_learner(*id, &config),
             name: info.name,
             peer_address: info.peer_address,
             client_urls: info.client_urls,
-            learner: config.learners.contains(id),
         }
     };
     Json(MemberList {
@@ -133,10 +133,11 @@ pub(super) async fn add_learner(
 ) -> Result<Json<MemberList>, ApiError> {
     let member = parse_member(&request.id)?;
     let soft = context.member.status.soft(GROUP);
-    if soft.is_some_and(|soft| soft.role == Role::Leader && soft.config.is_voter(member)) {
+    let was_promoted = context.member.stores.any_was_promoted([&member]);
+    if soft.is_some_and(|soft| soft.role == Role::Leader && (soft.config.is_voter(member) || was_promoted)) {
         return Err(refuse(
             ProblemReason::Invalid,
-            "it is a voter already; PUT says where a member is reached",
+            "it is a voter already, or has been one; PUT says where a member is reached",
         ));
     }
     check_addresses(Some(&request.peer_address), &request.client_urls)?;

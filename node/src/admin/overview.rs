@@ -25,8 +25,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// Members that are asked for one look. Pages look every few seconds, and clusters have far fewer.
-const ASKED_MAX: usize = 32;
+/// Members that are asked for one look. The largest cluster has fewer.
+const ASKED_MAX: usize = 1_024;
 
 /// Looks that requests share: each asks all members.
 #[derive(Default)]
@@ -128,6 +128,8 @@ pub(super) fn members(context: &Context) -> BTreeMap<MemberId, MemberOverview> {
             }
             let role = if leader == Some(id) {
                 ClusterRole::Leader
+            } else if info.is_non_voter(id, &config) {
+                ClusterRole::NonVoter
             } else if config.learners.contains(&id) {
                 ClusterRole::Learner
             } else {

@@ -52,6 +52,8 @@ pub(crate) struct ReadinessProbe {
     reads: ReadSpec,
     /// A write of the volume that takes longer counts as unanswered.
     disk_patience: Duration,
+    /// Whether this process has seen non-voters.
+    was_large: bool,
 }
 
 /// What the keyspace lacks before clients may use it.
@@ -78,6 +80,7 @@ impl ReadinessProbe {
             clock: setup.clock,
             reads: setup.config.reads.clone(),
             disk_patience: setup.config.election_timeout * DISK_WAIT_ELECTION_TIMEOUTS,
+            was_large: false,
         };
         if let Some(reason) = probe.obstacle() {
             probe.health.set_readiness(Readiness { ready: false, reason });
@@ -117,7 +120,7 @@ impl ReadinessProbe {
         if !soft.config.contains(self.node.me) {
             return Some("waits for the leader's log".to_owned());
         }
-        if soft.config.learners.contains(&self.node.me) {
+        if soft.config.learners.contains(&self.node.me) && !self.stores.any_was_promoted([&self.node.me]) {
             return Some("a learner; waits for its promotion".to_owned());
         }
         None
@@ -141,6 +144,16 @@ impl ReadinessProbe {
         ))
     }
 
+    /// The groups that this member must serve. In a large cluster it forwards most requests anyway, so it does not wait for
+    /// replicas on their way. Nor does it after that cluster has shrunk, when all members get new replicas at once.
+    fn groups(&self, shard_map: &ShardMap) -> BTreeSet<GroupId> {
+        if self.was_large {
+            shard_map.settled_groups_for(self.node.me)
+        } else {
+            shard_map.groups_for(self.node.me)
+        }
+    }
+
     /// What of the shard map stands against it: this member serves what it is listed for.
     fn unserved(&self, shard_map: &ShardMap) -> Option<String> {
         if shard_map.state.version == 0 {
@@ -149,7 +162,7 @@ impl ReadinessProbe {
         if !shard_map.state.members.contains_key(&self.node.me) {
             return Some("waits for its place in the shard map".to_owned());
         }
-        for group in shard_map.groups_for(self.node.me) {
+        for group in self.groups(shard_map) {
             match self.status.soft(group) {
                 None => return Some(format!("waits for a replica of shard {group}")),
                 Some(soft) if !soft.config.voters.contains(&self.node.me) => {
@@ -163,7 +176,7 @@ impl ReadinessProbe {
 
     /// A shard without a leader, as far as this member knows.
     fn leaderless(&self, shard_map: &ShardMap) -> Option<String> {
-        let mut groups = shard_map.groups_for(self.node.me).into_iter();
+        let mut groups = self.groups(shard_map).into_iter();
         let group = groups.find(|group| self.status.soft(*group).is_some_and(|soft| soft.leader.is_none()))?;
         Some(format!("shard {group} has no leader"))
     }
@@ -196,7 +209,7 @@ impl ReadinessProbe {
     /// Reads in group 0, and once in every other group that came here: that also shows that this member has caught up with it. Were they
     /// all read each time, none could ever hibernate.
     async fn probe(&self, shard_map: &ShardMap, caught_up: &mut BTreeSet<GroupId>) -> Result<(), ReplicaError> {
-        let groups = shard_map.groups_for(self.node.me);
+        let groups = self.groups(shard_map);
         caught_up.retain(|group| groups.contains(group));
         let new: Vec<GroupId> = groups.difference(caught_up).copied().collect();
         for group in [GroupId::META].into_iter().chain(new) {
@@ -211,12 +224,22 @@ impl ReadinessProbe {
     }
 
     /// Looks until the task is aborted. `switch` is that of `keyspace`'s health service.
-    pub(crate) async fn run(self, shard_maps: Arc<ShardMapCache>, keyspace: Arc<RoutedKeyspace>, switch: HealthSwitch) {
+    pub(crate) async fn run(
+        mut self,
+        shard_maps: Arc<ShardMapCache>,
+        keyspace: Arc<RoutedKeyspace>,
+        switch: HealthSwitch,
+    ) {
         let mut failures = 0;
         let mut caught_up = BTreeSet::new();
         loop {
             let shard_map = shard_maps.current();
             self.volume.report_log_wait();
+            if !self.was_large
+                && let Some(meta) = self.status.soft(GroupId::META)
+            {
+                self.was_large = self.stores.any_was_promoted(&meta.config.learners);
+            }
             let readiness = match self.obstacle().or_else(|| self.unserved(&shard_map)) {
                 Some(reason) => Readiness { ready: false, reason },
                 None => match self.probe(&shard_map, &mut caught_up).await {

@@ -110,7 +110,8 @@ impl Replicas {
             apply_backlog_bytes_max: shared.budgets.shard_commands,
             needs_stamp: althing_store::codec::needs_stamp,
             readable: althing_store::codec::is_command,
-        });
+        })
+        .serving_without_vote();
         let (births, born) = unbounded_channel();
         let applier = Arc::new(Applier::new(shared, &volume.store, births));
         let event_loop = net.spawn(event_loop::run(

@@ -13,6 +13,7 @@ use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
 use althing_routing::member_info::MemberInfo;
+use althing_shard::meta::LARGE_CLUSTER_MIN;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ enum Task {
     Look(MemberInfo),
     /// Its member has come: the row of the invitation goes.
     Close(MemberId),
-    /// Give a member that was invited its vote, once it has caught up.
+    /// Give a member that was invited its vote, once it has caught up; or a non-voter, once nine members are left.
     Promote(MemberId),
 }
 
@@ -40,6 +41,9 @@ enum Task {
 fn tasks(members: &BTreeMap<MemberId, MemberInfo>, config: &ConfigState) -> Vec<Task> {
     let mut tasks = Vec::new();
     for (member, info) in members {
+        if members.len() < LARGE_CLUSTER_MIN - 1 && info.is_non_voter(*member, config) {
+            tasks.push(Task::Promote(*member));
+        }
         let Some(invitation) = info.invitation else { continue };
         let came = |(other, info): (&MemberId, &MemberInfo)| other != member && info.invitation == Some(invitation);
         if info.is_awaited(*member) {
@@ -48,7 +52,7 @@ fn tasks(members: &BTreeMap<MemberId, MemberInfo>, config: &ConfigState) -> Vec<
             } else {
                 Task::Look(info.clone())
             });
-        } else if invitation.votes && config.learners.contains(member) {
+        } else if invitation.votes && info.is_learner(*member, config) {
             tasks.push(Task::Promote(*member));
         }
     }
@@ -141,6 +145,22 @@ async fn guest(transport: Arc<Transport>, info: MemberInfo) -> Option<(MemberId,
 mod tests {
     use super::*;
     use althing_routing::member_info::Invitation;
+
+    #[test]
+    fn a_non_voter_gets_its_vote_back_when_nine_members_are_left() {
+        let info = MemberInfo {
+            invitation: Some(Invitation { id: 99, votes: true }),
+            was_promoted: true,
+            ..MemberInfo::default()
+        };
+        let config = ConfigState {
+            learners: [MemberId(1)].into(),
+            ..ConfigState::default()
+        };
+        let members = |count| (1..=count).map(|id| (MemberId(id), info.clone())).collect();
+        assert_eq!(tasks(&members(10), &config), []);
+        assert_eq!(tasks(&members(9), &config), [Task::Promote(MemberId(1))]);
+    }
 
     #[test]
     fn an_invitation_ends_when_its_member_has_come_and_the_member_gets_its_vote() {

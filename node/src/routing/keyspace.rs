@@ -356,8 +356,7 @@ impl Keyspace for RoutedKeyspace {
     }
 
     fn is_learner(&self) -> bool {
-        let meta = self.member.status.soft(GroupId::META);
-        meta.is_some_and(|soft| soft.config.learners.contains(&self.member.node.me))
+        self.member.is_learner()
     }
 
     fn id(&self) -> Option<u32> {

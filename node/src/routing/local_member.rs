@@ -78,6 +78,12 @@ impl LocalMember {
         ))
     }
 
+    /// Whether this member waits for its promotion.
+    pub(crate) fn is_learner(&self) -> bool {
+        let (me, meta) = (&self.node.me, self.status.soft(GroupId::META));
+        meta.is_some_and(|soft| soft.config.learners.contains(me)) && !self.stores.any_was_promoted([me])
+    }
+
     /// This member's [`listed_id`], for the header of every response.
     pub(crate) fn listed_id(&self) -> u64 {
         let me = self.node.me;

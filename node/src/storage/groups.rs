@@ -2,8 +2,9 @@
 
 use crate::storage::damage_status::DamageStatus;
 use crate::storage::digest_points::DigestPoints;
-use althing_raft::ids::{GroupId, Index};
+use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Start;
+use althing_routing::member_info::MemberInfo;
 use althing_store::{Mvcc, SledStore};
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -33,6 +34,13 @@ pub(crate) struct SweepHurry {
 }
 
 impl Groups {
+    /// Whether one of these members has been promoted before it became a learner of the meta group, and so is a non-voter.
+    pub(crate) fn any_was_promoted<'a>(&self, learners: impl IntoIterator<Item = &'a MemberId>) -> bool {
+        let table = self.get(GroupId::META).map(|store| store.members()).unwrap_or_default();
+        let mut contexts = learners.into_iter().filter_map(|member| table.get(member));
+        contexts.any(|context| MemberInfo::decode(context).was_promoted)
+    }
+
     /// For a task that waits until compacted history is deleted.
     pub(crate) fn hurry_sweeps(&self) -> SweepHurry {
         SweepHurry {

@@ -8,6 +8,7 @@ use crate::net::connection::Connection;
 use crate::net::places::Places;
 use crate::telemetry::metrics::Peer;
 use crate::transport::Transport;
+use crate::transport::demand::take_pings;
 use crate::transport::frame_io::{READ_BUFFER_BYTES, WireError, read_frame};
 use crate::transport::handshake::{Adopt, hear};
 use crate::transport::incumbents::IncumbentStream;
@@ -143,7 +144,7 @@ impl Transport {
                 }
             };
             received.inc_by(bytes as u64);
-            let Frame::Messages(messages) = frame else {
+            let Frame::Messages(mut messages) = frame else {
                 return Err(WireError::Unexpected("a stream carries messages"));
             };
             if messages.iter().any(|message| message.from != from) {
@@ -151,6 +152,12 @@ impl Transport {
             }
             stream.spoke();
             self.peers.spoke(from);
+            if take_pings(&mut messages) {
+                writer.write_all(&Frame::Messages(Vec::new()).encode()).await?;
+                if messages.is_empty() {
+                    continue;
+                }
+            }
             // Full: drop it, as a network would.
             let _ = self.replicas.try_tell(Event::Messages(messages), FRAMES_MAX);
         }

@@ -19,6 +19,8 @@ pub(crate) const ATTEMPT_REST: Duration = Duration::from_millis(250);
 /// What the stream's task is doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Phase {
+    /// Nothing needs the stream (`super::demand`).
+    Unused,
     /// It waits before it tries again.
     Waiting,
     /// It connects, since then.
@@ -65,12 +67,31 @@ impl Liveness {
         matches!(self.phase, Phase::Open(_))
     }
 
+    /// Whether the stream is needed and not open.
+    pub(crate) fn is_missed(&self) -> bool {
+        matches!(self.phase, Phase::Waiting | Phase::Connecting(_))
+    }
+
+    /// The stream is needed. Says whether it was unused; the peer's silence counts from now on then.
+    pub(crate) fn wake(&mut self, now: Now) -> bool {
+        let was_unused = self.phase == Phase::Unused;
+        if was_unused {
+            *self = Self::new(now, self.election);
+        }
+        was_unused
+    }
+
+    /// For how long the peer has said nothing.
+    pub(crate) fn quiet_for(&self, now: Now) -> Duration {
+        now.since(self.heard)
+    }
+
     /// The peer sent messages. Says whether the stream's task must begin anew at once.
     pub(crate) fn spoke(&mut self, now: Now) -> bool {
         let silent = now.since(std::mem::replace(&mut self.heard, now));
         match self.phase {
             Phase::Waiting | Phase::Connecting(_) => silent >= self.election * SILENCE_ELECTION_TIMEOUTS,
-            Phase::Open(_) => false,
+            Phase::Open(_) | Phase::Unused => false,
         }
     }
 
@@ -79,6 +100,7 @@ impl Liveness {
     pub(crate) fn called(&mut self, now: Now, stream: bool) -> bool {
         let silent = now.since(std::mem::replace(&mut self.heard, now));
         match self.phase {
+            Phase::Unused => false,
             Phase::Waiting => true,
             Phase::Connecting(since) => now.since(since) >= ATTEMPT_QUICK,
             // A young stream was answered by the peer as it is now. Without this bound two members would go on to replace their streams
@@ -95,7 +117,7 @@ impl Liveness {
         }
         let since = match self.phase {
             Phase::Open(since) => since.max(self.heard),
-            Phase::Waiting | Phase::Connecting(_) => self.heard,
+            Phase::Unused | Phase::Waiting | Phase::Connecting(_) => self.heard,
         };
         let due = since.after(self.election * SILENCE_ELECTION_TIMEOUTS);
         if due <= now { Look::Silent } else { Look::At(due) }

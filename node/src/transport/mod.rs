@@ -1,5 +1,6 @@
 //! Connections between members: Raft messages, RPC and snapshots.
 
+mod demand;
 pub mod frame_io;
 pub(crate) mod handshake;
 mod incoming;

@@ -1,9 +1,10 @@
 //! Outgoing streams: one per peer, messages only. What cannot be sent is dropped; Raft repeats what matters.
 
 use crate::clock::Clock;
-use crate::net::connection::Connection;
+use crate::net::connection::{Connection, ReadHalf};
 use crate::replica::handle::ReplicaHandle;
 use crate::telemetry::metrics::{Metrics, Peer};
+use crate::transport::demand::{IDLE_PERIOD, StreamDemand, ping};
 use crate::transport::frame_io::{WireError, read_frame};
 use crate::transport::handshake::Handshake;
 use crate::transport::incoming::IncomingConnections;
@@ -14,9 +15,11 @@ use althing_raft::message::Message;
 use althing_routing::tenants::memory::MemoryBudget;
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Purpose};
+use althing_shard::meta::LARGE_CLUSTER_MIN;
 use althing_shard::peer_addresses::Address;
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -41,6 +44,7 @@ struct Life {
     anew: Notify,
     /// Whether the peer shows no sign of life. Calls to it end then, instead of waiting for their deadlines.
     silent: watch::Sender<bool>,
+    demand: StreamDemand,
 }
 
 impl Life {
@@ -51,6 +55,32 @@ impl Life {
     /// The peer has shown a sign of life.
     fn returned(&self) {
         self.silent.send_if_modified(std::mem::take);
+    }
+
+    /// Opens the stream, or keeps it open.
+    fn need(&self, clock: Clock) {
+        if !self.demand.is_used.load(Ordering::Acquire) {
+            let mut liveness = self.liveness();
+            if liveness.wake(clock.now()) {
+                self.returned();
+                self.demand.woken.notify_one();
+            }
+            self.demand.is_used.store(true, Ordering::Release);
+        }
+    }
+
+    /// Ends when the stream is not needed any more.
+    async fn lapse(&self) {
+        loop {
+            tokio::time::sleep(IDLE_PERIOD).await;
+            let mut liveness = self.liveness();
+            if self.demand.has_lapsed() {
+                liveness.enter(Phase::Unused);
+                // This ends the connection for calls too: nothing would notice if its peer moved.
+                self.silent.send_replace(true);
+                return;
+            }
+        }
     }
 }
 
@@ -104,14 +134,17 @@ impl Peers {
             }
             keep
         });
+        let is_large = book.len() + 1 >= LARGE_CLUSTER_MIN;
         for (peer, address) in book {
-            links.entry(peer).or_insert_with(|| {
+            let link = links.entry(peer).or_insert_with(|| {
                 let (send_queue, queued) = SendQueue::new(peer, &self.metrics, Arc::clone(&self.memory));
-                let liveness = Liveness::new(self.clock.now(), self.handshake.election_timeout);
+                let mut liveness = Liveness::new(self.clock.now(), self.handshake.election_timeout);
+                liveness.enter(Phase::Unused);
                 let life = Arc::new(Life {
                     liveness: Mutex::new(liveness),
                     anew: Notify::new(),
                     silent: watch::Sender::new(false),
+                    demand: StreamDemand::default(),
                 });
                 let stream = Stream {
                     handshake: Arc::clone(&self.handshake),
@@ -131,6 +164,18 @@ impl Peers {
                     task,
                 }
             });
+            link.life.demand.is_optional.store(is_large, Ordering::Release);
+            if !is_large {
+                link.life.need(self.clock);
+            }
+        }
+    }
+
+    /// A call goes to a peer, which must be watched until it ends.
+    pub(crate) fn need(&self, peer: MemberId) {
+        let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(link) = links.get(&peer) {
+            link.life.need(self.clock);
         }
     }
 
@@ -139,7 +184,10 @@ impl Peers {
         // Not under the lock: messages are encrypted and written here, and senders to other peers must not wait for that.
         let send_queue = {
             let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-            links.get(&to).map(|link| Arc::clone(&link.send_queue))
+            links
+                .get(&to)
+                .inspect(|link| link.life.need(self.clock))
+                .map(|link| Arc::clone(&link.send_queue))
         };
         // Without an address there is nothing to do but to wait for one.
         if send_queue.is_some_and(|send_queue| send_queue.send(messages).is_err()) {
@@ -190,10 +238,10 @@ impl Peers {
         links.get(&peer).map(|link| link.life.silent.subscribe())
     }
 
-    /// Peers without an open stream.
+    /// Peers whose stream is needed and not open.
     pub(crate) fn missed(&self) -> BTreeSet<MemberId> {
         let links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        let missed = links.iter().filter(|(_, link)| !link.life.liveness().is_open());
+        let missed = links.iter().filter(|(_, link)| link.life.liveness().is_missed());
         missed.map(|(peer, _)| *peer).collect()
     }
 
@@ -243,6 +291,19 @@ struct Stream {
 
 impl Stream {
     async fn run(self, mut queued: QueuedMessages) {
+        loop {
+            self.life.demand.woken.notified().await;
+            tokio::select! {
+                () = self.keep_open(&mut queued) => {}
+                () = self.life.lapse() => {}
+            }
+            self.send_queue.close();
+            self.metrics.peer_connected.remove(&label(self.peer));
+            tracing::debug!(peer = %self.peer, "closed an unused stream");
+        }
+    }
+
+    async fn keep_open(&self, queued: &mut QueuedMessages) {
         let (peer, address) = (self.peer, &self.address);
         let gauge = self.metrics.peer_connected.get_or_create_owned(&label(peer));
         // It is there before the first measurement.
@@ -268,7 +329,7 @@ impl Stream {
                     self.forget_call().await;
                     gauge.set(1);
                     let (ended, called) = tokio::select! {
-                        ended = self.deliver(socket, &mut queued) => (ended, false),
+                        ended = self.deliver(socket, queued) => (ended, false),
                         () = self.life.anew.notified() => {
                             (WireError::Refused("the peer opened a stream of its own".to_owned()), true)
                         }
@@ -331,10 +392,11 @@ impl Stream {
 
     /// Sends until the connection breaks, or the peer is silent; says how it ended.
     async fn deliver(&self, socket: Connection, queued: &mut QueuedMessages) -> WireError {
-        let (mut reader, writer) = socket.into_split();
+        let (reader, writer) = socket.into_split();
         let writer = Arc::new(writer);
         self.send_queue.open(Arc::clone(&writer), queued);
-        let mut said = pin!(read_frame(&mut reader));
+        let mut said = pin!(self.listen(reader));
+        let mut pings = pin!(self.keep_pinging());
         let mut silent = pin!(self.silence());
         loop {
             tokio::select! {
@@ -344,26 +406,47 @@ impl Stream {
                     }
                 }
                 () = &mut silent => return no_sign_of_life(),
-                // The receiver speaks only to say goodbye; reading also notices a closed connection.
-                said = &mut said => {
-                    return match said {
-                        Err(error) => error,
-                        Ok((Frame::HelloReply(reply), _)) => self.handshake.parted(&reply),
-                        Ok((
-                            Frame::Hello(_)
-                            | Frame::Messages(_)
-                            | Frame::SnapshotHead(_)
-                            | Frame::SnapshotFrom(_)
-                            | Frame::SnapshotChunk(_)
-                            | Frame::SnapshotEnd
-                            | Frame::SnapshotReply(_)
-                            | Frame::Call(_)
-                            | Frame::Answer(_)
-                            | Frame::NoAnswer { .. },
-                            _,
-                        )) => WireError::Unexpected("the receiver of a stream sends nothing"),
-                    };
+                ended = &mut said => return ended,
+                () = &mut pings => {}
+            }
+        }
+    }
+
+    /// The receiver only responds to pings and says goodbye; reading also notices a closed connection.
+    async fn listen(&self, mut reader: ReadHalf) -> WireError {
+        loop {
+            match read_frame(&mut reader).await {
+                Err(error) => return error,
+                Ok((Frame::HelloReply(reply), _)) => return self.handshake.parted(&reply),
+                Ok((Frame::Messages(messages), _)) if messages.is_empty() => {
+                    self.life.liveness().spoke(self.clock.now());
                 }
+                Ok((
+                    Frame::Hello(_)
+                    | Frame::Messages(_)
+                    | Frame::SnapshotHead(_)
+                    | Frame::SnapshotFrom(_)
+                    | Frame::SnapshotChunk(_)
+                    | Frame::SnapshotEnd
+                    | Frame::SnapshotReply(_)
+                    | Frame::Call(_)
+                    | Frame::Answer(_)
+                    | Frame::NoAnswer { .. },
+                    _,
+                )) => return WireError::Unexpected("the receiver of a stream sends nothing"),
+            }
+        }
+    }
+
+    /// Pings a peer that may send no signs of life. Never ends.
+    async fn keep_pinging(&self) {
+        let interval = self.handshake.election_timeout / 2;
+        loop {
+            tokio::time::sleep(interval).await;
+            let is_quiet = self.life.liveness().quiet_for(self.clock.now()) >= interval / 2;
+            if is_quiet && self.life.demand.is_optional.load(Ordering::Acquire) {
+                // A queue that stays full ends in silence.
+                let _ = self.send_queue.send(vec![ping(self.handshake.node.me, self.peer)]);
             }
         }
     }

@@ -16,14 +16,14 @@ use crate::retry::RetryState;
 use althing_auth::{AuthCommand, AuthError, AuthState, Identity, Request as Asked, STATUS};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::{KeyspaceId, Route};
-use althing_shard::meta::{auth_key, auth_rows};
+use althing_shard::meta::{LARGE_CLUSTER_MIN, auth_key, auth_rows};
 use althing_store::ops::{
     Command, Compare, CompareOp, CompareTarget, Delete, KeyRange, Op, OpError, OpResult, Put, Range, RangeResult,
     Revision, Span, Txn,
 };
 use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
-use futures::future::join;
+use futures::future::{join, join_all};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -350,10 +350,17 @@ impl<P: Platform> KeyspaceRouter<P> {
                 .chain(&config.learners)
                 .filter(|member| joined(member)),
         );
+        // In turn, the timeouts of a lost zone would add up to minutes.
+        let at_once = if members.len() >= LARGE_CLUSTER_MIN {
+            members.len()
+        } else {
+            1
+        };
         loop {
-            for member in members.clone() {
-                if self.has_change(member, written).await {
-                    members.remove(&member);
+            for batch in Vec::from_iter(members.clone()).chunks(at_once) {
+                let responses = join_all(batch.iter().map(|member| self.has_change(*member, written))).await;
+                for (member, _) in batch.iter().zip(responses).filter(|(_, has)| *has) {
+                    members.remove(member);
                 }
             }
             if members.is_empty() {

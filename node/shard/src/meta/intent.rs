@@ -14,11 +14,15 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most keyspaces of a cluster: each costs a group and an endpoint on every node.
-pub const KEYSPACES_MAX: usize = 256;
+pub const KEYSPACES_MAX: usize = 1_000;
 /// Most shards of a keyspace: every node keeps the whole map in memory and reads it as a whole.
 pub const SHARDS_MAX: u32 = 16_384;
 /// Most voting replicas of a shard. More make every commit slower and no cluster safer.
 pub const REPLICAS_MAX: u32 = 7;
+/// The smallest cluster in which only some members vote in the meta group. Ten members are nine and a stand-in.
+pub const LARGE_CLUSTER_MIN: usize = 11;
+/// Replicas of a shard in such a cluster, unless its keyspace names a number.
+pub const LARGE_CLUSTER_REPLICAS: u32 = 3;
 /// Most slots of a hashed keyspace: far more than shards, so that shards have similar sizes.
 pub const SLOTS_MAX: u32 = 1 << 20;
 /// Most keys at which a keyspace is to be split.
@@ -43,7 +47,7 @@ const LABEL_BYTES_MAX: usize = 256;
 pub struct KeyspaceSpec {
     /// Number of shards, at least one.
     pub shards: u32,
-    /// Replicas of each shard; `None`: one on every member, up to [`REPLICAS_MAX`].
+    /// Replicas of each shard; `None`: one on every member, up to [`REPLICAS_MAX`], or [`LARGE_CLUSTER_REPLICAS`].
     pub replicas: Option<u32>,
     /// How keys become partition keys; `None`: unchanged, or by range for a new keyspace.
     pub partitioning: Option<Partitioning>,

@@ -16,6 +16,9 @@ mod state;
 
 pub use change::{Counters, MetaChange};
 pub use error::MetaError;
-pub use intent::{KEYSPACES_MAX, KeyspaceSpec, REPLICAS_MAX, SHARDS_MAX, SLOTS_MAX, SPLIT_KEYS_MAX};
+pub use intent::{
+    KEYSPACES_MAX, KeyspaceSpec, LARGE_CLUSTER_MIN, LARGE_CLUSTER_REPLICAS, REPLICAS_MAX, SHARDS_MAX, SLOTS_MAX,
+    SPLIT_KEYS_MAX,
+};
 pub use rows::{FORMAT, printable, unprintable};
 pub use state::{MetaState, VERSION_KEY, auth_key, auth_rows, map_rows};

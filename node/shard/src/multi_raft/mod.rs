@@ -159,6 +159,8 @@ pub struct MultiRaft {
     store_stands: bool,
     /// The oldest log write takes longer than [`LOG_STALL_HEARTBEATS`].
     log_stands: bool,
+    /// See [`MultiRaft::serving_without_vote`].
+    serves_without_vote: bool,
     turn: Turn,
 }
 
@@ -181,7 +183,15 @@ impl MultiRaft {
             lost_entries: false,
             store_stands: false,
             log_stands: false,
+            serves_without_vote: false,
         }
+    }
+
+    /// Admits requests to the meta group also while this member is its learner, as the non-voters of a large cluster are.
+    #[must_use]
+    pub fn serving_without_vote(mut self) -> Self {
+        self.serves_without_vote = true;
+        self
     }
 
     /// Starts a group; the next `poll` returns its first effects.
@@ -199,7 +209,7 @@ impl MultiRaft {
         let (raft, output) = Raft::new(start.config, start.start, now);
         let mut group = Group::new(raft, applied);
         group.look_for_reshaping(&entries, self.config.cut.behind_removals && id != GroupId::META);
-        self.peers_change(now, &ConfigState::default(), &group.soft.config);
+        self.peers_change(now, id, &ConfigState::default(), &group.soft.config);
         let before = self.groups.insert(id, group);
         assert!(before.is_none(), "invariant: group {id} is started once");
         self.absorb(now, id, output);

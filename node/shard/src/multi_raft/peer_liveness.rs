@@ -11,6 +11,7 @@
 //! not know.
 
 use super::{Group, MultiRaft};
+use crate::meta::LARGE_CLUSTER_MIN;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId, Now, Term};
 use althing_raft::io::{Input, Role};
@@ -124,13 +125,24 @@ impl PeerLiveness {
     }
 }
 
+/// The members with which a group makes this one exchange signs of life. Every member is in the meta group, where only
+/// voters can lead: in a large cluster its learners do not watch each other.
+fn neighbours(me: MemberId, id: GroupId, config: &ConfigState) -> BTreeSet<MemberId> {
+    let members = config.members();
+    if id == GroupId::META && members.len() >= LARGE_CLUSTER_MIN && !config.is_voter(me) {
+        config.voting()
+    } else {
+        members
+    }
+}
+
 impl MultiRaft {
     /// Updates the neighbours after a group's configuration changed.
-    pub(super) fn peers_change(&mut self, now: Now, before: &ConfigState, after: &ConfigState) {
+    pub(super) fn peers_change(&mut self, now: Now, id: GroupId, before: &ConfigState, after: &ConfigState) {
         if before == after {
             return;
         }
-        let (before, after) = (before.members(), after.members());
+        let [before, after] = [before, after].map(|config| neighbours(self.config.me, id, config));
         for peer in after.difference(&before).filter(|peer| **peer != self.config.me) {
             let neighbour = self.peer_liveness.all.entry(*peer).or_insert(PeerState {
                 groups: 0,

@@ -33,9 +33,10 @@ impl MultiRaft {
         let large = self.requests.bytes() + bytes > self.config.request_bytes_max
             && in_group + bytes > GROUP_BYTES_RESERVED
             && bytes > 0;
+        let needs_vote = !(self.serves_without_vote && id == GroupId::META);
         let refusal = match self.groups.get(&id) {
             None => Some(Refusal::NoGroup),
-            Some(group) if group.soft.config.learners.contains(&me) => Some(Refusal::Learner),
+            Some(group) if needs_vote && group.soft.config.learners.contains(&me) => Some(Refusal::Learner),
             Some(group) if !group.soft.config.contains(me) => Some(Refusal::NotMember),
             Some(_) if many || large => Some(Refusal::TooManyRequests),
             Some(_) => None,

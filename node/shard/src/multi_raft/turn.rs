@@ -123,7 +123,7 @@ impl MultiRaft {
     fn changed(&mut self, now: Now, id: GroupId, soft: SoftState) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let before = std::mem::replace(&mut group.soft, soft.clone());
-        self.peers_change(now, &before.config, &soft.config);
+        self.peers_change(now, id, &before.config, &soft.config);
         self.tell_absent(id);
         let led = (before.role == Role::Leader).then_some(before.term);
         if led.is_some_and(|term| soft.role != Role::Leader || soft.term != term) {

@@ -53,6 +53,8 @@ pub struct Placement {
     /// Number of their zones, and of their machines.
     zones: usize,
     nodes: usize,
+    /// Replicas of a shard whose keyspace names no number; `None`: as many as possible.
+    default_replicas: Option<u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -119,7 +121,15 @@ impl Placement {
             nodes,
             places: sites.iter().map(place).collect(),
             sites,
+            default_replicas: None,
         }
+    }
+
+    /// Sets the replicas of shards whose keyspace names no number.
+    #[must_use]
+    pub fn with_default_replicas(mut self, replicas: Option<u32>) -> Self {
+        self.default_replicas = replicas;
+        self
     }
 
     /// The members and their state.
@@ -155,7 +165,7 @@ impl Placement {
     /// [`REPLICAS_MAX`].
     #[must_use]
     pub fn count(&self, want: Option<u32>) -> usize {
-        wanted(want).min(self.active)
+        wanted(want.or(self.default_replicas)).min(self.active)
     }
 
     /// What is wrong with the places of a shard's replicas. Cheap: it does not search for better places, so there may
@@ -223,7 +233,11 @@ impl Placement {
         spare.sort_by_key(|member| (dead(member), !active(member)));
         // If one is missing, as many stay as there were: one on a dead member may come back with its copy.
         let missing = if kept.len() < count.max(1) {
-            wanted(want).min(current.len()).max(count).max(1) - kept.len()
+            wanted(want.or(self.default_replicas))
+                .min(current.len())
+                .max(count)
+                .max(1)
+                - kept.len()
         } else {
             0
         };
@@ -286,7 +300,7 @@ impl Placement {
     }
 
     /// Number of pairs that fail together.
-    pub(super) fn clashes(&self, members: &BTreeSet<MemberId>) -> Clashes {
+    pub(crate) fn clashes(&self, members: &BTreeSet<MemberId>) -> Clashes {
         let (zone, node) = sum(members.iter().map(|member| self.clashes_with(*member, members)));
         // Every pair was counted from both ends.
         (zone / 2, node / 2)

@@ -8,8 +8,8 @@
 //! [`FailedMerges`] for the next plan, which then does not retry at once what has just failed. [`stoppable`] says
 //! whether a member may stop.
 //!
-//! What it is not: it does no IO (the I/O layer gathers [`Observed`] and performs [`Action`]s), and it does not change
-//! the meta group's own configuration: that changes when members join or leave the cluster.
+//! What it is not: it does no IO (the I/O layer gathers [`Observed`] and performs [`Action`]s), and it neither adds nor
+//! removes members. [`meta_voters`] only chooses which of them vote.
 
 mod action;
 mod admission;
@@ -17,6 +17,7 @@ mod begin;
 mod create;
 mod failed_merges;
 mod limits;
+mod meta_voters;
 mod observed;
 mod operations;
 mod plan_builder;
@@ -31,6 +32,7 @@ pub use action::{Action, CloseGuard, Pending, Plan, Step, Subject};
 pub use begin::to_begin;
 pub use failed_merges::FailedMerges;
 pub use limits::Limits;
+pub use meta_voters::{META_VOTERS, meta_voters};
 pub use observed::{GroupReport, MemberView, Observed, PeerReport};
 pub use stoppable::{Unstoppable, stoppable};
 

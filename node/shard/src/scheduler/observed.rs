@@ -27,6 +27,12 @@ pub struct Observed {
 }
 
 impl Observed {
+    /// Whether this is a large cluster. Its size does not tell: it stays one while lost members are replaced.
+    #[must_use]
+    pub fn has_non_voters(&self) -> bool {
+        self.members.values().any(|view| view.is_non_voter)
+    }
+
     /// What the leader of each group reports, of the members that `counts` accepts.
     #[must_use]
     pub fn leaders(&self, counts: impl Fn(MemberId) -> bool) -> BTreeMap<GroupId, (MemberId, &GroupReport)> {
@@ -55,6 +61,10 @@ pub struct MemberView {
     /// Whether it is a learner of the meta group, by the scheduler's own replica of that group. A learner gets no
     /// replicas, so that no quorum depends on it before its promotion.
     pub is_learner: bool,
+    /// Whether it was promoted, and has given up its vote in the meta group. It is no learner then.
+    pub is_non_voter: bool,
+    /// Whether it runs a release that serves only with a vote in the meta group.
+    pub needs_vote: bool,
     /// Whether its volume or its memory has no room for what it can do without, such as retained history.
     pub is_crowded: bool,
     /// When it last answered, by the scheduler's clock.

@@ -1,7 +1,7 @@
 //! A plan under construction.
 
 use crate::map::{KeyspaceId, KeyspaceRecord, Operation, OperationId, ShardRecord, Work};
-use crate::meta::{Counters, MetaChange, MetaState};
+use crate::meta::{Counters, LARGE_CLUSTER_REPLICAS, MetaChange, MetaState};
 use crate::placement::{Placement, Site};
 use crate::scheduler::view::View;
 use crate::scheduler::{Action, Limits, Observed, Pending, Plan, Step, Subject};
@@ -39,8 +39,8 @@ impl<'a> PlanBuilder<'a> {
         let mut sites = BTreeMap::new();
         for (member, record) in &state.members {
             let mut site = Site::of(record);
-            let votes = seen.members.get(member).is_some_and(|report| !report.is_learner);
-            site.active = record.state == crate::map::MemberState::Active && votes;
+            let is_promoted = seen.members.get(member).is_some_and(|report| !report.is_learner);
+            site.active = record.state == crate::map::MemberState::Active && is_promoted;
             site.reachable = view.reachable(*member);
             site.dead = view.dead(*member);
             sites.insert(*member, site);
@@ -64,7 +64,8 @@ impl<'a> PlanBuilder<'a> {
             state,
             view,
             limits,
-            placement: Placement::new(sites),
+            placement: Placement::new(sites)
+                .with_default_replicas(seen.has_non_voters().then_some(LARGE_CLUSTER_REPLICAS)),
             plan: Plan::default(),
             change: MetaChange::default(),
             change_reasons: Vec::new(),

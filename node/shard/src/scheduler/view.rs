@@ -57,11 +57,15 @@ impl<'a> View<'a> {
 
     /// Whether a member has been silent for so long that its replicas are replaced, or has left the cluster.
     pub(super) fn dead(&self, member: MemberId) -> bool {
+        self.is_silent_for(member, self.limits.replace_after)
+    }
+
+    pub(super) fn is_silent_for(&self, member: MemberId, silence: Duration) -> bool {
         let Some(view) = self.seen.members.get(&member) else {
             return true;
         };
         let heard = view.heard.map_or(self.seen.since, |heard| heard.max(self.seen.since));
-        self.now.since(heard) > self.limits.replace_after
+        self.now.since(heard) > silence
     }
 
     pub(super) fn leader(&self, group: GroupId) -> Option<Leader<'a>> {

@@ -31,7 +31,7 @@ const PLACES = {
   OtherMember: 'the member that has the shard',
   Shards: 'a lock, a leader, or several shards',
 };
-const ROLES = { Leader: 'leader', Voter: 'voter', Learner: 'learner' };
+const ROLES = { Leader: 'leader', Voter: 'voter', NonVoter: 'non-voter', Learner: 'learner' };
 
 /** The last answer, for the controls of the page. */
 let last;

@@ -12,8 +12,6 @@ use althing_api::keyspace::{
     Consistency, Header, Keyspace, KeyspaceError, MemberEntry, MemberMove, Room, Scratch, Status,
 };
 use althing_raft::ids::{GroupId, MemberId};
-use althing_raft::roster::Footprint;
-use althing_routing::local::failed;
 use althing_routing::member_info::{Addresses, MemberInfo, with_port};
 use althing_routing::platform::Replicas;
 use althing_routing::replica_command::{ReplicaCommand, StepDto};
@@ -88,7 +86,7 @@ impl RoutedKeyspace {
             raft_term: soft.term.0,
             raft_applied_index: view.applied.index.0,
             errors,
-            is_learner: soft.config.learners.contains(&member.node.me),
+            is_learner: member.is_learner(),
         };
         Ok((self.header(), status))
     }
@@ -99,8 +97,7 @@ impl RoutedKeyspace {
     ) -> Result<(Header, Vec<MemberEntry>), KeyspaceError> {
         // Members are not keys: only a responder of everything, or the leader, may answer for itself.
         if consistency == Consistency::Linearizable {
-            let caught_up = self.member.replicas.catch_up(GroupId::META, Footprint::All).await;
-            caught_up.map_err(failed)?;
+            self.catch_up_members().await?;
         }
         let store = self.layer.local.store(GroupId::META)?;
         let config = store.applied().config;
@@ -119,6 +116,7 @@ impl RoutedKeyspace {
                 client_urls: info.client_urls,
                 // One that gets its vote by itself is a voter that has not caught up.
                 is_learner: config.learners.contains(&member)
+                    && !info.was_promoted
                     && !info.invitation.is_some_and(|invitation| invitation.votes),
             }
         };
@@ -131,8 +129,7 @@ impl RoutedKeyspace {
             Ok(address) => address.to_owned(),
             Err(error) => return Ok(MemberMove::BadUrl(error.to_string())),
         };
-        let caught_up = self.member.replicas.catch_up(GroupId::META, Footprint::All).await;
-        caught_up.map_err(failed)?;
+        self.catch_up_members().await?;
         let store = self.layer.local.store(GroupId::META)?;
         let config = store.applied().config;
         let Some((member, known)) = meant(&store.members(), member.0) else {

@@ -88,12 +88,20 @@ fn admit(members: &BTreeMap<MemberId, Bytes>, id: u64, peer_address: &str) -> Re
 }
 
 impl RoutedKeyspace {
+    /// Waits until the list of members here is current. A learner refuses, as in etcd.
+    pub(super) async fn catch_up_members(&self) -> Result<(), KeyspaceError> {
+        if self.member.is_learner() {
+            return Err(KeyspaceError::Learner);
+        }
+        let caught_up = self.member.replicas.catch_up(GroupId::META, Footprint::All).await;
+        caught_up.map(drop).map_err(failed)
+    }
+
     pub(super) async fn change_members_here(&self, change: MemberChange) -> Changed<u64> {
         if !self.member.self_managed {
             return Ok(Err(MemberRefusal::Operated));
         }
-        let caught_up = self.member.replicas.catch_up(GroupId::META, Footprint::All).await;
-        caught_up.map_err(failed)?;
+        self.catch_up_members().await?;
         match change {
             MemberChange::Add { peer_url, votes } => self.invite(&peer_url, votes).await,
             MemberChange::Remove(id) => self.dismiss(id).await,
@@ -152,7 +160,7 @@ impl RoutedKeyspace {
         if info.is_awaited(member) {
             return Ok(Err(MemberRefusal::Behind));
         }
-        if !store.applied().config.learners.contains(&member) {
+        if !info.is_learner(member, &store.applied().config) {
             return Ok(Err(MemberRefusal::NotLearner));
         }
         let promoted = self.configure(StepDto::Promote(member.0), &Bytes::new()).await?;

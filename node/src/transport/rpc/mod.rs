@@ -183,6 +183,10 @@ impl RpcClient {
                 let answerer = self.answerer().ok_or(RpcError::Stopped)?;
                 return Ok(answerer.answer(to, body).await);
             }
+            // An empty call measures the round trip, which must not keep a stream open.
+            if !body.is_empty() {
+                self.peers.need(to);
+            }
             self.link(to)?.call(kind, body).await
         };
         let started = self.clock.instant();

@@ -519,6 +519,23 @@ async fn a_peer_that_takes_long_and_shows_signs_of_life_is_not_given_up() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn in_a_large_cluster_a_call_opens_the_stream_and_pings_show_that_its_peer_lives() {
+    let (a, b) = (impatient().await, Node::start(B, CLUSTER).await);
+    let book = (B.0..B.0 + 20).map(|id| (MemberId(id), b.addr.to_string()));
+    a.transport.peers.update(book.collect());
+    let mute = Arc::new(Mute::default());
+    b.transport.rpc.answer_by(&mute);
+    // Longer than a silent peer would be waited for.
+    let call = a
+        .transport
+        .rpc
+        .call(B, CallKind::Waits, "x".into(), Duration::from_secs(3));
+    assert_eq!(call.await, Err(RpcError::Timeout(B)));
+    assert_eq!(a.transport.peers.connected(), [B]);
+    assert!(a.transport.peers.missed().is_empty());
+}
+
 fn parcel(id: u64, len: usize) -> RpcMessage<()> {
     RpcMessage {
         id,
