@@ -6,8 +6,8 @@ use crate::world::conditions::MS;
 use crate::world::machine::end_pause;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::map::{KeyspaceId, RouteTable};
-use althing_shard::meta::MetaState;
-use althing_shard::scheduler::Plan;
+use althing_shard::meta::{LARGE_CLUSTER_MIN, MetaState};
+use althing_shard::scheduler::{META_VOTERS, Plan};
 use althing_store::ops::{KeyRange, Range, RevisionSource};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -151,7 +151,9 @@ impl World {
         let leader = self.leader(group).ok_or(format!("no member leads group {group}"))?;
         let view = self.view(leader, group).ok_or(format!("group {group} has gone"))?;
         let config = &view.raft.soft.config;
-        if config.voters != *replicas || !config.learners.is_empty() || config.is_joint() {
+        let is_large = group == GroupId::META && replicas.len() >= LARGE_CLUSTER_MIN;
+        let voters = if is_large { META_VOTERS } else { replicas.len() };
+        if config.members() != *replicas || config.voters.len() != voters || config.is_joint() {
             return Err(format!("group {group} has {config:?} and should have {replicas:?}"));
         }
         for machine in self

@@ -1,5 +1,7 @@
 //! Scripted faults in a simulated cluster, for interleavings that a seed search rarely finds.
 
+mod large_clusters;
+
 use super::checker::{Ask, End, Told, Wanted};
 use super::conditions::ShardConditions;
 use super::member::Shell;
@@ -50,6 +52,10 @@ impl ScriptedCluster {
         staged.conditions.net_delay = (MS, 2 * MS);
         let mut world = World::under(staged, Run::of(Profile::Shards, SEED));
         world.initial_map();
+        Self::of(world)
+    }
+
+    fn of(mut world: World) -> Self {
         world
             .queue
             .retain(|_, todo| !matches!(todo, Todo::Fault | Todo::Reconfigure | Todo::Calm));

@@ -198,7 +198,8 @@ pub(crate) fn start(machine: &mut Machine, conditions: &Conditions, now: u64) ->
         apply_backlog_bytes_max: APPLY_BACKLOG_BYTES_MAX,
         needs_stamp: althing_store::codec::needs_stamp,
         readable: althing_store::codec::is_command,
-    });
+    })
+    .serving_without_vote();
     let states = recover::open_states(&engine)?;
     let all = recover::judge_all::<_, NoStart>(&engine, states, recovered.groups)?;
     if !all.repairs.is_empty() {

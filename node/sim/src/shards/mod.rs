@@ -428,17 +428,28 @@ impl World {
 
     /// The meta group and the first shard begin with a replica on every machine.
     fn initial_map(&mut self) {
-        let members: Vec<MemberId> = self.machines.iter().map(|machine| machine.member).collect();
-        for group in [GroupId::META, GroupId::FIRST_SHARD] {
+        self.found_with(self.machines.len());
+    }
+
+    /// Both begin with so many voters. The other machines are non-voters.
+    fn found_with(&mut self, voters: usize) {
+        let all: Vec<MemberId> = self.machines.iter().map(|machine| machine.member).collect();
+        let (members, others) = all.split_at(voters);
+        for (group, non_voters) in [(GroupId::META, others), (GroupId::FIRST_SHARD, &[])] {
             let config = ConfigState {
                 voters: members.iter().copied().collect(),
                 ..ConfigState::default()
             };
             self.invariants(group).born(config);
-            for number in 0..self.machines.len() {
+            for number in 0..voters + non_voters.len() {
                 let machine = &self.machines[number];
-                let (hard_state, entries) =
-                    crate::world::machine::birth_of(group, &machine.disk, &self.shard_conditions.conditions, &members);
+                let (hard_state, entries) = crate::world::machine::birth_of(
+                    group,
+                    &machine.disk,
+                    &self.shard_conditions.conditions,
+                    members,
+                    non_voters,
+                );
                 let member = machine.member;
                 self.invariants(group)
                     .booted(member, hard_state, LogPosition::default(), &entries);

@@ -7,7 +7,7 @@ use crate::rng::Rng;
 use crate::world::conditions::MS;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::map::MemberState;
-use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaState};
+use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaState, REPLICAS_MAX};
 use althing_shard::tenancy::KeyspaceLimits;
 use althing_store::ops::Partitioning;
 use std::rc::Rc;
@@ -144,9 +144,9 @@ fn draw_spec(rng: &mut Rng, members: usize, shards_max: u64, hashed: bool, state
     let single = present.is_none_or(|record| record.shards == 1);
     KeyspaceSpec {
         shards: u32::try_from(rng.between(1, shards_max)).expect("invariant: small"),
-        replicas: rng
-            .chance(800)
-            .then(|| u32::try_from(rng.between(1, members as u64)).expect("invariant: small")),
+        replicas: rng.chance(800).then(|| {
+            u32::try_from(rng.between(1, (members as u64).min(REPLICAS_MAX.into()))).expect("invariant: small")
+        }),
         partitioning: (hashed && single).then_some(Partitioning::Hash {
             slots: SLOTS,
             prefix_segments: None,

@@ -12,6 +12,8 @@ use althing_routing::lifecycle::{LifecycleError, ReplicaRegister};
 use althing_routing::platform::{Lifecycle, Replicas};
 use althing_routing::replica_command::ViewDto;
 use althing_shard::GroupStart;
+use althing_shard::map::ZONE_LABEL;
+use althing_shard::meta::LARGE_CLUSTER_MIN;
 use althing_shard::multi_raft::GroupView;
 use althing_store::Mvcc;
 use althing_wal::GroupWrite;
@@ -32,10 +34,19 @@ impl Node {
     }
 }
 
+/// The machines of a large cluster are in so many zones, in turn.
+pub(super) const ZONES: usize = 3;
+
 impl Lifecycle for Node {
     fn about(&self) -> ViewDto {
         // Members find each other by id here.
-        ViewDto::default()
+        let mut about = ViewDto::default();
+        if self.simulation.world.borrow().machines.len() >= LARGE_CLUSTER_MIN {
+            about
+                .labels
+                .insert(ZONE_LABEL.to_owned(), (self.number % ZONES).to_string());
+        }
+        about
     }
 
     async fn views(&self) -> Vec<(GroupId, GroupView)> {

@@ -8,6 +8,7 @@ use althing_raft::entry::{Entry, HardState, ReadLeaseState, SnapshotMeta};
 use althing_raft::ids::{Epoch, GroupId, Index, LogPosition, MemberId, Now, Term};
 use althing_raft::io::{Config, RequestId, Start};
 use althing_raft::roster::Ballot;
+use althing_routing::member_info::MemberInfo;
 use althing_routing::recover::{self, FoundGroup, RecoverError, birth_write};
 use althing_routing::snapshot_imports::SnapshotImports;
 use althing_shard::envelope::BootNonce;
@@ -359,7 +360,7 @@ pub(crate) fn start(
 /// Writes the log that the first members begin with: their configuration, one step per entry, as [`Start::birth`] does
 /// for a single member.
 pub(crate) fn birth(disk: &SimDisk, conditions: &Conditions, members: &[MemberId]) -> (HardState, Vec<Entry>) {
-    birth_of(GROUP, disk, conditions, members)
+    birth_of(GROUP, disk, conditions, members, &[])
 }
 
 /// As `birth`, for any group.
@@ -368,10 +369,24 @@ pub(crate) fn birth_of(
     disk: &SimDisk,
     conditions: &Conditions,
     members: &[MemberId],
+    non_voters: &[MemberId],
 ) -> (HardState, Vec<Entry>) {
     let mut log = Start::default();
-    for &member in members {
-        let born = Start::birth(member, Bytes::from_static(b"somewhere:2380"));
+    let voters = members
+        .iter()
+        .map(|member| Start::birth(*member, Bytes::from_static(b"somewhere:2380")));
+    let promoted = MemberInfo {
+        was_promoted: true,
+        ..MemberInfo::default()
+    }
+    .encode();
+    let non_voters = non_voters.iter().map(|member| {
+        let mut born = Start::birth(*member, promoted.clone());
+        // Without the entry that gives it a vote.
+        born.entries.truncate(1);
+        born
+    });
+    for born in voters.chain(non_voters) {
         for mut entry in born.entries {
             entry.index = Index(log.entries.len() as u64 + 1);
             log.entries.push(entry);

@@ -2,6 +2,7 @@
 
 use super::conditions::{Conditions, MACHINES_MAX, MS};
 use crate::rng::Rng;
+use std::collections::BTreeSet;
 
 /// Factor by which a spike lengthens a delay.
 const SPIKE_FACTOR: u64 = 100;
@@ -16,8 +17,9 @@ pub(crate) struct Network {
     spike: u64,
     loss: u64,
     duplicate: u64,
-    /// `blocked[from][to]`.
-    blocked: [[bool; MACHINES_MAX]; MACHINES_MAX],
+    machines: usize,
+    /// Pairs of sender and receiver.
+    blocked: BTreeSet<(usize, usize)>,
 }
 
 impl Network {
@@ -28,14 +30,15 @@ impl Network {
             spike: conditions.net_spike,
             loss: conditions.net_loss,
             duplicate: conditions.net_duplicate,
-            blocked: Default::default(),
+            machines: conditions.members.max(MACHINES_MAX),
+            blocked: BTreeSet::new(),
         }
     }
 
     /// Delays after which copies of a message sent now arrive: none, one or two. With `once` it is never duplicated: a
     /// stream may lose its end, but it does not repeat bytes.
     pub(crate) fn send(&mut self, from: usize, to: usize, once: bool) -> Vec<u64> {
-        if self.blocked[from][to] || self.rng.chance(self.loss) {
+        if self.blocked.contains(&(from, to)) || self.rng.chance(self.loss) {
             return Vec::new();
         }
         let copies = 1 + u64::from(!once && self.rng.chance(self.duplicate));
@@ -58,23 +61,23 @@ impl Network {
 
     /// Whether a message sent now could arrive.
     pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
-        !self.blocked[from][to]
+        !self.blocked.contains(&(from, to))
     }
 
     /// Cuts one direction.
     pub(crate) fn cut(&mut self, from: usize, to: usize) {
-        self.blocked[from][to] = true;
+        self.blocked.insert((from, to));
     }
 
     /// Repairs one direction.
     pub(crate) fn mend(&mut self, from: usize, to: usize) {
-        self.blocked[from][to] = false;
+        self.blocked.remove(&(from, to));
     }
 
     /// Cuts both directions between the machines in `side` (a bit each) and the others.
     pub(crate) fn split(&mut self, side: u64) {
-        for from in 0..MACHINES_MAX {
-            for to in 0..MACHINES_MAX {
+        for from in 0..self.machines {
+            for to in 0..self.machines {
                 if (side >> from) & 1 != (side >> to) & 1 {
                     self.cut(from, to);
                 }
@@ -84,7 +87,7 @@ impl Network {
 
     /// Repairs all links; messages may still be lost at random.
     pub(crate) fn heal(&mut self) {
-        self.blocked = Default::default();
+        self.blocked.clear();
     }
 
     /// Ends all network faults.
