@@ -28,7 +28,7 @@ groups:
           )
           or label_replace(
             max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="QuorumHealthy",status="False"}, "althing_cluster", "", "name")) > 0
-              and count by (namespace, althing_cluster) (up{job="althing"} == 1) < max by (namespace, althing_cluster) (althing_raft_voters)
+              and count by (namespace, althing_cluster) (up{job="althing"} == 1) < max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners or althing_raft_voters)
               unless on (namespace, althing_cluster) max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0,
             "shard", "(unknown)", "", ""
           )
@@ -74,10 +74,13 @@ groups:
           description: "No more than a majority of the voters is up. One more failure stops writes."
           runbook_url: RUNBOOKS/AlthingQuorumAtRisk.md
           dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      # Above nine members, most are learners of the meta group.
       - alert: AlthingMembersMissing
         expr: |
-          max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name"))
+          (max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) <= 9)
             - max by (namespace, althing_cluster) (althing_raft_voters) > 0
+          or (max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 9)
+            - max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners) > 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -31,6 +31,18 @@ tests:
               description: "No more than a majority of the voters is up. One more failure stops writes."
               runbook_url: RUNBOOKS/AlthingQuorumAtRisk.md
               dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=c
+  - name: the non-voters of a large cluster are not missing, until one has left
+    interval: 1m
+    input_series:
+      - {series: 'althing_cluster_members_declared{namespace="n",name="c"}', values: '12x40'}
+      - {series: 'althing_raft_voters{namespace="n",althing_cluster="c",pod="c-0",shard="0"}', values: '5x40'}
+      - {series: 'althing_raft_learners{namespace="n",althing_cluster="c",pod="c-0",shard="0"}', values: '7x20 6x20'}
+    alert_rule_test:
+      - {eval_time: 19m, alertname: AlthingMembersMissing, exp_alerts: []}
+    promql_expr_test:
+      - eval_time: 39m
+        expr: count(ALERTS{alertname="AlthingMembersMissing",alertstate="firing"})
+        exp_samples: [{labels: '{}', value: 1}]
   - name: a single member is no quorum at risk
     interval: 15s
     input_series:

@@ -119,8 +119,8 @@ fn health() -> Row {
             stat(
                 "Voters missing",
                 Unit::Count,
-                "Declared members without a vote in the members' configuration.",
-                "max(althing_cluster_members_declared{DECLARED}) - max(althing_raft_voters{CLUSTER})",
+                "Declared members without a vote in the members' configuration; above nine members, those that are not in it.",
+                "(max(althing_cluster_members_declared{DECLARED}) > 9) - max(althing_raft_voters{CLUSTER} + althing_raft_learners{CLUSTER}) or max(althing_cluster_members_declared{DECLARED}) - max(althing_raft_voters{CLUSTER})",
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingMembersMissing")

@@ -107,19 +107,26 @@ pub enum Role {
     Leader,
     /// A follower with a vote.
     Voter,
-    /// A follower without a vote.
+    /// A follower that waits for its promotion.
     Learner,
     /// In no configuration, or there is no leader to say.
     None,
+    /// A full member of a large cluster, in which others vote.
+    NonVoter,
 }
 
 impl Role {
+    fn is_promoted(self) -> bool {
+        matches!(self, Self::Leader | Self::Voter | Self::NonVoter)
+    }
+
     /// The word in the status and in tables.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Leader => "Leader",
             Self::Voter => "Voter",
+            Self::NonVoter => "NonVoter",
             Self::Learner => "Learner",
             Self::None => "None",
         }
@@ -192,7 +199,7 @@ pub fn assess(desired: &Desired, observed: &Observed, plan: &Plan) -> Assessment
         progressing(desired, observed, plan),
         degraded(desired, observed, plan, &members),
         quorum_healthy(desired, observed, plan),
-        spread(&members),
+        spread(&without_non_voters(observed, &members)),
         enough_space(desired, observed),
     ];
     Assessment {
@@ -202,6 +209,13 @@ pub fn assess(desired: &Desired, observed: &Observed, plan: &Plan) -> Assessment
         ready_members,
         current_members,
     }
+}
+
+/// The role does not tell: the leader that clients see may be a non-voter.
+fn without_non_voters(observed: &Observed, members: &[MemberRow]) -> Vec<MemberRow> {
+    let non_voters: BTreeSet<&MemberId> = observed.consensus.iter().flat_map(Consensus::non_voters).collect();
+    let stays = |row: &&MemberRow| row.member_id.as_ref().is_none_or(|id| !non_voters.contains(id));
+    members.iter().filter(stays).cloned().collect()
 }
 
 fn count<T>(items: impl Iterator<Item = T>) -> u32 {
@@ -296,6 +310,8 @@ fn role(observed: &Observed, consensus: &Consensus, id: &MemberId) -> Role {
         Role::Voter
     } else if consensus.learners.contains(id) {
         Role::Learner
+    } else if consensus.is_promoted(id) {
+        Role::NonVoter
     } else {
         Role::None
     }
@@ -384,24 +400,22 @@ fn ready(desired: &Desired, observed: &Observed, plan: &Plan, members: &[MemberR
     if desired.members == 0 && members.is_empty() {
         return hibernating(kind, True);
     }
-    let declared = usize::try_from(desired.members).expect("invariant: at most nine members");
-    let voting = members
-        .iter()
-        .filter(|row| row.ready && matches!(row.role, Role::Leader | Role::Voter))
-        .count();
+    let declared = usize::try_from(desired.members).expect("invariant: at most 1,000 members");
+    let voting = members.iter().filter(|row| row.ready && row.role.is_promoted()).count();
+    let serve = if desired.is_large() { "serve" } else { "vote and serve" };
     if voting == declared && members.len() == declared {
         state(
             kind,
             True,
             Reason::AsDeclared,
-            format!("all {declared} members vote and serve"),
+            format!("all {declared} members {serve}"),
         )
     } else {
         state(
             kind,
             False,
             Reason::NotAsDeclared,
-            format!("{voting} of {declared} members vote and serve"),
+            format!("{voting} of {declared} members {serve}"),
         )
     }
 }
@@ -523,7 +537,7 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
     // A member of the configuration that does not serve. A member that is joining or leaving is no damage.
     let missing = members
         .iter()
-        .find(|row| row.ordinal.0 < desired.members && !row.ready && matches!(row.role, Role::Leader | Role::Voter));
+        .find(|row| row.ordinal.0 < desired.members && !row.ready && row.role.is_promoted());
     match missing {
         Some(row) if observed.bootstrapped => state(
             kind,
@@ -546,11 +560,18 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
 fn without_vote(desired: &Desired, observed: &Observed, members: &[MemberRow]) -> Option<String> {
     let names: Vec<&str> = members
         .iter()
-        .filter(|row| row.ordinal.0 < desired.members && !matches!(row.role, Role::Leader | Role::Voter))
+        .filter(|row| row.ordinal.0 < desired.members && !row.role.is_promoted())
         .map(|row| row.name.as_str())
         .collect();
-    let declared = usize::try_from(desired.members).expect("invariant: at most nine members");
+    let declared = usize::try_from(desired.members).expect("invariant: at most 1,000 members");
     (observed.bootstrapped && observed.consensus.is_some() && !names.is_empty()).then(|| {
+        if desired.is_large() {
+            return format!(
+                "{} of {declared} declared members have yet to join, first {}",
+                names.len(),
+                names[0]
+            );
+        }
         format!(
             "{} of {declared} declared members vote; {} do not yet",
             declared.saturating_sub(names.len()),

@@ -120,6 +120,9 @@ fn name_of(desired: &Desired, observed: &Observed, id: &MemberId) -> Option<Stri
     })
 }
 
+/// They go into the status, and a cluster that grows to a thousand members has thousands.
+const SENTENCES_MAX: usize = 50;
+
 /// One sentence for each block, step and wait; empty if everything is as declared.
 #[must_use]
 pub fn explain(desired: &Desired, observed: &Observed, plan: &Plan) -> Vec<String> {
@@ -138,5 +141,9 @@ pub fn explain(desired: &Desired, observed: &Observed, plan: &Plan) -> Vec<Strin
         .waits
         .iter()
         .map(|wait| format!("Waiting ({}): {}.", wait.reason, wait.message));
-    blocked.chain(steps).chain(waits).collect()
+    let mut all = blocked.chain(steps).chain(waits);
+    let mut sentences: Vec<String> = all.by_ref().take(SENTENCES_MAX).collect();
+    let more = all.count();
+    sentences.extend((more > 0).then(|| format!("And {more} more.")));
+    sentences
 }

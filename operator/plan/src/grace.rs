@@ -149,12 +149,17 @@ impl ConditionHistory<'_> {
     }
 }
 
-/// Whether every voter of the members' group answers with its volume, so that no replica can be lost.
+/// Whether every voter and non-voter of the members' group answers with its volume, so that no replica can be lost.
 fn all_voters_answer(observed: &Observed) -> bool {
     let reports = || observed.slots.values().filter_map(|slot| slot.report.as_ref());
     let answers = |id: &MemberId| reports().any(|report| report.member_id == *id);
     let members = observed.groups.values().next();
     members.is_some_and(|group| group.voters.iter().all(answers))
+        && observed
+            .consensus
+            .iter()
+            .flat_map(|consensus| consensus.non_voters())
+            .all(answers)
 }
 
 /// Keeps what was seen, without the advice for a real failure that follows a semicolon.

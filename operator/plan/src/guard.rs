@@ -38,20 +38,21 @@ pub(crate) fn may_remove(consensus: &Consensus, member: &MemberId) -> Result<(),
     }
 }
 
-/// The number of voters that a disruption budget must protect: those of the configuration, and one that this plan
+/// The number of voters and non-voters that a disruption budget must protect: those of the configuration, and one that this plan
 /// promotes. Without a leader, a member says what the configuration was; if none does, it is the declared number.
 #[must_use]
 pub fn voters(desired: &Desired, observed: &Observed, plan: &Plan) -> usize {
-    let declared = usize::try_from(desired.members).expect("invariant: at most nine members");
-    let promotes = plan
-        .steps
-        .iter()
-        .filter(|planned| matches!(planned.step, Step::Promote { .. }));
+    let declared = usize::try_from(desired.members).expect("invariant: at most 1,000 members");
+    let promotes = |consensus: &Consensus| {
+        let mut steps = plan.steps.iter();
+        steps.any(|planned| matches!(&planned.step, Step::Promote { member, .. } if !consensus.is_promoted(member)))
+    };
+    let meta = observed.groups.get(&META).filter(|_| !desired.is_large());
     observed
         .consensus
         .as_ref()
-        .map(|consensus| consensus.voters.len() + promotes.count())
-        .or_else(|| observed.groups.get(&META).map(|group| group.voters.len()))
+        .map(|consensus| consensus.promoted().count() + usize::from(promotes(consensus)))
+        .or_else(|| meta.map(|group| group.voters.len()))
         .unwrap_or(declared)
 }
 

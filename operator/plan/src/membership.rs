@@ -1,6 +1,7 @@
 //! Changes the configuration by one member at a time: first repair, then growth, then shrinking.
 
 use crate::Reason;
+use althing_crds::MemberCount;
 use althing_crds::names::ordinal_of;
 
 use crate::guard::{QuorumShortage, count_voters, may_remove, needed_by, quorum, without_quorum};
@@ -14,7 +15,8 @@ pub(crate) struct Placed<'a> {
     pub(crate) id: &'a MemberId,
     pub(crate) ordinal: Ordinal,
     pub(crate) slot: Option<&'a Slot>,
-    pub(crate) voter: bool,
+    /// Whether it is a voter or a non-voter, and so may hold replicas.
+    pub(crate) promoted: bool,
 }
 
 /// Adds at most one request to the leader.
@@ -33,6 +35,9 @@ pub(crate) fn change<'a>(draft: &mut Draft<'a>, consensus: &'a Consensus) {
     }
     if !draft.changes_configuration() {
         shrink(draft, consensus, &placed);
+    }
+    if !draft.changes_configuration() {
+        return_votes(draft, consensus, &placed);
     }
     if !draft.changes_configuration() {
         start_needed_voters(draft, &placed);
@@ -59,7 +64,7 @@ fn answers(draft: &Draft<'_>, member: &Placed<'_>) -> bool {
 fn has_home(draft: &Draft<'_>, placed: &[Placed<'_>]) -> bool {
     placed
         .iter()
-        .any(|member| member.voter && draft.is_desired(member.ordinal) && answers(draft, member))
+        .any(|member| member.promoted && draft.is_desired(member.ordinal) && answers(draft, member))
 }
 
 /// Stops the draining of members that are needed again: the declared number has grown, or other members have lost their
@@ -131,13 +136,13 @@ fn drained(draft: &mut Draft<'_>, placed: &[Placed<'_>], member: &Placed<'_>, wh
     replicas == 0
 }
 
-/// Starts a voter beyond the declared number whose pod is gone, as long as its vote cannot be removed.
+/// Starts a voter beyond the declared number whose pod is gone, as long as its vote cannot be removed. A non-voter has votes in shards.
 fn start_needed_voters(draft: &mut Draft<'_>, placed: &[Placed<'_>]) {
     for member in placed {
         let stopped = member
             .slot
             .is_some_and(|slot| slot.volume == Volume::Present && slot.workload == Workload::Absent);
-        if member.voter && stopped && !draft.is_desired(member.ordinal) {
+        if member.promoted && stopped && !draft.is_desired(member.ordinal) {
             let name = draft.name(member.ordinal);
             let why = format!("{name} still has a vote that cannot be taken from it now");
             draft.start(member.ordinal, why);
@@ -148,7 +153,7 @@ fn start_needed_voters(draft: &mut Draft<'_>, placed: &[Placed<'_>]) {
 fn placed<'a>(draft: &mut Draft<'a>, consensus: &'a Consensus) -> Vec<Placed<'a>> {
     let observed = draft.observed;
     let mut placed = Vec::new();
-    for id in consensus.voters.iter().chain(&consensus.learners) {
+    for id in consensus.promoted().chain(&consensus.learners) {
         let by_name = consensus
             .names
             .get(id)
@@ -166,7 +171,7 @@ fn placed<'a>(draft: &mut Draft<'a>, consensus: &'a Consensus) -> Vec<Placed<'a>
                 id,
                 ordinal,
                 slot: observed.slots.get(&ordinal),
-                voter: consensus.voters.contains(id),
+                promoted: consensus.is_promoted(id),
             }),
             None => draft.block(
                 &draft.desired.name.clone(),
@@ -187,7 +192,7 @@ fn add(draft: &mut Draft<'_>, consensus: &Consensus) {
         let Some(report) = reported(slot) else {
             continue;
         };
-        if consensus.voters.contains(&report.member_id) || consensus.learners.contains(&report.member_id) {
+        if consensus.contains(&report.member_id) {
             continue;
         }
         let name = draft.name(ordinal);
@@ -248,7 +253,7 @@ fn former_member(draft: &mut Draft<'_>, ordinal: Ordinal, slot: &Slot, report: &
 fn promote(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>]) {
     let learners: Vec<&Placed<'_>> = placed
         .iter()
-        .filter(|member| !member.voter && draft.is_desired(member.ordinal) && still_there(member))
+        .filter(|member| !member.promoted && draft.is_desired(member.ordinal) && still_there(member))
         .filter(|member| gone(draft, member).is_none())
         .collect();
     for learner in learners {
@@ -299,6 +304,34 @@ fn promote(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>]) 
     }
 }
 
+/// Promotes the non-voters of a cluster that has become small. Earlier, the scheduler would take their votes again.
+fn return_votes(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>]) {
+    if draft.desired.is_large() || consensus.promoted().count() >= MemberCount::LARGE_MIN as usize {
+        return;
+    }
+    for member in placed
+        .iter()
+        .filter(|member| member.promoted && !consensus.voters.contains(member.id))
+    {
+        if !draft.is_desired(member.ordinal) || gone(draft, member).is_some() {
+            continue;
+        }
+        let name = draft.name(member.ordinal);
+        if consensus.caught_up.contains(member.id) {
+            let step = Step::Promote {
+                member: member.id.clone(),
+                expected_config_index: consensus.config_index,
+            };
+            return draft.step(step, "all members of a small cluster vote".to_owned());
+        }
+        draft.wait(
+            &name,
+            Reason::LearnerBehind,
+            format!("{name} gets its vote back when it has caught up"),
+        );
+    }
+}
+
 /// The members beyond the declared number that may leave now: first learners and silent members, because their removal
 /// costs least, then the highest ordinals.
 ///
@@ -312,14 +345,15 @@ fn leavers<'p, 'a>(draft: &Draft<'_>, now: &Consensus, placed: &'p [Placed<'a>])
         .collect();
     beyond.sort_by_key(|member| {
         (
-            member.voter,
+            member.promoted,
             now.active.contains(member.id),
             !is_doomed(member),
+            now.voters.contains(member.id),
             std::cmp::Reverse(member.ordinal),
         )
     });
-    let declared = usize::try_from(draft.desired.members).expect("invariant: at most nine members");
-    let is_copy = |member: &Placed<'_>| member.voter && (is_doomed(member) || gone(draft, member).is_none());
+    let declared = usize::try_from(draft.desired.members).expect("invariant: at most 1,000 members");
+    let is_copy = |member: &Placed<'_>| member.promoted && (is_doomed(member) || gone(draft, member).is_none());
     let replacing = placed
         .iter()
         .any(|member| draft.is_desired(member.ordinal) && is_doomed(member));
@@ -339,7 +373,7 @@ fn leavers<'p, 'a>(draft: &Draft<'_>, now: &Consensus, placed: &'p [Placed<'a>])
 fn tell_growth(draft: &mut Draft<'_>, placed: &[Placed<'_>], beyond: Ordinal) {
     let name = draft.name(beyond);
     let mut message = format!("{name} leaves when every declared member has its vote and a volume that stays");
-    let voters = || placed.iter().filter(|member| member.voter);
+    let voters = || placed.iter().filter(|member| member.promoted);
     let observed = draft.observed;
     let cramped = draft.desired_ordinals().find(|ordinal| {
         let votes = voters().any(|member| member.ordinal == *ordinal);
@@ -364,7 +398,7 @@ fn shrink(draft: &mut Draft<'_>, now: &Consensus, placed: &[Placed<'_>]) {
     let consensus = &sound(draft, now, placed);
     let growing = placed
         .iter()
-        .find(|member| !member.voter && draft.is_desired(member.ordinal) && consensus.active.contains(member.id));
+        .find(|member| !member.promoted && draft.is_desired(member.ordinal) && consensus.active.contains(member.id));
     if let Some(growing) = growing {
         let name = draft.name(growing.ordinal);
         draft.wait(
@@ -417,7 +451,9 @@ pub(crate) fn remove(
         Err(QuorumShortage { active, needed }) => {
             let down: Vec<String> = placed
                 .iter()
-                .filter(|other| other.voter && other.id != member.id && !consensus.active.contains(other.id))
+                .filter(|other| {
+                    consensus.voters.contains(other.id) && other.id != member.id && !consensus.active.contains(other.id)
+                })
                 .map(|other| draft.name(other.ordinal))
                 .collect();
             let cure = if down.is_empty() {
@@ -447,7 +483,9 @@ fn transfer(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>],
     let name = draft.name(member.ordinal);
     let heir = placed
         .iter()
-        .filter(|other| other.id != member.id && other.voter && consensus.caught_up.contains(other.id))
+        .filter(|other| {
+            other.id != member.id && consensus.voters.contains(other.id) && consensus.caught_up.contains(other.id)
+        })
         .min_by_key(|other| {
             (
                 !draft.is_desired(other.ordinal),
@@ -476,15 +514,16 @@ fn transfer(draft: &mut Draft<'_>, consensus: &Consensus, placed: &[Placed<'_>],
 pub(crate) fn clear_leftovers(draft: &mut Draft<'_>, consensus: &Consensus) {
     let observed = draft.observed;
     for (ordinal, slot) in &observed.slots {
+        if draft.is_desired(*ordinal) {
+            continue;
+        }
+        let own = draft.name(*ordinal);
         let named = consensus
-            .voters
-            .iter()
+            .promoted()
             .chain(&consensus.learners)
-            .any(|id| consensus.names.get(id).is_none_or(|name| *name == draft.name(*ordinal)));
-        let reports_in = reported(slot).is_some_and(|report| {
-            consensus.voters.contains(&report.member_id) || consensus.learners.contains(&report.member_id)
-        });
-        if !draft.is_desired(*ordinal) && !named && !reports_in {
+            .any(|id| consensus.names.get(id).is_none_or(|name| *name == own));
+        let reports_in = reported(slot).is_some_and(|report| consensus.contains(&report.member_id));
+        if !named && !reports_in {
             clear(draft, *ordinal, slot, "it has left the configuration");
         }
     }

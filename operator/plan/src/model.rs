@@ -77,6 +77,11 @@ pub struct Held {
 }
 
 impl Desired {
+    /// Whether so many members are declared that only some of them vote.
+    pub(crate) fn is_large(&self) -> bool {
+        self.members >= althing_crds::MemberCount::LARGE_MIN
+    }
+
     /// Creates the desired state from a valid spec. The executor computes the hash, because it knows what a pod or
     /// process is made of.
     #[must_use]
@@ -289,9 +294,9 @@ pub struct Consensus {
     pub config_index: u64,
     /// Voters.
     pub voters: BTreeSet<MemberId>,
-    /// Learners.
+    /// Members that wait for their promotion.
     pub learners: BTreeSet<MemberId>,
-    /// Names (`<cluster>-<ordinal>`) of voters and learners.
+    /// Names (`<cluster>-<ordinal>`) of voters, non-voters and learners.
     pub names: BTreeMap<MemberId, String>,
     /// Members that have answered the leader within an election timeout, and the leader.
     pub active: BTreeSet<MemberId>,
@@ -300,6 +305,32 @@ pub struct Consensus {
     pub caught_up: BTreeSet<MemberId>,
     /// Log entries that each member lacks, rounded down.
     pub lag: BTreeMap<MemberId, u64>,
+}
+
+impl Consensus {
+    /// Whether the member is in the configuration.
+    #[must_use]
+    pub fn contains(&self, id: &MemberId) -> bool {
+        self.learners.contains(id) || self.is_promoted(id)
+    }
+
+    /// Whether the member may hold replicas: a voter or a non-voter.
+    #[must_use]
+    pub fn is_promoted(&self, id: &MemberId) -> bool {
+        self.voters.contains(id) || self.names.contains_key(id) && !self.learners.contains(id)
+    }
+
+    /// Members of a large cluster that were promoted, and whose vote the scheduler has taken back.
+    pub fn non_voters(&self) -> impl Iterator<Item = &MemberId> {
+        self.names
+            .keys()
+            .filter(|id| !self.voters.contains(*id) && !self.learners.contains(*id))
+    }
+
+    /// Voters and non-voters.
+    pub fn promoted(&self) -> impl Iterator<Item = &MemberId> {
+        self.voters.iter().chain(self.non_voters())
+    }
 }
 
 /// A step. Each names the state that it expects, so it is safe to repeat.

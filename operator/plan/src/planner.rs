@@ -137,7 +137,7 @@ fn hibernate(draft: &mut Draft<'_>) {
         let report = slot.report.as_ref();
         report.is_some_and(|Report { member_id, .. }| {
             let consensus = observed.consensus.as_ref();
-            consensus.is_some_and(|consensus| !consensus.voters.contains(member_id))
+            consensus.is_some_and(|consensus| !consensus.is_promoted(member_id))
                 && !observed.groups.values().any(|group| group.voters.contains(member_id))
         })
     };

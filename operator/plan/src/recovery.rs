@@ -92,14 +92,23 @@ pub fn judge(statuses: &[NodeStatus], members: &MemberList, lost: &[String]) -> 
         return Err("no member that answers knows the voters".to_owned());
     };
     let name = |id: &str| known.get(id).copied().unwrap_or(id).to_owned();
-    let (gone, left): (Vec<&String>, Vec<&String>) = voters.iter().partition(|id| lost.contains(&name(id)));
-    if let Some(unknown) = lost.iter().find(|lost| !voters.iter().any(|id| name(id) == **lost)) {
+    // A non-voter has the log of the meta group too, and may have the newest of a shard.
+    let is_promoted = |id: &&String| {
+        members
+            .members
+            .iter()
+            .any(|member| member.id == **id && !member.learner)
+    };
+    let non_voters = newest.iter().flat_map(|shard| &shard.learners).filter(is_promoted);
+    let promoted: Vec<&String> = voters.iter().chain(non_voters).collect();
+    let (gone, left): (Vec<&String>, Vec<&String>) = promoted.iter().copied().partition(|id| lost.contains(&name(id)));
+    if let Some(unknown) = lost.iter().find(|lost| !promoted.iter().any(|id| name(id) == **lost)) {
         return Err(format!("spec.lost: {unknown} has no vote in this cluster"));
     }
-    if left.len() >= quorum(voters.len()) {
+    let voters_left = left.iter().filter(|id| voters.contains(id)).count();
+    if voters_left >= quorum(voters.len()) {
         return Err(format!(
-            "{} of {} voters are not lost, which is a quorum: bring them back with their volumes",
-            left.len(),
+            "{voters_left} of {} voters are not lost, which is a quorum: bring them back with their volumes",
             voters.len()
         ));
     }

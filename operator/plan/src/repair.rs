@@ -25,7 +25,7 @@ fn without(consensus: &Consensus, placed: &[Placed<'_>], lost: impl Fn(&Placed<'
 /// Whether the voter has its data only until its pod stops: its volume is being deleted. Until then it is a copy like
 /// any other. A crash of its process changes nothing, because the pod keeps the volume.
 pub(crate) fn is_doomed(member: &Placed<'_>) -> bool {
-    member.voter
+    member.promoted
         && member.slot.is_some_and(|slot| {
             slot.volume == Volume::Terminating
                 && matches!(slot.workload, Workload::Running | Workload::Failed { .. })
@@ -73,7 +73,7 @@ pub(crate) fn replaced_now<'p, 'a>(
     if without_quorum(&draft.observed.groups).is_some() {
         return None;
     }
-    let declared = usize::try_from(draft.desired.members).expect("invariant: at most nine members");
+    let declared = usize::try_from(draft.desired.members).expect("invariant: at most 1,000 members");
     let mut doomed: Vec<&'p Placed<'a>> = placed
         .iter()
         .filter(|member| draft.is_desired(member.ordinal) && is_doomed(member))
@@ -89,7 +89,7 @@ pub(crate) fn replaced_now<'p, 'a>(
     doomed.into_iter().find(|next| {
         let others = placed
             .iter()
-            .filter(|other| other.voter && other.id != next.id && now.active.contains(other.id))
+            .filter(|other| other.promoted && other.id != next.id && now.active.contains(other.id))
             .filter(|other| is_doomed(other) || gone(draft, other).is_none())
             .filter(|other| !is_draining(draft, other.id));
         others.count() >= declared && may_remove(now, next.id).is_ok()
@@ -106,7 +106,7 @@ pub(crate) fn repair(draft: &mut Draft<'_>, now: &Consensus, placed: &[Placed<'_
         .filter_map(|member| gone(draft, member).map(|why| (member, why)))
         .collect();
     // Learners and silent members first, because their removal costs nothing.
-    lost.sort_by_key(|(member, _)| (member.voter, now.active.contains(member.id), member.ordinal));
+    lost.sort_by_key(|(member, _)| (member.promoted, now.active.contains(member.id), member.ordinal));
     let copies = without(now, placed, |member| {
         !is_doomed(member) && gone(draft, member).is_some()
     });
@@ -119,7 +119,7 @@ pub(crate) fn repair(draft: &mut Draft<'_>, now: &Consensus, placed: &[Placed<'_
         } else {
             may_remove(now, member.id)
         };
-        if now.voters.len() == 1 && member.voter {
+        if now.voters.len() == 1 && now.voters.contains(member.id) {
             let name = draft.name(member.ordinal);
             draft.block(
                 &name,
@@ -174,7 +174,7 @@ fn tell_deleted_volumes(draft: &mut Draft<'_>, placed: &[Placed<'_>]) {
                 "; {more}, which is to stand in meanwhile, finds no node: make room for it"
             ));
             // With fewer voters, the pod may have the only copy.
-            if placed.iter().filter(|member| member.voter).count() > 2 {
+            if placed.iter().filter(|member| member.promoted).count() > 2 {
                 let first = &names[0];
                 message.push_str(&format!(
                     ", or, if all others serve, `kubectl delete pod {first}` has {first} replaced with one copy fewer meanwhile"

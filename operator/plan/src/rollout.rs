@@ -9,10 +9,15 @@
 //! While the declared version is refused, no member that runs restarts into another image. While the API server
 //! refuses the new pod, none restarts at all.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::Reason;
 use crate::guard::{QuorumShortage, may_stop, needed_by};
-use crate::model::{Consensus, FIELD_IMAGE, MemberId, Ordinal, Slot, Step, Volume, Workload};
+use crate::model::{Consensus, FIELD_IMAGE, Group, MemberId, Ordinal, Slot, Step, Volume, Workload};
 use crate::planner::Draft;
+
+/// One of so many members may restart at a time: the others take its clients.
+const MEMBERS_PER_RESTART: u32 = 10;
 
 /// Adds the restarts.
 pub(crate) fn restart(draft: &mut Draft<'_>) {
@@ -95,7 +100,7 @@ fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal
     // First members without a vote or without an answer, then followers from the highest ordinal, then the leader.
     let rank = |slot: &Slot| match id_of(slot) {
         Some(id) if *id == consensus.leader => 2,
-        Some(id) if consensus.voters.contains(id) && consensus.active.contains(id) => 1,
+        Some(id) if consensus.is_promoted(id) && consensus.active.contains(id) => 1,
         Some(_) | None => 0,
     };
     let Some((ordinal, slot)) = serving
@@ -121,7 +126,7 @@ fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal
     }
     // The id of a silent member comes from the configuration, by its name: the leader may still count on it.
     let id = id_of(slot).or_else(|| id_by_name(consensus, &name));
-    let Some(id) = id.filter(|id| consensus.voters.contains(*id)) else {
+    let Some(id) = id.filter(|id| consensus.is_promoted(id)) else {
         draft.renew(ordinal, why);
         return;
     };
@@ -154,7 +159,40 @@ fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal
         hand_over(draft, consensus, ordinal, id, &why);
     } else {
         draft.renew(ordinal, why);
+        if consensus.active.contains(id) && !draft.is_untried() {
+            restart_beside(draft, consensus, id, serving);
+        }
     }
+}
+
+/// Restarts further members of a large cluster together with `first`. No two of them vote in the same group.
+fn restart_beside(draft: &mut Draft<'_>, consensus: &Consensus, first: &MemberId, serving: &[(Ordinal, &Slot)]) {
+    let groups = &draft.observed.groups;
+    let mut batch = vec![first];
+    let mut partners = partners_of(groups, first);
+    for (ordinal, slot) in serving.iter().rev() {
+        if batch.len() >= (draft.desired.members / MEMBERS_PER_RESTART) as usize {
+            return;
+        }
+        let is_free =
+            |id: &&MemberId| !consensus.voters.contains(*id) && !batch.contains(id) && !partners.contains(*id);
+        if let Some(id) = id_of(slot).filter(is_free).filter(|id| needed_by(groups, id).is_none()) {
+            batch.push(id);
+            partners.extend(partners_of(groups, id));
+            let why = format!(
+                "the declaration of {} has changed ({})",
+                draft.name(*ordinal),
+                what(draft, slot)
+            );
+            draft.renew(*ordinal, why);
+        }
+    }
+}
+
+/// The voters of all groups in which the member votes.
+fn partners_of<'a>(groups: &'a BTreeMap<u64, Group>, member: &MemberId) -> BTreeSet<&'a MemberId> {
+    let shared = groups.values().filter(|group| group.voters.contains(member));
+    shared.flat_map(|group| &group.voters).collect()
 }
 
 fn hand_over(draft: &mut Draft<'_>, consensus: &Consensus, ordinal: Ordinal, id: &MemberId, why: &str) {
@@ -199,7 +237,7 @@ fn unsettled(draft: &Draft<'_>, ordinal: Ordinal) -> Option<String> {
                 slot.volume == Volume::Present
                     && slot.report.as_ref().is_some_and(|report| {
                         report.ready
-                            && consensus.voters.contains(&report.member_id)
+                            && consensus.is_promoted(&report.member_id)
                             && consensus.caught_up.contains(&report.member_id)
                     })
             })
@@ -223,6 +261,6 @@ fn id_by_name<'a>(consensus: &'a Consensus, name: &str) -> Option<&'a MemberId> 
     consensus
         .names
         .iter()
-        .find(|(id, known)| *known == name && consensus.voters.contains(*id))
+        .find(|(id, known)| *known == name && consensus.is_promoted(id))
         .map(|(id, _)| id)
 }

@@ -17,8 +17,7 @@ pub(crate) fn needed_for(desired: &Desired, observed: &Observed) -> Vec<Ordinal>
         return Vec::new();
     };
     let mut needed: Vec<Ordinal> = consensus
-        .voters
-        .iter()
+        .promoted()
         .filter_map(|id| {
             let name = consensus.names.get(id)?;
             let ordinal = ordinal_of(&desired.name, name).map(Ordinal)?;
@@ -26,7 +25,7 @@ pub(crate) fn needed_for(desired: &Desired, observed: &Observed) -> Vec<Ordinal>
                 id,
                 ordinal,
                 slot: observed.slots.get(&ordinal),
-                voter: true,
+                promoted: true,
             };
             (ordinal.0 < desired.members && is_doomed(&member)).then_some(ordinal)
         })

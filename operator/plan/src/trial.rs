@@ -83,7 +83,7 @@ impl Draft<'_> {
     }
 
     /// Whether no member has served with the present declaration, and another one is known to work.
-    fn is_untried(&self) -> bool {
+    pub(crate) fn is_untried(&self) -> bool {
         let mut slots = self.observed.slots.values();
         let served = slots.any(|slot| self.is_present(slot) && slot.report.as_ref().is_some_and(|report| report.ready));
         self.desired.served_hash.is_some() && !served
@@ -124,7 +124,7 @@ impl Draft<'_> {
 
     /// Whether the others can have a quorum without this member, as far as their volumes and nodes go.
     fn can_do_without(&self, ordinal: Ordinal) -> bool {
-        let members = usize::try_from(self.desired.members).expect("invariant: at most nine members");
+        let members = usize::try_from(self.desired.members).expect("invariant: at most 1,000 members");
         let others = self.desired_ordinals().filter(|other| *other != ordinal);
         let well = others.filter(|other| {
             let slot = self.observed.slots.get(other);

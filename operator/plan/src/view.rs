@@ -8,7 +8,7 @@ use crate::guard::quorum;
 use crate::model::{Consensus, Group, MemberId, Place, Report};
 use crate::space::rounded;
 
-/// The meta group. Its voters are the cluster's members, and its state is the shard map.
+/// The meta group. Its members are the cluster's members, and its state is the shard map.
 pub const META: u64 = 0;
 
 /// The first shard of the default keyspace: the members' group of a version without a meta group.
@@ -78,17 +78,25 @@ pub fn consensus(leader: &NodeStatus, members: &MemberList) -> Option<Consensus>
         .filter(|(id, lag)| **lag <= CAUGHT_UP_LAG && active.contains(*id))
         .map(|(id, _)| id.clone())
         .collect();
+    let (voters, mut learners) = (ids(&shard.voters), ids(&shard.learners));
+    let mut names = BTreeMap::new();
+    for member in &members.members {
+        let id = MemberId(member.id.clone());
+        // The list may be of another moment than the status.
+        if voters.contains(&id) || learners.contains(&id) {
+            if !member.learner {
+                learners.remove(&id);
+            }
+            names.insert(id, member.name.clone());
+        }
+    }
     Some(Consensus {
         group: shard.id,
         leader: own,
         config_index: shard.config_index,
-        voters: ids(&shard.voters),
-        learners: ids(&shard.learners),
-        names: members
-            .members
-            .iter()
-            .map(|member| (MemberId(member.id.clone()), member.name.clone()))
-            .collect(),
+        voters,
+        learners,
+        names,
         active,
         caught_up,
         lag: lag.into_iter().map(|(id, lag)| (id, coarse_lag(lag))).collect(),
@@ -109,7 +117,11 @@ pub fn groups<'a>(statuses: impl IntoIterator<Item = &'a NodeStatus>) -> BTreeMa
     // Without a leader, the members' copies of the shard map may be old or missing.
     let meta = reports.get(&META).and_then(|meta| leading(meta.clone()));
     // The copy of a member that has left stays as it was.
-    let follows_map = |status: &NodeStatus| meta.is_some_and(|(_, meta)| meta.voters.contains(&status.member_id));
+    let members: BTreeSet<&String> = meta
+        .iter()
+        .flat_map(|(_, meta)| meta.voters.iter().chain(&meta.learners))
+        .collect();
+    let follows_map = |status: &NodeStatus| members.contains(&status.member_id);
     reports
         .into_iter()
         .filter_map(|(id, reports)| {
@@ -313,6 +325,21 @@ mod tests {
             "configIndex": 1, "voters": ["a", "b", "c"], "learners": [], "kind": kind,
             "progress": if role == ROLE_LEADER { progress } else { json!([]) }
         })
+    }
+
+    #[test]
+    fn the_list_of_members_tells_non_voters_from_learners_and_their_shards_count() {
+        let mut leader = status("a", vec![replica(0, "Leader", Some("Meta"))]);
+        leader.shards[0].learners = ["holds", "waits"].map(str::to_owned).into();
+        let listed = [("a", false), ("holds", false), ("waits", true), ("added since", true)].map(
+            |(id, learner)| json!({"id": id, "name": id, "peerAddress": "", "clientUrls": [], "learner": learner}),
+        );
+        let list = serde_json::from_value(json!({"configIndex": 2, "members": listed})).expect("a list");
+        let seen = consensus(&leader, &list).expect("a configuration");
+        assert!(seen.non_voters().eq([&MemberId("holds".into())]));
+        assert_eq!(seen.learners, [MemberId("waits".into())].into());
+        let holder = status("holds", vec![replica(7, "Follower", Some("Data"))]);
+        assert!(groups([&leader, &holder]).contains_key(&7));
     }
 
     #[test]

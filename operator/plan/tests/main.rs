@@ -6,6 +6,7 @@ mod certificates;
 mod complaints;
 mod days;
 mod flows;
+mod large_clusters;
 mod layouts;
 mod replacements;
 mod simulate;

@@ -66,7 +66,11 @@ const REFUSED: [&str; 5] = [
 ];
 
 fn event() -> impl Strategy<Value = Event> {
-    let ordinal = 0..7u32;
+    event_among(7, prop_oneof![Just(0u32), Just(1), Just(3), Just(5), Just(7)])
+}
+
+pub(crate) fn event_among(members: u32, sizes: impl Strategy<Value = u32> + 'static) -> impl Strategy<Value = Event> {
+    let ordinal = 0..members;
     prop_oneof![
         12 => Just(Event::Turn { steps: usize::MAX }),
         6 => (0..4usize).prop_map(|steps| Event::Turn { steps }),
@@ -78,7 +82,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => ordinal.clone().prop_map(Event::LoseData),
         1 => ordinal.clone().prop_map(Event::DeleteClaim),
         1 => (0..2u32).prop_map(Event::DeleteClaims),
-        2 => prop_oneof![Just(0u32), Just(1), Just(3), Just(5), Just(7)].prop_map(Event::Scale),
+        2 => sizes.prop_map(Event::Scale),
         1 => any::<bool>().prop_map(Event::Retain),
         1 => any::<u8>().prop_map(Event::Version),
         1 => prop_oneof![Just(MISSING_IMAGE), Just(NO_NODE)].prop_map(Event::Mistake),
@@ -123,7 +127,7 @@ fn outlives(world: &World, ordinal: u32) -> bool {
     };
     let shards = world.shards.iter().flat_map(|shards| shards.voters.values());
     let mut shards = shards.filter(|voters| !voters.is_empty());
-    world.status_bootstrapped && intact(&config.voters) && shards.all(intact)
+    world.status_bootstrapped && intact(&config.voting()) && shards.all(intact)
 }
 
 /// Whether this pod may stop: a volume that is being deleted is lost with it.
@@ -190,7 +194,7 @@ pub(crate) fn happen(world: &mut World, event: &Event) {
             let id = world.disks.get(&Ordinal(*ordinal)).map(|disk| disk.member.clone());
             if let (Some(config), Some(id)) = (&mut world.config, id)
                 && config.leader.is_some()
-                && config.voters.contains(&id)
+                && config.voting().contains(&id)
                 && alive.contains(&id)
             {
                 config.leader = Some(id);
@@ -222,7 +226,7 @@ fn cases() -> ProptestConfig {
 }
 
 /// Ends all failures, and checks that the cluster settles as declared with nothing left to do.
-fn recovers(world: &mut World) {
+pub(crate) fn recovers(world: &mut World) {
     world.trouble_ends();
     world.desired.paused = false;
     // Members do not join again on volumes that were kept.

@@ -1,8 +1,8 @@
 //! Limits how many members a drain may stop at once: as many as the voters' quorum and that of every shard can spare,
-//! but never so few that drains are only blocked. Only voters count, because a pod without a vote is never ready, and
+//! but never so few that drains are only blocked. Voters and non-voters count, because a learner is never ready, and
 //! the budget counts ready pods.
 
-use althing_crds::{ValidatedCluster, names};
+use althing_crds::{MemberCount, ValidatedCluster, names};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -17,8 +17,10 @@ pub(super) fn disruption_budget(
     if voters <= 1 {
         return None;
     }
+    // Unknown groups of a large cluster may have three voters.
+    let shards = shards.or((voters >= MemberCount::LARGE_MIN as usize).then_some(1));
     let spare = shards.map_or((voters - 1) / 2, |shards| shards.min((voters - 1) / 2));
-    let needed = i32::try_from(voters - spare).expect("invariant: at most nine members");
+    let needed = i32::try_from(voters - spare).expect("invariant: at most 1,000 members");
     Some(PodDisruptionBudget {
         metadata: super::metadata(cluster, cluster.name.clone()),
         spec: Some(PodDisruptionBudgetSpec {
@@ -85,6 +87,13 @@ mod tests {
                 Some(IntOrString::Int(expected)),
                 "{members} members, {voters} voters"
             );
+        }
+    }
+
+    #[test]
+    fn a_large_cluster_spares_only_what_its_smallest_group_does() {
+        for (shards, expected) in [(None, 29), (Some(1), 29), (Some(2), 28)] {
+            assert_eq!(needed(30, 30, shards), Some(IntOrString::Int(expected)));
         }
     }
 

@@ -18,7 +18,7 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
-use super::certificate_specs::{OPTIONAL_FIELDS, wanted};
+use super::certificate_specs::{OPTIONAL_FIELDS, keep_named_members, wanted};
 use super::inspect::{Bundle, Pair, lasts, signed, validity};
 use super::provided::{self, Found, Provided, judge, refused};
 use super::secrets::{MemberFiles, OWN, pair, trusted};
@@ -206,7 +206,7 @@ fn check_secret(found: Option<&Secret>, name: &str, cluster: &ValidatedCluster) 
 
 /// Asks cert-manager for the members' certificate, and for one for clients.
 async fn ask(context: &Context, cluster: &ValidatedCluster, issuer: &IssuerRef) -> Result<(), Error> {
-    for (name, spec) in wanted(cluster, issuer) {
+    for (name, mut spec) in wanted(cluster, issuer) {
         let certificates = certificates(context, cluster);
         let found = certificates.get_opt(&name).await;
         let found = found.map_err(Error::kube(format!("read Certificate {name}")))?;
@@ -216,6 +216,7 @@ async fn ask(context: &Context, cluster: &ValidatedCluster, issuer: &IssuerRef) 
                 owner.check(format!("Certificate {name}"), &cluster.name)?;
                 // Garbage collection deletes one of an earlier declaration, and never one without an owner.
                 let present = &found.data["spec"];
+                keep_named_members(cluster, &mut spec, present);
                 let has_no_more = OPTIONAL_FIELDS.iter().all(|field| present[field] == spec[field]);
                 if owner == Owner::Cluster
                     && includes(present, &spec)

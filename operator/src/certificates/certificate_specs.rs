@@ -13,7 +13,7 @@ use crate::build;
 pub(super) const OPTIONAL_FIELDS: [&str; 2] = ["subject", "ipAddresses"];
 /// RFC 5280, appendix A.
 const COMMON_NAME_BYTES_MAX: usize = 64;
-/// Nine members and a stand-in: a new member must not wait for a new certificate.
+/// Nine members and a stand-in: a new member must not wait for a new certificate. Larger clusters get multiples of it.
 const NAMED_MEMBERS: u32 = 10;
 
 /// Their specs, by name: one for all members, and one for clients.
@@ -41,6 +41,23 @@ pub(super) fn wanted(cluster: &ValidatedCluster, issuer: &IssuerRef) -> [(String
     [(members, for_members), (clients, for_clients)]
 }
 
+/// Keeps the members that the `present` spec names. After scaling down they still run until they are drained.
+pub(super) fn keep_named_members(cluster: &ValidatedCluster, spec: &mut Value, present: &Value) {
+    let hosts = spec.get_mut("dnsNames").and_then(Value::as_array_mut);
+    let Some(hosts) = hosts.filter(|_| cluster.certificate.omit_wildcard) else {
+        return;
+    };
+    let peers = names::client_host(&names::peer_service(&cluster.name), namespace(cluster));
+    for host in present["dnsNames"].as_array().into_iter().flatten() {
+        let parts = host.as_str().and_then(|host| host.split_once('.'));
+        let is_member =
+            parts.is_some_and(|(pod, rest)| rest == peers && names::ordinal_of(&cluster.name, pod).is_some());
+        if is_member && !hosts.contains(host) {
+            hosts.push(host.clone());
+        }
+    }
+}
+
 /// Never the cluster's bare name, which a user may have too.
 fn common_name(cluster: &ValidatedCluster) -> String {
     let service = names::client_host(&cluster.name, namespace(cluster));
@@ -62,7 +79,8 @@ fn hosts(cluster: &ValidatedCluster) -> Vec<String> {
         format!("{service}.cluster.local"),
     ];
     if template.omit_wildcard {
-        hosts.extend((0..NAMED_MEMBERS).map(|ordinal| format!("{}.{peers}", Ordinal(ordinal).member(name))));
+        let named = (cluster.members.get() + 1).next_multiple_of(NAMED_MEMBERS);
+        hosts.extend((0..named).map(|ordinal| format!("{}.{peers}", Ordinal(ordinal).member(name))));
     } else {
         hosts.push(format!("*.{peers}"));
     }
@@ -102,6 +120,23 @@ fn common(cluster: &ValidatedCluster, issuer: &IssuerRef, secret: &str, usages: 
 mod tests {
     use super::*;
     use crate::build::fixtures::valid;
+
+    #[test]
+    fn without_a_wildcard_all_members_are_named_and_stay_so_after_scaling_down() {
+        let issuer = json!({"name": "vault"});
+        let [(_, large), (cluster, mut small)] = [20, 3].map(|members| {
+            let cluster = valid(json!({
+                "members": members, "version": "0.1.0", "storage": {"size": "1Gi"},
+                "tls": {"mode": "CertManager", "issuerRef": issuer, "certificate": {"omitWildcard": true}},
+            }));
+            let [(_, spec), _] = wanted(&cluster, &serde_json::from_value(issuer.clone()).expect("an issuer"));
+            (cluster, spec)
+        });
+        let names_stand_in = |spec: &Value| spec.to_string().contains("orders-20.orders-peers");
+        assert!(names_stand_in(&large) && !names_stand_in(&small));
+        keep_named_members(&cluster, &mut small, &large);
+        assert!(names_stand_in(&small));
+    }
 
     #[test]
     fn a_strict_issuer_gets_a_subject_its_key_type_and_neither_wildcard_nor_localhost() {

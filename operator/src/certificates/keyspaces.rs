@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::outcome::Outcome;
 use crate::ownership::{Owner, owner};
 
-/// How many Secrets are read at the same time: a cluster has up to 256 keyspaces, and a lost member waits for the turn.
+/// How many Secrets are read at the same time: a cluster has up to 1,000 keyspaces, and a lost member waits for the turn.
 const READS: usize = 16;
 /// One word for conditions, Events and metrics.
 const STEP: &str = "SignForKeyspace";

@@ -237,7 +237,9 @@ fn refusal(
 fn of_member(why: String, cluster: &RaftCluster, own: &str, namespace: &str) -> (String, String) {
     let members = cluster.status.iter().flat_map(|status| &status.members);
     let missing: Vec<&MemberStatus> = members
-        .filter(|member| member.name != own && !(member.ready && ["Leader", "Voter"].contains(&member.role.as_str())))
+        .filter(|member| {
+            member.name != own && !(member.ready && ["Leader", "Voter", "NonVoter"].contains(&member.role.as_str()))
+        })
         .collect();
     let more = format!("`althing why {} -n {namespace}` says how far it is", cluster.name_any());
     if missing.is_empty() {

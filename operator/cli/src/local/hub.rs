@@ -14,7 +14,7 @@ use super::layout::{ClusterKey, Layout};
 use crate::error::Error;
 use crate::manifest::Object;
 
-/// The most clusters of one supervisor. Each has up to nine processes, so a machine cannot run more.
+/// The most clusters of one supervisor. Each has several processes, so a machine cannot run more.
 pub(crate) const MAX_CLUSTERS: usize = 16;
 
 /// The last observation of a worker.

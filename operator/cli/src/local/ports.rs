@@ -13,8 +13,8 @@ use super::layout::MemberKey;
 pub(crate) const FIRST_PORT: u16 = 2379;
 /// The distance between two members' client ports: enough for three ports, and easy to read (2379, 2389, 2399).
 const STRIDE: u16 = 10;
-/// The most blocks that a search checks: enough for sixty clusters of five members.
-const MAX_BLOCKS: u16 = 300;
+/// The most blocks that a search checks: enough for the largest cluster, beside ports that are in use.
+const MAX_BLOCKS: u16 = 1_200;
 
 /// A member's ports on the loopback address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

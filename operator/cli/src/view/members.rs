@@ -11,7 +11,7 @@ use super::paint::{Cell, Paint, Tone, cell, plain};
 use crate::local::layout::ClusterKey;
 use crate::local::ports::Ports;
 
-/// The largest cluster that the custom resource allows. The printed hint to scale must be valid.
+/// The largest cluster that the printed hint to scale suggests.
 const MOST_MEMBERS: usize = 9;
 
 /// One line for each member while the cluster changes: name, tone, state.
@@ -23,6 +23,7 @@ pub(crate) fn progress(members: &[MemberStatus]) -> Vec<(String, Tone, String)> 
             let (tone, text) = match (member.ready, role, member.lag) {
                 (true, "None", _) => (Tone::Warn, "waits to be taken in".to_owned()),
                 (true, "Learner", Some(lag)) => (Tone::Warn, format!("learner, {lag} entries behind")),
+                (true, "NonVoter", _) => (Tone::Good, "non-voter, serves".to_owned()),
                 (true, role, _) => (Tone::Good, format!("{}, serves", role.to_lowercase())),
                 (false, _, _) if member.reason.is_empty() => (Tone::Warn, "starts".to_owned()),
                 (false, _, _) => (Tone::Warn, member.reason.clone()),
@@ -71,7 +72,7 @@ pub(crate) fn ready(
     };
     let name = &key.name;
     let now = status.members.len();
-    let other = if now < MOST_MEMBERS { now + 2 } else { now - 2 };
+    let other = if now < MOST_MEMBERS { now + 2 } else { MOST_MEMBERS - 2 };
     let heading = paint.text(Tone::Good, &format!("{name} is ready"));
     let plural = if now == 1 { "" } else { "s" };
     let text = format!(

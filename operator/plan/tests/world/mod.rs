@@ -4,6 +4,7 @@ mod declarations;
 mod pods;
 mod shards;
 mod trouble;
+mod votes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -58,7 +59,10 @@ pub(crate) struct Disk {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Config {
     pub(crate) index: u64,
+    /// All that were promoted.
     pub(crate) voters: BTreeSet<MemberId>,
+    /// Those of them whose vote the scheduler has taken back.
+    pub(crate) non_voters: BTreeSet<MemberId>,
     pub(crate) learners: BTreeSet<MemberId>,
     pub(crate) names: BTreeMap<MemberId, String>,
     pub(crate) leader: Option<MemberId>,
@@ -184,7 +188,8 @@ impl World {
     }
 
     fn has_quorum(&self, config: &Config) -> bool {
-        self.active_voters(config) > config.voters.len() / 2
+        let voting = config.voting();
+        voting.intersection(&self.alive()).count() > voting.len() / 2
     }
 
     /// Elects a leader, lets learners catch up, tells members their cluster id, and finishes deletions.
@@ -214,6 +219,7 @@ impl World {
                 .is_none_or(|leader| !alive.contains(leader) || !config.voters.contains(leader))
             {
                 let mut heirs: Vec<&MemberId> = config.voters.intersection(&alive).collect();
+                heirs.retain(|heir| !config.non_voters.contains(*heir));
                 heirs.sort_by_key(|heir| self.behind.contains_key(*heir));
                 config.leader = heirs.first().map(|heir| (*heir).clone());
             }
@@ -233,6 +239,7 @@ impl World {
                 }
                 *rounds > 0
             });
+            self.move_votes(&mut config, &alive);
             if let Some(shards) = &mut self.shards {
                 let doomed = self.disks.values().filter(|disk| disk.terminating || disk.lost);
                 let doomed = doomed.map(|disk| disk.member.clone()).collect();
@@ -254,7 +261,7 @@ impl World {
                 group: 0,
                 leader,
                 config_index: config.index,
-                voters: config.voters.clone(),
+                voters: config.voting(),
                 learners: config.learners.clone(),
                 names: config.names.clone(),
                 active: all.intersection(&alive).cloned().collect(),
@@ -302,7 +309,7 @@ impl World {
                 .union(&config.learners)
                 .any(|member| alive.contains(member))
         {
-            groups.insert(0, group("the meta group".into(), &config.voters, alive));
+            groups.insert(0, group("the meta group".into(), &config.voting(), alive));
         }
         for group in groups.values_mut() {
             group.caught_up.retain(|member| !self.behind.contains_key(member));
@@ -377,7 +384,10 @@ impl World {
                 let Some(config) = self.change(*expected_config_index) else {
                     return false;
                 };
-                assert!(config.learners.remove(member), "only learners are promoted");
+                assert!(
+                    config.learners.remove(member) || config.non_voters.remove(member),
+                    "no voter is promoted"
+                );
                 config.voters.insert(member.clone());
                 self.assert_quorum(step);
             }
@@ -401,6 +411,7 @@ impl World {
                 );
                 config.voters.remove(member);
                 config.learners.remove(member);
+                config.non_voters.remove(member);
                 config.names.remove(member);
                 assert!(!config.voters.is_empty(), "the last voter is never removed");
                 self.behind.remove(member);
@@ -430,7 +441,7 @@ impl World {
             Step::TransferLeader { from, to } => {
                 let alive = self.alive();
                 let config = self.config.as_mut().expect("a transfer needs a cluster");
-                assert!(config.voters.contains(to), "only voters lead");
+                assert!(config.voting().contains(to), "only voters lead");
                 if config.leader.as_ref() == Some(from) && alive.contains(to) {
                     config.leader = Some(to.clone());
                 }
@@ -458,6 +469,7 @@ impl World {
             self.config = Some(Config {
                 index: 1,
                 voters: BTreeSet::from([disk.member.clone()]),
+                non_voters: BTreeSet::new(),
                 learners: BTreeSet::new(),
                 names: BTreeMap::from([(disk.member.clone(), format!("x-{ordinal}"))]),
                 leader: Some(disk.member.clone()),
@@ -526,7 +538,7 @@ impl World {
     /// Plans and executes until nothing is left to do. Returns the explanations of all plans.
     pub(crate) fn settle(&mut self) -> Vec<String> {
         let mut story = Vec::new();
-        for _ in 0..600 {
+        for _ in 0..600.max(4 * self.disks.len().max(self.desired.members as usize)) {
             let observed = self.observe();
             let told = explain(&self.desired, &observed, &plan(&self.desired, &observed));
             let plan = self.turn(usize::MAX);
@@ -564,7 +576,7 @@ impl World {
     pub(crate) fn voters(&self) -> Vec<String> {
         let config = self.config.as_ref().expect("a cluster");
         let mut names: Vec<String> = config.voters.iter().map(|id| config.names[id].clone()).collect();
-        names.sort();
+        names.sort_by_key(|name| (name.len(), name.clone()));
         names
     }
 }

@@ -37,8 +37,7 @@ impl World {
         let report = disk.filter(|_| self.runs(ordinal)).map(|disk| Report {
             member_id: disk.member.clone(),
             cluster_id: disk.cluster.clone(),
-            ready: consensus
-                .is_some_and(|c| c.voters.contains(&disk.member) && !self.behind.contains_key(&disk.member)),
+            ready: consensus.is_some_and(|c| c.is_promoted(&disk.member) && !self.behind.contains_key(&disk.member)),
             not_ready_reason: "it has no vote".into(),
             writes_refused: disk.full.then(|| "0 MiB are free".to_owned()),
             full_in_seconds: disk.full_within_hours.map(|hours| hours * 3600),
