@@ -28,7 +28,7 @@ fn name(member: usize) -> String {
     format!("compat-{member}")
 }
 
-fn list(value: &Value) -> &[Value] {
+pub(crate) fn list(value: &Value) -> &[Value] {
     value.as_array().unwrap()
 }
 
@@ -59,6 +59,11 @@ impl Cluster {
     pub(crate) fn add_voter(&mut self, build: &Build) {
         let member = self.members.len();
         self.start(member, build);
+        self.join(member);
+    }
+
+    /// Adds and promotes a member that runs.
+    pub(crate) fn join(&mut self, member: usize) {
         let status = self.get(member, "/v1/status");
         let id = status["memberId"].as_str().unwrap();
         let mut learner = json!({"id": id});
@@ -152,15 +157,21 @@ impl Cluster {
     }
 
     /// Sends an idempotent request to the members in turn, until one accepts it.
-    fn call_leader(&self, method: &str, path: &str, body: &Value) -> Value {
+    pub(crate) fn call_leader(&self, method: &str, path: &str, body: &Value) -> Value {
         let body = if body.is_null() {
             String::new()
         } else {
             body.to_string()
         };
-        let mut admins = self.members.iter().map(|(addresses, _)| addresses.admin).cycle();
         let response = wait_until(path, TIMEOUT, || {
-            http::call(method, admins.next().unwrap(), path, &body)
+            let mut refusals = Vec::new();
+            for (addresses, _) in &self.members {
+                match http::call(method, addresses.admin, path, &body) {
+                    Ok(response) => return Ok(response),
+                    Err(refusal) => refusals.push(refusal),
+                }
+            }
+            Err(refusals.join("\n"))
         });
         serde_json::from_str(&response.unwrap()).unwrap()
     }

@@ -7,6 +7,7 @@ mod build;
 mod cluster;
 mod interfaces;
 mod keyspace;
+mod large_clusters;
 mod records;
 mod upgrades;
 mod users;

@@ -24,7 +24,7 @@ const RELEASED_STORE_FORMAT: u32 = 4;
 const RELEASE_WITHOUT_SHARD_MAP: &str = "90c2a615";
 
 /// Every member has clients of its own, at a rate that unoptimised members keep up with.
-fn plan(cluster: &Cluster) -> Plan {
+pub(crate) fn plan(cluster: &Cluster) -> Plan {
     Plan {
         attach: Attach::Stay,
         period: Duration::from_millis(250),
@@ -33,7 +33,7 @@ fn plan(cluster: &Cluster) -> Plan {
     }
 }
 
-fn assert_sound(workload: Workload) {
+pub(crate) fn assert_sound(workload: Workload) {
     let summary = workload.stop().unwrap();
     println!("{summary}");
     summary.assert_sound();
