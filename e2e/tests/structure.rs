@@ -475,6 +475,7 @@ const NODE_MODULES: [(&str, &[&str]); 23] = [
         "routing",
         &[
             "clock",
+            "config",
             "health",
             "memory_limit",
             "net",

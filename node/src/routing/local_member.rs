@@ -52,6 +52,8 @@ pub(crate) struct LocalMember {
     pub(crate) scratch_places: ScratchPlaces,
     /// Whether clients add and remove members; otherwise an operator does.
     pub(crate) self_managed: bool,
+    /// What the settings give the default keyspace; the shard map has it a moment after the first start.
+    pub(crate) quota_bytes: Option<u64>,
     /// How often idle watches hear how far they are.
     pub(crate) progress_interval: Duration,
     /// Shortest time to live of a lease, in seconds.
@@ -149,6 +151,7 @@ impl LocalMember {
             self_managed: setup.config.self_managed,
             progress_interval: setup.config.watch_progress_notify_interval,
             lease_ttl_min: shortest_ttl(setup.config.election_timeout),
+            quota_bytes: setup.config.quota_bytes,
             peer_scheme: setup.config.tls.peer_scheme(),
             takeover: Arc::default(),
             reconfiguration_check: None,

@@ -2,6 +2,7 @@
 
 use super::RoutedKeyspace;
 use super::membership::{listed, meant};
+use crate::config::peer_url;
 use crate::replica::defrag::DefragError;
 use crate::routing::local_member::listed_id;
 use crate::routing::member::{broken, elsewhere};
@@ -16,6 +17,7 @@ use althing_routing::member_info::{Addresses, MemberInfo, with_port};
 use althing_routing::platform::Replicas;
 use althing_routing::replica_command::{ReplicaCommand, StepDto};
 use althing_routing::tenants::memory::{MemoryAccount, Reservation};
+use althing_shard::map::KeyspaceId;
 use althing_shard::multi_raft::GroupView;
 use althing_store::ops::OpError;
 use std::sync::Arc;
@@ -62,6 +64,7 @@ impl RoutedKeyspace {
         let shard_map = self.layer.shard_maps.current();
         let record = shard_map.state.keyspaces.get(&self.id);
         let quota = record.and_then(|record| record.quota_bytes);
+        let quota = quota.or(self.member.quota_bytes.filter(|_| self.id == KeyspaceId::DEFAULT));
         quota.unwrap_or_else(|| on_disk.saturating_add(self.member.volume.free_for_clients()))
     }
 
@@ -77,7 +80,8 @@ impl RoutedKeyspace {
         }
         let status = Status {
             db_size: i64::try_from(size.on_disk).unwrap_or(i64::MAX),
-            db_size_in_use: i64::try_from(size.without_retained()).unwrap_or(i64::MAX),
+            // JSON would omit a 0.
+            db_size_in_use: i64::try_from(size.without_retained().max(1)).unwrap_or(i64::MAX),
             db_size_quota: i64::try_from(self.quota_bytes(size.on_disk)).unwrap_or(i64::MAX),
             leader: soft.leader.map_or(0, |leader| {
                 listed_id(leader, &member.info_of(leader).unwrap_or_default())
@@ -112,7 +116,7 @@ impl RoutedKeyspace {
             MemberEntry {
                 id,
                 name: info.name,
-                peer_urls: vec![format!("{}://{}", self.member.peer_scheme, info.peer_address)],
+                peer_urls: vec![peer_url::url_of(self.member.peer_scheme, &info.peer_address)],
                 client_urls: info.client_urls,
                 // One that gets its vote by itself is a voter that has not caught up.
                 is_learner: config.learners.contains(&member)
@@ -125,8 +129,14 @@ impl RoutedKeyspace {
     }
 
     pub(super) async fn write_down_address(&self, member: MemberId, url: &str) -> Result<MemberMove, KeyspaceError> {
-        let address = match host_port(url) {
-            Ok(address) => address.to_owned(),
+        // Only etcd's flags open a Unix socket for peers.
+        let address = if self.member.self_managed {
+            peer_url::address_of(url)
+        } else {
+            host_port(url).map(str::to_owned)
+        };
+        let address = match address {
+            Ok(address) => address,
             Err(error) => return Ok(MemberMove::BadUrl(error.to_string())),
         };
         self.catch_up_members().await?;

@@ -4,11 +4,11 @@
 //! in the list of members; `routing/invitations.rs` lets the member in once it is there.
 
 use super::RoutedKeyspace;
+use crate::config::peer_url;
 use crate::routing::Scheduler;
 use crate::routing::local_member::listed_id;
 use crate::storage::identity::draw;
 use crate::transport::rpc::CALL_TIMEOUT_MAX;
-use althing_admin::address::host_port;
 use althing_api::keyspace::{KeyspaceError, MemberChange, MemberRefusal};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
@@ -135,8 +135,12 @@ impl RoutedKeyspace {
 
     /// Of several URLs the first one is called. The member says later which one it prefers.
     async fn invite(&self, peer_urls: &str, votes: bool) -> Changed<u64> {
-        let peer_address = match peer_urls.split(',').map(host_port).collect::<Result<Vec<_>, _>>() {
-            Ok(addresses) => addresses[0].to_owned(),
+        let peer_address = match peer_urls
+            .split(',')
+            .map(peer_url::address_of)
+            .collect::<Result<Vec<_>, _>>()
+        {
+            Ok(addresses) => addresses[0].clone(),
             Err(error) => return Ok(Err(MemberRefusal::BadUrl(error.to_string()))),
         };
         if !self.is_healthy_for(None).await? {
