@@ -366,6 +366,7 @@ impl Node {
         if options.calls_in_plain_text {
             member.peer_scheme = scheme(false);
         }
+        member.has_etcd_certificates = options.has_etcd_certificates;
         member.takeover.set_pending(options.awaits_takeover);
         let member = Arc::new(member);
         let keyspace = RoutedKeyspace::by_id(Arc::clone(&member), Arc::clone(&layer));

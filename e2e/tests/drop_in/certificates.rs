@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use althing_harness::binaries::build_cli;
-use althing_harness::command::run;
+use althing_harness::command::{run, wait_until};
 use althing_harness::paths::checkout;
 use althing_harness::system::System;
 
@@ -37,7 +37,6 @@ const ACCEPTED: &[&str] = &[
     "ca > ca certificatePolicies=critical,1.2.3 > certificatePolicies=critical,1.2.4",
     "ca > 1.2.3=DER:0500",
     "ca nameConstraints=critical,permitted;DNS:a.test > ca subjectAltName=DNS:x.a.test",
-    "ca > leaf -subj=/CN=admin@kubernetes",
     "ca > leaf rsa:2048 mislabelled",
     "ca > leaf rsa:2048 traditional",
     "ca > leaf no-public",
@@ -137,6 +136,7 @@ fn start(system: System, pki: &mut Pki, chains: &[&str], flags: &[&str]) -> Vec<
                 .args(flags);
             command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
             command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+            command.env("ALTHING_ADMIN_ADDR", format!("{name}:2381"));
             for prefix in ["--", "--peer-"] {
                 let files = [
                     ("cert", own.chain.as_str()),
@@ -291,4 +291,34 @@ fn revocation_lists_without_extensions_apply() {
         assert_eq!(outcomes(&revoked), [[false; 2]; 2], "{options}");
         assert_eq!(outcomes(&other), [[etcd_reads_it; 2], [true; 2]], "{options}");
     }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn an_at_sign_means_nothing_until_there_is_a_second_keyspace() {
+    let mut pki = Pki::new();
+    let client = pki.issue("ca > leaf -subj=/CN=admin@kubernetes");
+    let [etcd, althing] = start_both(&mut pki, &[]);
+    let await_outcome = |expected| {
+        let probe = || {
+            (accepts(&althing, &client) == [expected; 2])
+                .then_some(())
+                .ok_or_else(String::new)
+        };
+        wait_until("the member has the shard map", PATIENCE, probe).unwrap();
+    };
+    await_outcome(true);
+    put(System::Etcd, &etcd, &client).unwrap();
+    put(System::Althing, &althing, &client).unwrap();
+    let mut create = Command::new("curl");
+    create.args(["--fail", "--noproxy", "*", "-X", "PUT", "--json", r#"{"shards": 1}"#]);
+    call(
+        create.arg(url(&althing, 2381) + "/v1/keyspaces/blue"),
+        &althing,
+        &client,
+    )
+    .unwrap();
+    await_outcome(false);
+    let refusal = put(System::Althing, &althing, &client).unwrap_err().to_string();
+    assert!(refusal.contains("permission denied"), "{refusal}");
 }

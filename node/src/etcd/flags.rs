@@ -201,7 +201,7 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "client-crl-file",
         "",
-        "DER or PEM, version 2; counts for the CA that has issued it",
+        "DER or PEM; counts for the CA that has issued it",
     ),
     does("client-cert-allowed-hostname", "", ""),
     does(
@@ -236,11 +236,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "encrypts, and authenticates no peer; at all members or none",
     )),
     idle("self-signed-cert-validity", "1", "generated certificates do not expire"),
-    does(
-        "peer-crl-file",
-        "",
-        "DER or PEM, version 2; counts for the CA that has issued it",
-    ),
+    does("peer-crl-file", "", "DER or PEM; counts for the CA that has issued it"),
     does(
         "cipher-suites",
         "",

@@ -27,6 +27,8 @@ pub(crate) struct StartOptions {
     pub(crate) forces_new_cluster: bool,
     /// etcd's `--strict-reconfig-check`.
     pub(crate) checks_reconfiguration: bool,
+    /// Certificates were made for etcd, where `@` in a common name means nothing.
+    pub(crate) has_etcd_certificates: bool,
     /// Clients wait until etcd's data is loaded.
     pub(crate) awaits_takeover: bool,
     pub(crate) formation: FormationRules,

@@ -77,6 +77,12 @@ impl RoutedKeyspace {
         self.member.takeover.is_pending()
     }
 
+    /// Whether `admin@kubernetes` is a user here, as in etcd. Not once there has been a tenant: its certificates outlive its keyspace.
+    fn has_only_plain_names(&self) -> bool {
+        let next_keyspace = self.layer.shard_maps.current().state.counters.next_keyspace;
+        self.member.has_etcd_certificates && next_keyspace == KeyspaceId::DEFAULT.0 + 1
+    }
+
     /// A removed member serves nothing while its process lasts.
     fn check_member(&self) -> Result<(), KeyspaceError> {
         if self.member.membership.is_removal_confirmed() {
@@ -285,7 +291,8 @@ impl Auth for RoutedKeyspace {
     fn user_of<'n>(&self, common_name: &'n str) -> Option<&'n str> {
         // A member serves it before it has the first shard map.
         if self.id == KeyspaceId::DEFAULT {
-            return user_in(KeyspaceId::DEFAULT_NAME, common_name);
+            let user = user_in(KeyspaceId::DEFAULT_NAME, common_name);
+            return user.or_else(|| self.has_only_plain_names().then_some(common_name));
         }
         let shard_map = self.layer.shard_maps.current();
         let record = shard_map.state.keyspaces.get(&self.id)?;
