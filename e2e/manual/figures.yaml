@@ -12,6 +12,19 @@ etcd:
       p99, ms = {althing/p99Ms} / {etcd/p99Ms}
       CPU per request, µs = {althing/serverCpuUsPerRequest} / {etcd/serverCpuUsPerRequest}
       RSS, MiB = {althing/rssMib} / {etcd/rssMib}
+scale:
+  - rows: /lines
+    columns: |
+      workload = {workload}
+      system = {system}
+      members = {members}
+      shards = {shards}
+      requests/s = {rounds}
+      ratio = {ratio}
+      CPU, µs = {cpuUs}
+      messages = {messages}
+      syncs = {syncs}
+      wake-ups = {wakeups}
 shards:
   - rows: /lines
     columns: |

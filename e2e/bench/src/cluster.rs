@@ -1,10 +1,10 @@
-//! Starts three members of etcd or Althing on loopback, with their data in one folder.
+//! Starts members of etcd or Althing on loopback, with their data in one folder.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use althing_harness::background::{Background, bound};
 use althing_harness::binaries::Binaries;
@@ -28,6 +28,8 @@ pub(super) const MEMBERS: usize = 3;
 pub(super) const READY_LIMIT: Duration = Duration::from_secs(60);
 /// Bytes that etcd's database may have: more than any run writes. By default etcd refuses writes beyond 2 GiB.
 const ETCD_QUOTA_BYTES: u64 = 64 << 30;
+/// The scheduler plans once a second. If nothing moves for this long, it has nothing left to do.
+const SETTLED_AFTER: Duration = Duration::from_secs(3);
 /// Cluster id of our members.
 const CLUSTER: &str = "00000000000000be";
 
@@ -106,9 +108,14 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Starts a cluster and waits until every member serves.
     pub(super) fn start(system: System, programs: &Programs, folder: &Path) -> Result<Self> {
+        Self::start_members(system, MEMBERS, programs, folder)
+    }
+
+    /// The same with so many members.
+    pub(super) fn start_members(system: System, members: usize, programs: &Programs, folder: &Path) -> Result<Self> {
         let folder = folder.join(system.name().to_lowercase());
         fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
-        let addresses: Vec<Addresses> = (0..MEMBERS).map(host).map(member_addresses).collect::<Result<_>>()?;
+        let addresses: Vec<Addresses> = (0..members).map(host).map(member_addresses).collect::<Result<_>>()?;
         let mut cluster = Self {
             members: Vec::new(),
             tls: programs.tls.clone(),
@@ -328,6 +335,28 @@ impl Cluster {
             }
         });
         cut.map_err(|error| self.blame(error))
+    }
+
+    /// Waits until replicas and leaders have stopped moving.
+    pub(super) fn wait_until_settled(&self, limit: Duration) -> Result<()> {
+        let (mut last, mut since) = (Vec::new(), Instant::now());
+        let settled = wait_until("the shards have stopped moving", limit, || {
+            let layout = self.layout()?;
+            let keyspaces = layout["keyspaces"].as_array().into_iter().flatten();
+            let shards = keyspaces.filter_map(|keyspace| keyspace["shards"].as_array()).flatten();
+            let state: Vec<Value> = shards
+                .map(|shard| &shard["leader"])
+                .chain([&layout["version"]])
+                .cloned()
+                .collect();
+            if state != last || layout["operations"] != json!([]) {
+                (last, since) = (state, Instant::now());
+            }
+            (since.elapsed() >= SETTLED_AFTER)
+                .then_some(())
+                .ok_or_else(|| layout["operations"].to_string())
+        });
+        settled.map_err(|error| self.blame(error))
     }
 
     /// Waits until there is a shard map.

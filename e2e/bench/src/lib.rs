@@ -41,6 +41,7 @@ pub mod profile;
 pub mod reads;
 pub mod report;
 pub mod result_file;
+pub mod scale;
 pub mod shards;
 pub mod sql;
 pub mod tenants;

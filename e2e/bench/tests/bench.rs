@@ -12,6 +12,7 @@ use althing_bench::kubernetes;
 use althing_bench::large::{self, plan::Data};
 use althing_bench::leases::{self, plan::Schedule};
 use althing_bench::report::System;
+use althing_bench::scale::{self, Workload};
 use althing_bench::tenants;
 use althing_bench::watchers::{self, plan::Shape};
 use althing_bench::why::{self, Times, plan::Kind};
@@ -234,4 +235,34 @@ fn every_alert_has_a_run_with_a_real_fault() {
     let mut tried = RUNS.map(|run| run.alert).to_vec();
     tried.dedup();
     assert_eq!(alerts, tried, "see docs/operate/alerts.md");
+}
+
+#[test]
+#[ignore = "needs root and etcd: cargo xtask setup"]
+fn members_under_a_quota_serve_each_workload_and_their_costs_are_counted() {
+    let _alone = alone();
+    let report = scale::scale(&scale::Options {
+        shapes: vec!["4:2".parse().unwrap()],
+        workloads: vec![
+            Workload::Get,
+            Workload::Contended,
+            Workload::Kubernetes,
+            Workload::Tenants,
+        ],
+        cores_per_member: Some(0.5),
+        clients_per_member: 4,
+        rounds: 1,
+        seconds: 0.2,
+        node: node(),
+        generators: PathBuf::from(env!("CARGO_BIN_EXE_bench-load")).with_file_name(""),
+    });
+    let report = serde_json::to_value(report.unwrap()).unwrap();
+    for line in 0..4 {
+        for figure in ["requestsPerSecond", "messages", "syncs"] {
+            assert!(
+                report["lines"][line][figure].as_f64().unwrap() > 0.0,
+                "{figure}: {report}"
+            );
+        }
+    }
 }

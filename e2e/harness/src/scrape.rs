@@ -21,6 +21,15 @@ impl Scrape {
         self.0.get(series).copied().unwrap_or_default()
     }
 
+    /// The sum of all series of a metric.
+    pub fn sum(&self, name: &str) -> f64 {
+        let series = self
+            .0
+            .iter()
+            .filter(|(series, _)| series.split('{').next() == Some(name));
+        series.map(|(_, value)| value).sum()
+    }
+
     /// The buckets of a histogram, by their upper bounds: how many values are at most that large. `label` is one that the
     /// series have, such as `kind="RaftCluster"`.
     pub fn buckets(&self, name: &str, label: &str) -> Vec<(f64, f64)> {

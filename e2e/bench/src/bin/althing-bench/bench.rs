@@ -5,6 +5,7 @@ mod idle;
 mod instructions;
 mod matrix;
 mod profile;
+mod scale;
 mod shards;
 mod streams;
 
@@ -49,6 +50,8 @@ pub(crate) enum Task {
     /// Show where members of Althing and etcd spend their time: system calls, context switches, memory, and flame
     /// graphs.
     Profile(profile::Args),
+    /// Measure throughput against members and shards, with a CPU quota for each member, beside etcd.
+    Scale(scale::Args),
     /// Measure puts against the number of shards, also with a slow disk.
     Shards(shards::Args),
     /// Measure what watchers that do not read cost the others, beside etcd.
@@ -83,6 +86,7 @@ impl Task {
             Self::Etcd(_)
             | Self::Reads(_)
             | Self::Instructions(_)
+            | Self::Scale(_)
             | Self::History
             | Self::Watchers(_)
             | Self::Leases(_)
@@ -166,6 +170,7 @@ pub(crate) fn run(task: Task) -> Result<()> {
         Task::Instructions(args) => instructions::run(args),
         Task::History => history::run(),
         Task::Profile(args) => profile::run(args),
+        Task::Scale(args) => scale::run(args),
         Task::Shards(args) => shards::run(args),
         Task::Watchers(args) => streams::watchers(args),
         Task::Leases(args) => streams::leases(args),

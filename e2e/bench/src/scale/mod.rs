@@ -1,0 +1,187 @@
+//! Throughput against members and shards. Each member gets the same small CPU quota, as if it had a machine of its own.
+
+pub mod chart;
+mod plan;
+mod quota;
+mod report;
+
+pub use plan::{ClusterShape, Workload};
+pub use quota::CORES_MIN;
+pub use report::ScaleReport;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use althing_harness::binaries::Binaries;
+use althing_harness::command::run;
+use althing_harness::error::{Error, Result};
+use althing_harness::progress::Step;
+use serde_json::{Value, json};
+
+use crate::cluster::{Cluster, Programs, free_port};
+use crate::report::System;
+use crate::{BENCHMARK, ETCD, Folder, filesystem, kubernetes, place, tool, usage};
+use plan::REPLICAS;
+use quota::CpuQuota;
+use report::{MemberCosts, ScaleLine, ScaleSample, ScaleSetting};
+
+/// Time limit until a keyspace has its shards, and until they have stopped moving.
+const LAYOUT_LIMIT: Duration = Duration::from_secs(180);
+/// Requests of each client in the run that finds the rate, and the fewest in any other.
+const REQUESTS_PER_CLIENT_MIN: u64 = 4;
+
+/// Settings of a run.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The others are compared with the first.
+    pub shapes: Vec<ClusterShape>,
+    /// They run in this order on each cluster.
+    pub workloads: Vec<Workload>,
+    /// `None`: no quota.
+    pub cores_per_member: Option<f64>,
+    /// Puts or reads under way at each member.
+    pub clients_per_member: usize,
+    /// Runs of each workload on each cluster.
+    pub rounds: usize,
+    /// Approximate length of a run.
+    pub seconds: f64,
+    /// Path of `althing-node`.
+    pub node: PathBuf,
+    /// The directory with `bench-load` and `bench-streams`.
+    pub generators: PathBuf,
+}
+
+/// Runs all workloads on one cluster after another.
+///
+/// # Errors
+/// A quota cannot be set, a member does not start, or a request fails.
+pub fn scale(options: &Options) -> Result<ScaleReport> {
+    let programs = Programs::new(&Binaries::build_family(ETCD)?, &options.node, None);
+    let setting = ScaleSetting {
+        place: place(filesystem(&Folder::create()?.0)?),
+        cores_per_member: options.cores_per_member,
+        clients_per_member: options.clients_per_member,
+        rounds: options.rounds,
+        seconds: options.seconds,
+        etcd: Binaries::version(ETCD),
+    };
+    let mut lines = Vec::new();
+    for &shape in &options.shapes {
+        let step = Step::begin(format!(
+            "{}: {} members, {} shard(s)",
+            shape.system.name(),
+            shape.members,
+            shape.shards
+        ));
+        let folder = Folder::create()?;
+        let cluster = Cluster::start_members(shape.system, shape.members, &programs, &folder.0)?;
+        let measured = MeasuredCluster {
+            cluster,
+            shape,
+            options,
+        };
+        for &workload in &options.workloads {
+            step.note(workload.name());
+            lines.push(measured.measure(workload)?);
+        }
+        step.done();
+    }
+    Ok(ScaleReport::new(setting, lines))
+}
+
+struct MeasuredCluster<'a> {
+    cluster: Cluster,
+    shape: ClusterShape,
+    options: &'a Options,
+}
+
+impl MeasuredCluster<'_> {
+    fn measure(&self, workload: Workload) -> Result<ScaleLine> {
+        let options = self.options;
+        let clients = workload.clients(self.shape.members, options.clients_per_member);
+        let generator = match workload {
+            Workload::Put => Binaries::build_family(BENCHMARK)?.path(BENCHMARK),
+            Workload::Kubernetes => options.generators.join("bench-streams"),
+            Workload::Get | Workload::Contended | Workload::Tenants => options.generators.join("bench-load"),
+        };
+        let endpoints = match self.shape.system {
+            System::Etcd => self.cluster.endpoints(),
+            System::Althing => self.lay_out(workload, clients)?,
+        };
+        let quotas = self
+            .cluster
+            .pids()
+            .into_iter()
+            .filter_map(|pid| Some(CpuQuota::set(pid, options.cores_per_member?)));
+        let _quotas: Vec<CpuQuota> = quotas.collect::<Result<_>>()?;
+        let sample =
+            |requests: u64| self.sample(&generator, &workload.arguments(&endpoints, clients, requests), requests);
+        let fewest = clients as u64 * REQUESTS_PER_CLIENT_MIN;
+        let requests = fewest.max((sample(fewest)?.run.rate * options.seconds) as u64);
+        let samples: Vec<ScaleSample> = (0..options.rounds).map(|_| sample(requests)).collect::<Result<_>>()?;
+        Ok(ScaleLine::new(workload, self.shape, &samples))
+    }
+
+    /// Declares the keyspaces of a workload, and returns their endpoints.
+    fn lay_out(&self, workload: Workload, clients: usize) -> Result<Vec<String>> {
+        let (cluster, shards) = (&self.cluster, self.shape.shards);
+        let declare = |name: &str, split_keys: Vec<String>, port: Option<u16>| -> Result<Vec<String>> {
+            let wanted: Value = json!({
+                "shards": split_keys.len() + 1, "replicas": REPLICAS, "port": port,
+                "partitioning": {"range": {"splitKeys": split_keys}},
+            });
+            cluster.declare(name, &wanted, LAYOUT_LIMIT, |_| {})?;
+            Ok(port.map_or_else(|| cluster.endpoints(), |port| cluster.endpoints_at(port)))
+        };
+        let endpoints = match workload {
+            Workload::Put | Workload::Get | Workload::Contended => {
+                declare("default", crate::plan::split_keys(shards), None)?
+            }
+            Workload::Kubernetes => {
+                let first_key =
+                    |shard: u32| kubernetes::plan::key(clients * shard as usize / shards as usize, shard.into());
+                declare("kubernetes", (1..shards).map(first_key).collect(), Some(free_port()?))?
+            }
+            Workload::Tenants => {
+                let tenants =
+                    (0..shards).map(|tenant| declare(&format!("tenant-{tenant}"), Vec::new(), Some(free_port()?)));
+                tenants.collect::<Result<Vec<_>>>()?.concat()
+            }
+        };
+        cluster.wait_until_settled(LAYOUT_LIMIT)?;
+        Ok(endpoints)
+    }
+
+    fn sample(&self, generator: &Path, arguments: &[String], requests: u64) -> Result<ScaleSample> {
+        let before = self.costs()?;
+        let output = run(Command::new(generator).args(arguments))?;
+        Ok(ScaleSample {
+            run: tool::parse(&output).map_err(|what| Error::refused(what, "lower --clients, or raise --cores"))?,
+            requests,
+            before,
+            after: self.costs()?,
+        })
+    }
+
+    fn costs(&self) -> Result<MemberCosts> {
+        let mut costs = MemberCosts {
+            cpu_seconds: self.cluster.cpu()?,
+            ..MemberCosts::default()
+        };
+        for pid in self.cluster.pids() {
+            costs.wakeups += usage::threads(pid)?
+                .values()
+                .map(|thread| thread.sleeps as f64)
+                .sum::<f64>();
+        }
+        if self.shape.system == System::Althing {
+            for page in self.cluster.scrape()? {
+                costs.messages +=
+                    page.sum("althing_peer_sent_messages_total") + 2.0 * page.get("althing_calls_answered_total");
+                costs.syncs += page.get("althing_wal_fsync_duration_seconds_count");
+            }
+        }
+        Ok(costs)
+    }
+}
