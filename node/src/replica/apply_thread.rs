@@ -20,6 +20,12 @@ use std::time::{Duration, Instant};
 /// How long applied rows may wait for more before the engine gets them. A batch's cost is then spread over all that was applied meanwhile;
 /// what a crash loses is in the log. Each batch wakes all threads of sled's pool, seven at least.
 const WRITE_OUT_DELAY: Duration = Duration::from_millis(50);
+/// Each shard has a batch of its own, so the delay is multiplied by the number of shards here, up to this one.
+const WRITE_OUT_DELAYS_MAX: usize = 20;
+/// Applied bytes of all groups that end the delay.
+const PENDING_BYTES_MAX: usize = 8 * althing_store::BATCH_BYTES;
+/// While clients write, how often the groups are searched for history to delete.
+const SWEEP_SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 /// With several keyspaces, time after which the thread looks for new entries, although some still wait. Those of a keyspace that writes
 /// little then wait for so long at most, and for one batch.
 const TURN: Duration = Duration::from_millis(5);
@@ -128,7 +134,7 @@ impl ApplyThread {
                 clients_write: sweep_pace::clients_write(applied_at.map(|at| began.duration_since(at))),
             };
             sweep_at = self.sweep(turn, sweep_at, &mut leaving, &deletions);
-            // While clients write, that is once in each `WRITE_OUT_DELAY`.
+            // While clients write, that is once for each write-out.
             if write_at.is_none() {
                 self.measure_indexes();
             }
@@ -170,6 +176,8 @@ impl ApplyThread {
     /// Applies what waits, until nothing is left or, if keyspaces take turns, the time has come. `false` if the node ended while there was no
     /// room: the log keeps what was not applied.
     fn apply(&self, backlog: &mut Backlog, deletions: &mut LargeDeletions, until: Option<Instant>) -> bool {
+        // Measuring the volume is a system call, so the small batches of many groups share one.
+        let mut room = 0;
         while let Some(Ready {
             group,
             mut items,
@@ -181,8 +189,15 @@ impl ApplyThread {
         {
             let store = self.applier.store(group);
             let waiting = (bytes + store.pending_bytes()) as u64;
-            if !self.disk_space.takes(waiting) && !self.wait_for_room(waiting) {
-                return false;
+            if let Some(left) = u64::checked_sub(room, waiting).filter(|left| *left > 0) {
+                room = left;
+            } else if self.disk_space.takes(waiting + SMALL_BYTES as u64) {
+                room = SMALL_BYTES as u64;
+            } else {
+                room = 0;
+                if !self.disk_space.takes(waiting) && !self.wait_for_room(waiting) {
+                    return false;
+                }
             }
             let began = self.applier.clock.instant();
             let large = items.pop_if(|last| ends_long && is_large_deletion(&store, last));
@@ -262,9 +277,11 @@ impl ApplyThread {
     /// Gives the engine what was applied, once it is much or has waited long enough. Says when to come again.
     fn write_out(&self, idle: bool, due: Option<Instant>, deletions: &LargeDeletions) -> Option<Instant> {
         let now = self.applier.clock.instant();
-        let late = due.is_some_and(|due| due <= now);
         let stores = self.free_stores(deletions);
         let pending: usize = stores.iter().map(|(_, store)| store.pending_bytes()).sum();
+        let late = due.is_some_and(|due| due <= now) || pending >= PENDING_BYTES_MAX;
+        // One of the groups is the meta group.
+        let delay = WRITE_OUT_DELAY * stores.len().saturating_sub(1).clamp(1, WRITE_OUT_DELAYS_MAX) as u32;
         let full = stores.iter().any(|(_, store)| store.has_full_batch());
         if (late || full) && !self.disk_space.takes(pending as u64) {
             // The log has it all; `apply` waits for room before it applies more.
@@ -282,7 +299,7 @@ impl ApplyThread {
         if late {
             None
         } else {
-            due.or((!idle).then(|| now + WRITE_OUT_DELAY))
+            due.or((!idle).then(|| now + delay))
         }
     }
 
@@ -359,7 +376,9 @@ impl ApplyThread {
             }
         }
         if busy.is_empty() {
-            paused.then_some(now + SWEEP_PAUSE)
+            paused
+                .then_some(now + SWEEP_PAUSE)
+                .or((!turn.idle).then(|| now + SWEEP_SEARCH_INTERVAL))
         } else if rests {
             let ended = self.applier.clock.instant();
             Some(ended + sweep_pace::rest(ended.duration_since(now), history))

@@ -262,6 +262,7 @@ impl Connection {
             tokio::pin!(next);
             let (frame, _) = loop {
                 tokio::select! {
+                    biased;
                     frame = &mut next => break frame?,
                     _ = check.tick() => {
                         quiet = if lock(awaited).replies.is_empty() { 0 } else { quiet + 1 };
