@@ -377,6 +377,29 @@ async fn clients_that_want_the_same_keys_of_two_shards_all_get_their_turn_and_li
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn clients_that_want_the_same_keys_in_hundreds_are_served_or_refused_and_never_time_out() {
+    let nodes = three().await;
+    cut(&nodes.iter().collect::<Vec<_>>(), &["c"]).await;
+    let hot = Writers::start(&nodes, 600, |_, _| ["a0", "d0"].map(str::to_owned)).await;
+    // Longer than a request may take.
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    let mut written = hot.end().await;
+    eprintln!("{} done, {} refused", written.done, written.failed.len());
+    written.failed.retain(|error| !error.contains("too many requests"));
+    assert!(written.failed.is_empty() && written.done > 32, "{written:?}");
+    let key = RangeRequest {
+        key: "d0".into(),
+        ..RangeRequest::default()
+    };
+    let version = nodes[0].kv().await.range(key).await.unwrap().into_inner().kvs[0].version;
+    let possible = written.done..=written.done + written.leaders_changed;
+    assert!(
+        possible.contains(&version.unsigned_abs()),
+        "a refused transaction has written"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn shards_under_transactions_are_cut_and_joined_and_a_key_that_they_do_not_touch_is_written_all_the_time() {
     let nodes = three().await;
     let all: Vec<_> = nodes.iter().collect();

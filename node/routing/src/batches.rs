@@ -1,9 +1,9 @@
 //! Requests of one kind to one group, in few calls: those that come while a call is under way go together in the next
 //! one.
 
-use althing_raft::ids::MemberId;
+use althing_raft::ids::{GroupId, MemberId};
 use althing_store::KeyspaceError;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Calls to one group under way: with a second one, a request waits for half a round trip on average before its own call
 /// begins.
@@ -48,6 +48,20 @@ impl<T> Batches<T> {
     /// Whether no task makes calls. Then no request waits either.
     pub(crate) fn is_idle(&self) -> bool {
         self.under_way == 0
+    }
+
+    /// [`Batches::take`] for one group of many. An idle one is forgotten, because shards come and go.
+    pub(crate) fn take_of(
+        all: &mut BTreeMap<GroupId, Self>,
+        group: GroupId,
+        max: usize,
+    ) -> Option<(Vec<T>, Vec<MemberId>)> {
+        let batches = all.get_mut(&group)?;
+        let next = batches.take(max);
+        if batches.is_idle() {
+            all.remove(&group);
+        }
+        next
     }
 
     /// The requests for the next call, at most `max`, and the replicas to ask. `None`: the task must end.

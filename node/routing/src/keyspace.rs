@@ -5,6 +5,7 @@
 //! they are copied several times.
 
 mod auth;
+mod contention;
 mod hash;
 mod headers;
 mod leases;
@@ -33,7 +34,7 @@ use althing_shard::map::{KeyspaceId, Route, RouteTable};
 use althing_shard::route::{
     Compaction, Mismatch, Parts, Plan, ReadConsistency, ReadPlan, Request, RouteError, look, plan,
 };
-use althing_shard::txn::Failure;
+use althing_shard::txn::{Failure, Order};
 use althing_store::load::LoadBatch;
 use althing_store::ops::{
     Command, LeaseOp, Op, OpError, OpResult, Put, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn,
@@ -47,6 +48,9 @@ use std::time::Duration;
 /// Bytes of an encoded command; above the largest limit that the API can be given, so that this is a backstop. Frames
 /// of peers (16 MiB) and chunks of snapshots (14 MiB) must hold it.
 pub const COMMAND_BYTES_MAX: usize = 12 << 20;
+
+/// The shortest wait for locks. Only a shard's leader takes a command that may wait.
+const LEADER_ONLY_WAIT: Duration = Duration::from_millis(1);
 
 /// Routes the requests of one keyspace.
 pub struct KeyspaceRouter<P> {
@@ -63,6 +67,7 @@ pub struct KeyspaceRouter<P> {
     auth: auth::AuthCache,
     answered: headers::Answered,
     quota: quota::QuotaMeter,
+    contended: contention::ContendedKeys,
 }
 
 /// The key by which kube-apiservers agree on a compaction. They compact only after they have put a revision there.
@@ -123,6 +128,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             auth: auth::AuthCache::default(),
             answered: headers::Answered::default(),
             quota: quota::QuotaMeter::default(),
+            contended: contention::ContendedKeys::default(),
         }
     }
 
@@ -312,6 +318,11 @@ impl<P: Platform> KeyspaceRouter<P> {
             self.platform.trace(&timeline);
             return Ok(answer);
         }
+        let wait = wait.or_else(|| {
+            self.shard_client
+                .leader_check_is_due(route.group)
+                .then_some(LEADER_ONLY_WAIT)
+        });
         let ask = ShardRequest::Execute {
             group: route.group,
             command: bytes,
@@ -523,10 +534,12 @@ impl<P: Platform> KeyspaceRouter<P> {
                 }
                 let account = MemoryAccount(self.id, MemoryUse::Response);
                 let memory = tenants.memory().reserve(&self.platform, account, bytes).await?;
-                let written = self
-                    .cross_shard
-                    .write(Arc::clone(table), parts, retry.order(), retry.end());
-                let (revision, mut result) = written.await?;
+                let queued = self.contended.join(parts.whole(), retry.order())?;
+                let write = |order| self.cross_shard.write(Arc::clone(table), parts, order, retry.end());
+                let (revision, mut result) = match queued {
+                    Some(queued) => Box::pin(queued.run(&self.platform, retry.end(), write(Order::InTurn))).await?,
+                    None => write(retry.order()).await?,
+                };
                 memory.attach_to_result(&mut result);
                 Ok((revision, result))
             }

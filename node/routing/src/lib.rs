@@ -63,6 +63,7 @@ mod sequencers;
 mod settled_reads;
 pub mod shard_client;
 pub mod shard_map;
+mod shared_resolves;
 pub mod snapshot_imports;
 #[cfg(test)]
 mod stand_in;

@@ -3,8 +3,9 @@
 
 use crate::lock_queues::WaitOutcome;
 use crate::message::{ReadTerms, ShardResponse};
-use crate::platform::{GroupRequest, Platform, PlatformEvent, ReplicaError, Store};
+use crate::platform::{Platform, PlatformEvent, ReplicaError, Store};
 use crate::queue::make_way;
+use crate::shared_resolves::SharedResolves;
 use crate::tenants::memory::{MemoryUse, Reservation, UNCOUNTED_BYTES};
 use althing_raft::ids::{GroupId, Term};
 use althing_raft::io::Role;
@@ -14,7 +15,9 @@ use althing_shard::Refusal;
 use althing_shard::route::{names_revision, range_names_revision};
 use althing_shard::txn::READ_WAIT_MAX;
 use althing_store::codec::{decode_command, needs_stamp, prepares};
-use althing_store::ops::{Command, KeyRange, KeyValue, OpError, Range, RangeResult, Revision, RevisionSource, Txn};
+use althing_store::ops::{
+    Command, KeyRange, KeyValue, Op, OpError, OpResult, Range, RangeResult, Revision, RevisionSource, Txn,
+};
 use althing_store::{
     CommandResult, HashQuery, HistoryHash, KeyspaceError, Locks, StoreError, Weighed, Weighing, footprint,
 };
@@ -30,6 +33,7 @@ const TRIES_HERE: usize = 2;
 #[derive(Clone)]
 pub struct LocalReplicas<P> {
     platform: P,
+    resolves: SharedResolves,
 }
 
 /// A refusal of the event loop, as the client's error.
@@ -75,7 +79,10 @@ pub(crate) fn executed(answer: Result<CommandResult, KeyspaceError>) -> ShardRes
 
 impl<P: Platform> LocalReplicas<P> {
     pub(crate) fn new(platform: P) -> Self {
-        Self { platform }
+        Self {
+            platform,
+            resolves: SharedResolves::default(),
+        }
     }
 
     /// Whether a group has a replica here.
@@ -256,6 +263,19 @@ impl<P: Platform> LocalReplicas<P> {
         terms: ReadTerms,
         txn: Txn,
     ) -> Result<CommandResult, KeyspaceError> {
+        if let Some(range) = single_key(&txn) {
+            // The read of another member's client needs no change of threads either.
+            return Ok(self
+                .range(group, terms, range)
+                .await?
+                .map_or_else(refused, |(revision, found)| CommandResult {
+                    revision,
+                    result: Ok(OpResult::Txn {
+                        succeeded: true,
+                        results: vec![(revision, OpResult::Range(found))],
+                    }),
+                }));
+        }
         let store = self.store(group)?;
         let mut locks = locks(terms, names_revision(&txn));
         if terms.settled {
@@ -381,11 +401,16 @@ impl<P: Platform> LocalReplicas<P> {
         if Mutant::ReadUnsettled.active() {
             return self.catch_up(group, Footprint::All, false).await;
         }
-        // Boxed for the same reason as in `range`: a request to the event loop may be a large one.
-        let witness = self.platform.witness(group);
-        let resolved = Box::pin(self.platform.ask(group, GroupRequest::Resolve { witness })).await;
-        resolved.map(|_| ()).map_err(failed)
+        self.resolves.wait(&self.platform, group).await
     }
+}
+
+/// The range of a transaction that only reads the present state of one key.
+fn single_key(txn: &Txn) -> Option<&Range> {
+    let ([], [Op::Range(range)], []) = (&txn.compares[..], &txn.success[..], &txn.failure[..]) else {
+        return None;
+    };
+    (matches!(range.keys, KeyRange::Single(_)) && !range_names_revision(range)).then_some(range)
 }
 
 /// How a read minds the locks of transactions.

@@ -208,6 +208,9 @@ pub(crate) fn decode_witness(bytes: &mut Bytes) -> Option<Witness> {
     })
 }
 
+/// Room for what precedes a command, and for most messages without one.
+const HEAD_BYTES: usize = 64;
+
 const SERIALIZABLE: u8 = 1;
 const SETTLED: u8 = 2;
 const OWN_KEYS: u8 = 4;
@@ -216,9 +219,10 @@ impl ShardRequest {
     /// As bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::new();
+        let mut out = BytesMut::with_capacity(HEAD_BYTES);
         match self {
             Self::Execute { group, command, wait } => {
+                out.reserve(HEAD_BYTES + command.len());
                 out.put_u8(if wait.is_zero() { 1 } else { 6 });
                 out.put_u64_le(group.0);
                 if !wait.is_zero() {
@@ -358,7 +362,7 @@ impl ShardResponse {
     /// As bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::new();
+        let mut out = BytesMut::with_capacity(HEAD_BYTES);
         match self {
             Self::Answer(answer) => {
                 out.put_u8(1);

@@ -89,7 +89,8 @@ impl RetryState {
             Next::Refuse => Err(failure),
             Next::TimeOut => match attempt_failure {
                 AttemptFailure::Refused(_) => Err(KeyspaceError::Timeout),
-                AttemptFailure::NotTaken => Err(failure),
+                // "Not leader" is what the last replica said, and etcd's clients would not retry it.
+                AttemptFailure::NotTaken => Err(KeyspaceError::NoLeader),
             },
         }
     }

@@ -94,14 +94,7 @@ impl<P: Platform> SettledReads<P> {
 
     /// The reads that wait for the answers to the next questions, and the replicas to ask.
     fn next(&self, group: GroupId) -> Option<(Vec<oneshot::Sender<Answer>>, Vec<MemberId>)> {
-        let mut queues = self.queues();
-        let queue = queues.entry(group).or_default();
-        let next = queue.take(WAITING_MAX);
-        if queue.is_idle() {
-            // The shard may never be read here again: shards come and go.
-            queues.remove(&group);
-        }
-        next
+        Batches::take_of(&mut self.queues(), group, WAITING_MAX)
     }
 
     /// Asks until no read waits any more.

@@ -4,18 +4,28 @@ use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{CallError, Platform};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_store::KeyspaceError;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Groups whose last helpful member is remembered: more than a node has routes in use. Forgetting one costs a detour.
 const GUIDES_MAX: usize = 65_536;
 
+/// One in so many commands that are forwarded to a group is only taken by its leader, which gets the next ones too. A follower would
+/// take them as well, and forward them a second time.
+const LEADER_CHECK_COMMANDS: u32 = 64;
+
+struct PreferredReplica {
+    member: MemberId,
+    /// Commands that it was given.
+    commands: u32,
+}
+
 /// Sends requests to groups.
 pub struct ShardClient<P> {
     platform: P,
     /// The member that answered last, by group.
-    guides: Mutex<BTreeMap<GroupId, MemberId>>,
+    guides: Mutex<BTreeMap<GroupId, PreferredReplica>>,
 }
 
 impl<P: Platform> ShardClient<P> {
@@ -26,7 +36,7 @@ impl<P: Platform> ShardClient<P> {
         }
     }
 
-    fn guides(&self) -> MutexGuard<'_, BTreeMap<GroupId, MemberId>> {
+    fn guides(&self) -> MutexGuard<'_, BTreeMap<GroupId, PreferredReplica>> {
         self.guides.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -35,8 +45,17 @@ impl<P: Platform> ShardClient<P> {
         let leader = self.platform.soft(group).and_then(|soft| soft.leader);
         let votes = || self.platform.is_voter(group);
         let leader = leader.filter(|leader| replicas.contains(leader) || votes());
-        let guide = self.guides().get(&group).copied();
+        let guide = self.guides().get(&group).map(|guide| guide.member);
         order(leader, guide, replicas)
+    }
+
+    /// Counts a command that is forwarded. Returns whether it should look for the leader.
+    pub(crate) fn leader_check_is_due(&self, group: GroupId) -> bool {
+        group != GroupId::META
+            && self.guides().get_mut(&group).is_some_and(|guide| {
+                guide.commands = (guide.commands + 1) % LEADER_CHECK_COMMANDS;
+                guide.commands == 0
+            })
     }
 
     /// Asks one replica after another until one does it. Goes on only where nothing can have happened.
@@ -51,14 +70,17 @@ impl<P: Platform> ShardClient<P> {
         timeout: Duration,
     ) -> Result<ShardResponse, KeyspaceError> {
         let mut last = KeyspaceError::NoLeader;
-        for member in self.order(group, replicas) {
+        for (refusals, member) in self.order(group, replicas).into_iter().enumerate() {
             match judge(ask, self.platform.call(member, ask.clone(), timeout).await) {
                 Verdict::Done(reply) => {
                     let mut guides = self.guides();
                     if guides.len() >= GUIDES_MAX {
                         guides.clear();
                     }
-                    guides.insert(group, member);
+                    // Responses of a follower still arrive after another request has found the leader.
+                    if refusals > 0 || guides.get(&group).is_none_or(|guide| !replicas.contains(&guide.member)) {
+                        guides.insert(group, PreferredReplica { member, commands: 0 });
+                    }
                     return Ok(reply);
                 }
                 Verdict::Ended(failure) => {
@@ -68,7 +90,7 @@ impl<P: Platform> ShardClient<P> {
                 Verdict::AskNext(failure) => {
                     tracing::debug!(%member, %group, %failure, "cannot answer; asking the next replica");
                     let mut guides = self.guides();
-                    if guides.get(&group) == Some(&member) {
+                    if guides.get(&group).is_some_and(|guide| guide.member == member) {
                         guides.remove(&group);
                     }
                     last = failure;
@@ -84,9 +106,12 @@ impl<P: Platform> ShardClient<P> {
 fn order(leader: Option<MemberId>, guide: Option<MemberId>, replicas: &[MemberId]) -> Vec<MemberId> {
     let guide = guide.filter(|guide| replicas.contains(guide));
     let mut order: Vec<MemberId> = leader.into_iter().chain(guide).collect();
-    order.extend(replicas);
-    let mut seen = BTreeSet::new();
-    order.retain(|member| seen.insert(*member));
+    order.dedup();
+    order.extend(
+        replicas
+            .iter()
+            .filter(|member| ![leader, guide].contains(&Some(**member))),
+    );
     order
 }
 

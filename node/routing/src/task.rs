@@ -13,6 +13,7 @@ use crate::running_tasks::ResultSender;
 use crate::scheduler::{Looked, Told, look_at, take_step};
 use crate::sequencers::{SequencerRequest, Sequencers};
 use crate::settled_reads::SettledReads;
+use crate::shared_resolves::SharedResolves;
 use crate::watch::Job;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::RouteTable;
@@ -84,6 +85,12 @@ pub(crate) enum Work<P: Platform> {
     /// Finds out what this member's replica of a shard must have applied, for all reads that wait for it.
     Settle {
         reads: Arc<SettledReads<P>>,
+        group: GroupId,
+    },
+    /// The same at the shard's leader, for reads that know their revision already.
+    Resolve {
+        resolves: SharedResolves,
+        platform: P,
         group: GroupId,
     },
     /// Asks a member for its report, for the scheduler.
@@ -186,6 +193,11 @@ impl<P: Platform> Task<P> {
             } => cross_shard.recover(txn, coordinator, met_at).await,
             Work::Question { newest, question } => newest.ask_until_answered(question).await,
             Work::Settle { reads, group } => reads.settle_until_answered(group).await,
+            Work::Resolve {
+                resolves,
+                platform,
+                group,
+            } => resolves.run(&platform, group).await,
             Work::Look {
                 platform,
                 member,

@@ -4,7 +4,7 @@ use crate::map::RouteTable;
 use crate::route::{Parts, Plan, Request, RouteError, Shape, plan};
 use althing_raft::ids::GroupId;
 use althing_store::Locks;
-use althing_store::ops::{Op, Range, Txn};
+use althing_store::ops::{KeyRange, Op, Range, RevisionSource, Txn};
 
 /// The consistency that a read needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,6 +52,23 @@ pub fn look(
     consistency: ReadConsistency,
     own_keys: impl FnOnce(GroupId) -> bool,
 ) -> Result<ReadPlan, RouteError> {
+    // Most reads are of one key, and need not be copied into parts.
+    if let Request::Range(
+        range @ Range {
+            keys: KeyRange::Single(key),
+            ..
+        },
+    ) = request
+        && (table.source, consistency) == (RevisionSource::Sequenced, ReadConsistency::Linearizable)
+        && !range_names_revision(range)
+    {
+        let group = table.shard_of(key).group;
+        return Ok(if own_keys(group) {
+            ReadPlan::One(group)
+        } else {
+            ReadPlan::Latest(group)
+        });
+    }
     let parts = match plan(table, request)? {
         Plan::One(group) => return Ok(ReadPlan::One(group)),
         Plan::Snapshot(parts) => parts,
