@@ -97,7 +97,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     if flags.kind == RequestKind::Get {
         let fill = async |number: usize| send(&mut connections[0].clone(), RequestKind::Put, number, &value).await;
-        try_join_all((0..KEYS).map(|number| fill(number))).await?;
+        try_join_all((0..KEYS).map(&fill)).await?;
     }
     let (sent, begun) = (Cell::new(0), Instant::now());
     let client = async |mut kv: KvClient<Channel>| {

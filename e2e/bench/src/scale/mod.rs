@@ -154,11 +154,22 @@ impl MeasuredCluster<'_> {
     }
 
     fn sample(&self, generator: &Path, arguments: &[String], requests: u64) -> Result<ScaleSample> {
-        let before = self.costs()?;
+        let threads = || {
+            self.cluster
+                .pids()
+                .into_iter()
+                .map(usage::threads)
+                .collect::<Result<Vec<_>>>()
+        };
+        let (before, threads_before) = (self.costs()?, threads()?);
         let output = run(Command::new(generator).args(arguments))?;
         Ok(ScaleSample {
             run: tool::parse(&output).map_err(|what| Error::refused(what, "lower --clients, or raise --cores"))?,
             requests,
+            wakeups: usage::spent(&threads_before, &threads()?)
+                .values()
+                .map(|thread| thread.sleeps)
+                .sum(),
             before,
             after: self.costs()?,
         })
@@ -169,12 +180,6 @@ impl MeasuredCluster<'_> {
             cpu_seconds: self.cluster.cpu()?,
             ..MemberCosts::default()
         };
-        for pid in self.cluster.pids() {
-            costs.wakeups += usage::threads(pid)?
-                .values()
-                .map(|thread| thread.sleeps as f64)
-                .sum::<f64>();
-        }
         if self.shape.system == System::Althing {
             for page in self.cluster.scrape()? {
                 costs.messages +=

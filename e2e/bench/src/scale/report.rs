@@ -10,7 +10,6 @@ use crate::tool::Run;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct MemberCosts {
     pub(super) cpu_seconds: f64,
-    pub(super) wakeups: f64,
     /// Raft messages, and RPC requests with their responses.
     pub(super) messages: f64,
     pub(super) syncs: f64,
@@ -19,6 +18,8 @@ pub(super) struct MemberCosts {
 pub(super) struct ScaleSample {
     pub(super) run: Run,
     pub(super) requests: u64,
+    /// Of the threads that lived to the end of the run.
+    pub(super) wakeups: u64,
     pub(super) before: MemberCosts,
     pub(super) after: MemberCosts,
 }
@@ -75,7 +76,7 @@ impl ScaleLine {
             ratio: 1.0,
             p99_ms: of(&|sample| sample.run.p99 * 1e3),
             cpu_us: each(|costs| costs.cpu_seconds * 1e6),
-            wakeups: each(|costs| costs.wakeups),
+            wakeups: of(&|sample| sample.wakeups as f64 / sample.requests as f64),
             messages: is_ours.then(|| each(|costs| costs.messages)),
             syncs: is_ours.then(|| each(|costs| costs.syncs)),
         }
@@ -151,6 +152,7 @@ pub(super) mod tests {
                     p99: 0.0,
                 },
                 requests: 10,
+                wakeups: 0,
                 before: MemberCosts {
                     syncs: 1.0,
                     ..MemberCosts::default()
