@@ -1,6 +1,5 @@
 //! Althing starts on the data directories of a real etcd.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -95,7 +94,7 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
     let (runtime, list) = (Runtime::new().unwrap(), list(&servers));
     assert!(serve(&mut servers, System::Etcd));
     // Without the client URLs, which come a moment later.
-    let members = |server: &Server| -> BTreeSet<String> {
+    let members = |server: &Server| -> Vec<String> {
         let listed = etcdctl(server, "member list");
         listed.lines().map(|row| row.split(", ").take(4).collect()).collect()
     };
@@ -350,7 +349,14 @@ fn an_uncertain_takeover_is_refused_and_works_after_its_remedy() {
     refused(&mut servers, "a request about users");
     assert!(serve(&mut servers, System::Etcd));
     only_in_wal(&mut servers, |server| {
-        etcdctl(server, "--user=root:password put key newer")
+        [
+            "user list",
+            "user get root",
+            "role list",
+            "role get root",
+            "put key newer",
+        ]
+        .map(|command| etcdctl(server, &format!("--user=root:password {command}")))
     });
     assert!(serve(&mut servers, System::Althing));
     assert_eq!(

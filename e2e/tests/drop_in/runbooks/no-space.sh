@@ -11,5 +11,7 @@ retry has_alarm
 
 ctl 1 compact --physical "$(ctl 1 del key -w fields | sed -n 's/^"Revision" : //p')"
 ctl 1 defrag
+began=$SECONDS
 ctl 1 alarm disarm
-ctl 1 put key value
+# On a busy machine, disarming may stop waiting for the space after 3 s.
+if ((SECONDS - began < 3)); then ctl 1 put key value; else retry ctl 1 put key value; fi

@@ -21,7 +21,10 @@ const LEASE_SECONDS_MAX: i64 = 9_000_000_000;
 struct Logged {
     #[prost(message, optional, tag = "100")]
     sender: Option<Sender>,
-    #[prost(oneof = "Request", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 1012, 1013, 1300, 1301")]
+    #[prost(
+        oneof = "Request",
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 1012, 1013, 1102, 1106, 1107, 1202, 1300, 1301"
+    )]
     request: Option<Request>,
 }
 
@@ -71,6 +74,14 @@ enum Request {
     Login(()),
     #[prost(message, tag = "1013")]
     AuthStatus(()),
+    #[prost(message, tag = "1102")]
+    UserGet(()),
+    #[prost(message, tag = "1106")]
+    UserList(()),
+    #[prost(message, tag = "1107")]
+    RoleList(()),
+    #[prost(message, tag = "1202")]
+    RoleGet(()),
     #[prost(message, tag = "1300")]
     ClusterVersion(()),
     #[prost(message, tag = "1301")]
@@ -108,6 +119,10 @@ impl LoggedWrite {
             | Request::LeaseCheckpoint(())
             | Request::Login(())
             | Request::AuthStatus(())
+            | Request::UserGet(())
+            | Request::UserList(())
+            | Request::RoleList(())
+            | Request::RoleGet(())
             | Request::ClusterVersion(())
             | Request::MemberAttributes(()) => return Ok(None),
         };

@@ -57,8 +57,11 @@ pub(super) fn listed(members: &BTreeMap<MemberId, Bytes>) -> Vec<(u64, MemberId,
     let closed: BTreeSet<u64> = came.filter_map(|(_, info)| Some(info.invitation?.id)).collect();
     // For a moment the row of the invitation is still there.
     let rows = infos.into_iter().filter(|(member, _)| !closed.contains(&member.0));
-    rows.map(|(member, info)| (listed_id(member, &info), member, info))
-        .collect()
+    let mut rows: Vec<_> = rows
+        .map(|(member, info)| (listed_id(member, &info), member, info))
+        .collect();
+    rows.sort_by_key(|(id, ..)| *id);
+    rows
 }
 
 /// etcd's strict check: whether the connected voters are still a quorum once `leaving` has left, or else with one voter more.
