@@ -17,6 +17,9 @@ use crate::server::{Server, tool};
 const SYSTEMS: [System; 2] = [System::Etcd, System::Althing];
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// Otherwise curl itself refuses to show a weak certificate.
+const LENIENT_OPENSSL: &str = "openssl_conf = init\n[init]\nssl_conf = ssl\n[ssl]\nsystem_default = all\n[all]\nCipherString = DEFAULT@SECLEVEL=0\n";
+
 const KEYS: [&str; 4] = ["P-256", "P-384", "P-521", "rsa:2048"];
 const HASHES: [&str; 3] = ["-sha256", "-sha384", "-sha512"];
 
@@ -180,6 +183,7 @@ fn call(command: &mut Command, server: &Server, client: &Identity) -> althing_ha
 
 /// With TLS 1.2 and with 1.3. By curl, because etcdctl retries a refusal until its deadline.
 fn accepts(server: &Server, client: &Identity) -> [bool; 2] {
+    fs::write(server.dir.path().join("openssl.cnf"), LENIENT_OPENSSL).unwrap();
     ["1.2", "1.3"].map(|version| {
         let mut curl = Command::new("curl");
         curl.args([
@@ -192,7 +196,7 @@ fn accepts(server: &Server, client: &Identity) -> [bool; 2] {
             "--tls-max",
             version,
         ]);
-        curl.args(["--ciphers", "DEFAULT@SECLEVEL=0"])
+        curl.env("OPENSSL_CONF", "openssl.cnf")
             .arg(url(server, 2379) + "/metrics");
         call(&mut curl, server, client).is_ok()
     })
