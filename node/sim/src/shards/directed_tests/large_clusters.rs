@@ -168,7 +168,13 @@ fn idles_and_survives_the_loss_of_a_zone(members: usize, shards: u32) -> IdleTra
     let zone = cluster.leader(GroupId::META) % ZONES;
     let (lost, left): (Vec<usize>, Vec<usize>) = (0..members).partition(|machine| machine % ZONES == zone);
     cluster.serve_at(&lost, "before");
-    lost.iter().for_each(|machine| cluster.world().crash(*machine));
+    for machine in &lost {
+        let mut world = cluster.world();
+        world.crash(*machine);
+        // Otherwise its peers never count it as silent, and each call to it has an unknown outcome.
+        world.machines[*machine].vanished = true;
+        world.machines[*machine].silent_at = world.now + 2 * SECOND;
+    }
     cluster.pass(5 * SECOND);
     assert!(groups.keys().all(|group| cluster.world().leader(*group).is_some()));
     cluster.serve_at(&left, "during");
@@ -177,7 +183,10 @@ fn idles_and_survives_the_loss_of_a_zone(members: usize, shards: u32) -> IdleTra
     });
     assert_eq!(cluster.voters(GroupId::META).len(), META_VOTERS);
 
-    lost.iter().for_each(|machine| cluster.world().start(*machine));
+    for machine in &lost {
+        cluster.world().machines[*machine].vanished = false;
+        cluster.world().start(*machine);
+    }
     cluster.settle("the zone votes again", |_| cluster.has_spread_voters());
     cluster.serve_at(&lost, "after");
     cluster.check();
