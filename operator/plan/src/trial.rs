@@ -25,7 +25,8 @@ fn is_stuck(slot: &Slot) -> bool {
 impl Draft<'_> {
     /// Starts a member: as declared if members have served so, or if this one tries it. Else as members served last.
     pub(crate) fn start(&mut self, ordinal: Ordinal, why: String) {
-        if self.is_untried() && (self.is_held(Reason::PodRefused) || !self.tries(ordinal)) {
+        let tries = self.tries(ordinal) && self.is_desired(ordinal);
+        if self.is_untried() && (self.is_held(Reason::PodRefused) || !tries) {
             let why = format!("{why}, and no member has served with the new declaration yet");
             self.step(Step::RestoreMember(ordinal), why);
         } else {
