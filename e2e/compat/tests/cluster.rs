@@ -22,6 +22,7 @@ const SMALL_VOLUME: [&str; 2] = ["--wal-segment-bytes=4194304", "--volume-reserv
 pub(crate) struct Cluster {
     members: Vec<(Addresses, Process)>,
     directory: TempDir,
+    flags: &'static [&'static str],
 }
 
 fn name(member: usize) -> String {
@@ -35,9 +36,15 @@ pub(crate) fn list(value: &Value) -> &[Value] {
 impl Cluster {
     /// A new cluster of one member.
     pub(crate) fn bootstrap(build: &Build) -> Self {
+        Self::bootstrap_with(build, &[])
+    }
+
+    /// The same, with further flags for all members.
+    pub(crate) fn bootstrap_with(build: &Build, flags: &'static [&'static str]) -> Self {
         let mut cluster = Self {
             members: Vec::new(),
             directory: tempfile::tempdir().unwrap(),
+            flags,
         };
         cluster.start(0, build);
         cluster.call_leader("POST", "/v1/bootstrap", &json!({"clusterId": "00000000000000c1"}));
@@ -50,6 +57,7 @@ impl Cluster {
         let mut cluster = Self {
             members: Vec::new(),
             directory,
+            flags: &[],
         };
         cluster.start(0, &Build::Current);
         cluster.wait_until_ready(0);
@@ -84,7 +92,11 @@ impl Cluster {
             addresses,
         }
         .command(&build.binary(NODE));
-        Process::start(command.args(SMALL_VOLUME), &data_dir.with_extension("log")).unwrap()
+        Process::start(
+            command.args(SMALL_VOLUME).args(self.flags),
+            &data_dir.with_extension("log"),
+        )
+        .unwrap()
     }
 
     /// Starts a stopped member or the next new one, and waits for its admin API.

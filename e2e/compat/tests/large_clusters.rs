@@ -1,5 +1,7 @@
 //! Clusters grow beyond nine members and shrink again, also those that a release has made.
 
+use std::time::Duration;
+
 use althing_harness::command::wait_until;
 use althing_harness::workload::{Plan, Workload};
 use althing_launcher::http;
@@ -14,7 +16,27 @@ use crate::users::ROOT;
 const FOUNDERS: usize = 3;
 const LARGE_MIN: usize = 11;
 const VOTERS: usize = 5;
-const WRITES_PER_STEP: usize = 50;
+const WRITES_PER_STEP: usize = 30;
+/// Dozens of unoptimised members may share two cores.
+const SLOW_TIMERS: &[&str] = &["--heartbeat-interval=300ms", "--election-timeout=3s"];
+/// Between two requests of all clients together.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(30);
+
+/// Reads the shard map: only the meta leader knows the voters of shards that are elsewhere.
+fn wait_for_three_replicas(cluster: &Cluster) {
+    let is_placed = |keyspace: &Value| {
+        keyspace["state"] == "Active"
+            && list(&keyspace["shards"])
+                .iter()
+                .all(|shard| list(&shard["replicas"]).len() == 3)
+    };
+    wait_until("each shard has three replicas", TIMEOUT, || {
+        let layout = cluster.call_leader("GET", "/v1/layout", &Value::Null);
+        let done = list(&layout["operations"]).is_empty() && list(&layout["keyspaces"]).iter().all(is_placed);
+        done.then_some(()).ok_or_else(|| layout.to_string())
+    })
+    .unwrap();
+}
 
 /// A cluster with processes for all its future members, each of which has a client.
 struct LoadedCluster {
@@ -26,7 +48,7 @@ struct LoadedCluster {
 impl LoadedCluster {
     fn start(founders: &Build, members: usize, shards: u32) -> Self {
         Build::Current.binary(NODE);
-        let mut cluster = Cluster::bootstrap(founders);
+        let mut cluster = Cluster::bootstrap_with(founders, SLOW_TIMERS);
         cluster.split(DEFAULT, &plan(&cluster).split_keys(shards));
         (1..FOUNDERS).for_each(|_| cluster.add_voter(founders));
         (FOUNDERS..members).for_each(|member| cluster.start(member, &Build::Current));
@@ -40,6 +62,7 @@ impl LoadedCluster {
         let clients = u32::try_from(members).unwrap();
         let workload = Workload::start(Plan {
             clients,
+            period: REQUEST_INTERVAL * clients,
             ..plan(&cluster)
         })
         .unwrap();
@@ -63,16 +86,6 @@ impl LoadedCluster {
         found.unwrap()
     }
 
-    fn wait_for_three_replicas(&self) {
-        wait_until("each shard has three replicas", TIMEOUT, || {
-            let layout = self.cluster.call_leader("GET", "/v1/layout", &Value::Null);
-            let mut shards = list(&layout["keyspaces"][0]["shards"]).iter();
-            let done = list(&layout["operations"]).is_empty() && shards.all(|shard| list(&shard["voters"]).len() == 3);
-            done.then_some(()).ok_or_else(|| layout.to_string())
-        })
-        .unwrap();
-    }
-
     fn crash(&mut self, member: usize) {
         self.cluster.kill(member);
         self.serve();
@@ -82,7 +95,7 @@ impl LoadedCluster {
 
     fn assert_non_voter_is_a_full_member(&mut self) {
         let (_, voters) = self.wait_for_voters(|voters| voters.len() == VOTERS);
-        self.wait_for_three_replicas();
+        wait_for_three_replicas(&self.cluster);
         let member = (0..self.ids.len()).rfind(|member| !voters.contains(member)).unwrap();
         self.crash(member);
         let call = |method, path, body| {
@@ -131,7 +144,7 @@ impl LoadedCluster {
             self.cluster.kill(member);
         }
         self.wait_for_voters(|voters| voters.len() == FOUNDERS);
-        self.wait_for_three_replicas();
+        wait_for_three_replicas(&self.cluster);
         self.serve();
         assert_sound(self.workload);
     }
@@ -172,14 +185,14 @@ fn long_three_members_of_a_release_become_thirty_and_three_again_under_load_and_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes"]
 async fn long_eleven_members_serve_a_thousand_keyspaces() {
-    let mut cluster = Cluster::bootstrap(&Build::Current);
+    let mut cluster = Cluster::bootstrap_with(&Build::Current, SLOW_TIMERS);
     (1..LARGE_MIN).for_each(|_| cluster.add_voter(&Build::Current));
     let names: Vec<String> = (1..1_000).map(|number| format!("tenant-{number}")).collect();
     for batch in names.chunks(50) {
         for name in batch {
             cluster.call_leader("PUT", &format!("/v1/keyspaces/{name}"), &json!({"shards": 1}));
         }
-        cluster.wait_for_layout(3);
+        wait_for_three_replicas(&cluster);
     }
     for (number, name) in names.iter().enumerate() {
         let revision = cluster.client(number % LARGE_MIN, name).put("key", name).await;
