@@ -164,17 +164,17 @@ spec:
                 type: object
               members:
                 description: |-
-                  How many members: an odd number from 1 to 9, or 0 to stop the cluster for a while.
+                  How many members: an odd number from 1 to 9, any from 11 to 1000, or 0 to stop the cluster for a while.
                   With 0 no pod runs and every volume is kept; the same members come back with the old number.
                 format: int32
-                maximum: 9.0
+                maximum: 1000.0
                 minimum: 0.0
                 type: integer
                 x-kubernetes-validations:
-                - message: spec.members must be 1, 3, 5, 7 or 9, or 0 to stop all members
-                  rule: self >= 0 && self <= 9
-                - message: "spec.members must be odd; write 1, 3, 5, 7 or 9, or 0 to stop all members: an even number tolerates no more failures than one member fewer"
-                  rule: self % 2 == 1 || self == 0
+                - message: spec.members must be 1, 3, 5, 7 or 9, from 11 to 1000, or 0 to stop all members
+                  rule: self >= 0 && self <= 1000
+                - message: "spec.members must be odd; write 1, 3, 5, 7 or 9, any number from 11 to 1000, or 0 to stop all members: an even number tolerates no more failures than one member fewer"
+                  rule: self % 2 == 1 || self == 0 || self > 10
               paused:
                 default: false
                 description: |-
@@ -1889,7 +1889,7 @@ spec:
                       nullable: true
                       type: integer
                     role:
-                      description: Leader, Voter, Learner or None.
+                      description: Leader, Voter, NonVoter, Learner or None.
                       type: string
                     version:
                       description: Version of the binary that it runs, or ran last.

@@ -274,8 +274,8 @@ spec:
                     !has(self.leaseMillis))
               replicas:
                 description: |-
-                  Replicas of each shard: an odd number. Not given: every member holds one. More than the cluster has members means every
-                  member.
+                  Replicas of each shard: an odd number. Not given: every member holds one, up to 7; above nine members, 3.
+                  More than the cluster has members means every member.
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
