@@ -308,6 +308,20 @@ fn a_cluster_that_lives_through_ten_thousand_troubles_loses_no_healthy_member_an
     assert_eq!(world.bootstraps, 1);
 }
 
+#[test]
+fn a_single_member_is_replaced_although_the_claim_of_its_stand_in_is_deleted_too() {
+    let mut world = World::new(1);
+    world.lag_rounds = 0;
+    world.shards = Some(Shards::new(1, 1));
+    for ordinal in [0, 1] {
+        for _ in 0..3 {
+            world.turn(usize::MAX);
+        }
+        happen(&mut world, &Event::DeleteClaim(ordinal));
+    }
+    recovers(&mut world);
+}
+
 proptest! {
     #![proptest_config(cases())]
 

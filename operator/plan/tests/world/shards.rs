@@ -26,8 +26,8 @@ impl Shards {
     }
 
     /// Moves one shard to its place by a joint configuration. This succeeds at once, if the old and the new voters both
-    /// have a majority that answers. `doomed` members answer now, and will lose their data. The model moves no replica
-    /// to them, although a real scheduler could.
+    /// have a majority that answers. `doomed` members answer now, and will lose their data. The real scheduler does not
+    /// know that; the model gives them a replica only if a shard has no other place.
     pub(crate) fn conduct(
         &mut self,
         members: &BTreeSet<MemberId>,
@@ -50,6 +50,9 @@ impl Shards {
                 if home.len() < self.replicas {
                     home.insert(member.clone());
                 }
+            }
+            if home.is_empty() && !voters.is_empty() {
+                home.extend(members.intersection(alive).find(may_hold).cloned());
             }
             let there = |group: &BTreeSet<MemberId>| group.intersection(alive).count() > group.len() / 2;
             if home != *voters && there(&home) && (voters.is_empty() || there(voters)) {
