@@ -32,6 +32,7 @@
 //! | [`task`] | work that goes on when its request has ended |
 //! | [`message`], [`replica_command`], [`member_info`] | what members send each other |
 
+mod address_reports;
 pub mod apply;
 pub mod auto_compaction;
 mod batches;

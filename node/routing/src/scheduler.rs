@@ -4,6 +4,7 @@
 //! A round waits only briefly for a member. Reports and steps that take longer go on beside the next rounds, which do
 //! not begin them again. So a slow member delays only the shards that need it.
 
+use crate::address_reports::AddressReports;
 use crate::encoding::encoded;
 use crate::local::LocalReplicas;
 use crate::member_info::MemberInfo;
@@ -74,7 +75,7 @@ struct Memory {
     looked: Option<Now>,
     members: BTreeMap<MemberId, MemberView>,
     /// How each member says that it is reached.
-    infos: BTreeMap<MemberId, MemberInfo>,
+    infos: AddressReports,
     /// The number of each group as last told (see `ReplicaCommand::Observe`).
     numbers: BTreeMap<MemberId, BTreeMap<u64, u64>>,
     failed_merges: FailedMerges,
@@ -284,7 +285,7 @@ impl<P: Platform> Scheduler<P> {
         table.retain(|member, context| !MemberInfo::decode(context).is_awaited(*member));
         memory.members.retain(|member, _| table.contains_key(member));
         memory.numbers.retain(|member, _| table.contains_key(member));
-        memory.infos.retain(|member, _| table.contains_key(member));
+        memory.infos.retain(|member| table.contains_key(member));
         for (member, context) in table {
             let view = memory.members.entry(member).or_default();
             view.context = context;
@@ -326,14 +327,14 @@ impl<P: Platform> Scheduler<P> {
     /// Writes down where a member says that it is reached, if that is news: members and clients find it there by what
     /// the cluster knows, not by what one of them remembers. One at a time, as every change of the configuration; says
     /// whether there may be more.
-    async fn write_down(&self, infos: &BTreeMap<MemberId, MemberInfo>) -> bool {
+    async fn write_down(&self, infos: &AddressReports) -> bool {
         let Ok(store) = self.local.store(GroupId::META) else {
             return false;
         };
         let config = store.applied().config;
         let news = store.members().into_iter().find_map(|(member, context)| {
-            let said = infos.get(&member)?;
-            Some((member, MemberInfo::decode(&context).corrected(said)?))
+            let listed = MemberInfo::decode(&context);
+            Some((member, infos.correction(member, &listed, self.platform.me())?))
         });
         let Some((member, info)) = news else { return false };
         let request = GroupRequest::Configure {
@@ -456,7 +457,7 @@ impl Memory {
             self.numbers.remove(&member);
             return;
         }
-        self.infos.insert(member, form.info);
+        self.infos.insert(member, form.info, now);
         view.name = form.name;
         view.labels = form.labels;
         view.is_crowded = form.is_crowded;
