@@ -198,6 +198,19 @@ mod tests {
     }
 
     #[test]
+    fn stored_rows_keep_their_meaning() {
+        let member = r#"{"name":"a","peerAddress":"a:1","clientUrls":[]}"#;
+        let non_voter = r#"{"name":"a","peerAddress":"a:1","clientUrls":[],"wasPromoted":true}"#;
+        let invited = r#"{"name":"a","peerAddress":"a:1","clientUrls":[],"invitation":{"id":7,"votes":true}}"#;
+        for row in [member, non_voter, invited] {
+            let info = MemberInfo::decode(&Bytes::from(row));
+            assert_eq!(info.was_promoted, row == non_voter);
+            assert_eq!(info.is_awaited(MemberId(7)), row == invited);
+            assert_eq!(info.encode(), row);
+        }
+    }
+
+    #[test]
     fn a_non_voter_that_moves_does_not_become_a_learner() {
         let info = MemberInfo {
             was_promoted: true,

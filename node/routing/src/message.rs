@@ -219,10 +219,14 @@ impl ShardRequest {
     /// As bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(HEAD_BYTES);
+        let command_bytes = if let Self::Execute { command, .. } = self {
+            command.len()
+        } else {
+            0
+        };
+        let mut out = BytesMut::with_capacity(HEAD_BYTES + command_bytes);
         match self {
             Self::Execute { group, command, wait } => {
-                out.reserve(HEAD_BYTES + command.len());
                 out.put_u8(if wait.is_zero() { 1 } else { 6 });
                 out.put_u64_le(group.0);
                 if !wait.is_zero() {

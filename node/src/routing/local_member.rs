@@ -76,9 +76,7 @@ pub(crate) fn listed_id(member: MemberId, info: &MemberInfo) -> u64 {
 
 impl LocalMember {
     pub(crate) fn info_of(&self, member: MemberId) -> Option<MemberInfo> {
-        Some(MemberInfo::decode(
-            self.stores.get(GroupId::META)?.members().get(&member)?,
-        ))
+        Some(MemberInfo::decode(&self.stores.get(GroupId::META)?.member(member)?))
     }
 
     /// Whether this member waits for its promotion.

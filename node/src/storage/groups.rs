@@ -36,9 +36,9 @@ pub(crate) struct SweepHurry {
 impl Groups {
     /// Whether one of these members has been promoted before it became a learner of the meta group, and so is a non-voter.
     pub(crate) fn any_was_promoted<'a>(&self, learners: impl IntoIterator<Item = &'a MemberId>) -> bool {
-        let table = self.get(GroupId::META).map(|store| store.members()).unwrap_or_default();
-        let mut contexts = learners.into_iter().filter_map(|member| table.get(member));
-        contexts.any(|context| MemberInfo::decode(context).was_promoted)
+        let meta = self.get(GroupId::META);
+        let mut contexts = learners.into_iter().filter_map(|member| meta.as_ref()?.member(*member));
+        contexts.any(|context| MemberInfo::decode(&context).was_promoted)
     }
 
     /// For a task that waits until compacted history is deleted.

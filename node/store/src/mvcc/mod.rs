@@ -470,6 +470,12 @@ impl<S: StateStore> Mvcc<S> {
         self.read().members.clone()
     }
 
+    /// One row of [`Self::members`].
+    #[must_use]
+    pub fn member(&self, member: MemberId) -> Option<Bytes> {
+        self.read().members.get(&member).cloned()
+    }
+
     /// The keys that it owns.
     #[must_use]
     pub fn shard_range(&self) -> ShardRange {
