@@ -66,6 +66,12 @@ fn a_majority_begins_and_the_last_member_joins_once() {
 
 #[test]
 #[ignore = "needs etcd: cargo xtask setup"]
+fn a_survivor_never_mixes_with_the_cluster_of_an_emptied_majority() {
+    passes_with(&[System::Althing], "emptied-majority.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn peers_use_unix_sockets() {
     passes_with_both("unix-peers.sh");
 }

@@ -94,7 +94,7 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
         wal_dir,
         mut idle,
     } = settings::translate(&values, base, machine)?;
-    options.formation.needs_all = needs_all_members().map_err(one)?;
+    options.formation.allows_majority = allows_majority().map_err(one)?;
     let takeover = etcd_data.map(|found| {
         Takeover::prepare(&found, wal_dir.as_deref(), has_cluster, &mut config, &mut options)
             .map_err(|error| one(format!("cannot take over etcd's data in {}: {error}", found.display())))
@@ -144,11 +144,11 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     })))
 }
 
-fn needs_all_members() -> Result<bool, String> {
+fn allows_majority() -> Result<bool, String> {
     let value = std::env::var_os("ALTHING_INITIAL_QUORUM").unwrap_or_default();
     match &*value.to_string_lossy() {
-        "" | "majority" => Ok(false),
-        "all" => Ok(true),
+        "" | "majority" => Ok(true),
+        "all" => Ok(false),
         other => Err(format!("ALTHING_INITIAL_QUORUM must be majority or all, not {other:?}")),
     }
 }

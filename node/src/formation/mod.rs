@@ -21,8 +21,8 @@
 //! have pledged. Two majorities share a volume, so no two clusters serve unless a volume is lost. The first log invites the absent members,
 //! which join as after `MemberAdd`, each with the id of its own volume.
 //!
-//! As in etcd, a majority of empty volumes then forms a second cluster if no member of the first answers or calls in that time.
-//! [`FormationRules::needs_all`] rules that out.
+//! Emptied volumes that no old member answers or calls cannot tell that this is not their first start, so this needs
+//! [`FormationRules::allows_majority`]. Their cluster has another id: a survivor never mixes with it, and keeps its data.
 //!
 //! # Why all members together never form a second cluster
 //!
@@ -83,8 +83,8 @@ const INVITATION_TIME: Duration = Duration::from_secs(35);
 /// How the listed members form their cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormationRules {
-    /// A majority is not enough.
-    pub(crate) needs_all: bool,
+    /// A majority is enough, as in etcd.
+    pub(crate) allows_majority: bool,
     /// This member's name in the list, if that is another than its own.
     pub(crate) listed_name: Option<String>,
     /// The ids by which clients know the members already, by name.
@@ -178,7 +178,9 @@ impl Formation {
                 holds: self.joiner.holds(),
                 listened: listened && doubt.is_none(),
                 is_pledged: self.joiner.is_pledged().await,
-                stops_waiting: !self.rules.needs_all && !has_seen_cluster && present_since.elapsed() >= ABSENT_TIME,
+                stops_waiting: self.rules.allows_majority
+                    && !has_seen_cluster
+                    && present_since.elapsed() >= ABSENT_TIME,
                 listed_ids: &self.rules.listed_ids,
             };
             let decision = decide(&self.initial, own, &seen);
@@ -189,6 +191,7 @@ impl Formation {
             });
             let news = match decision {
                 Decision::Hold(plan) => {
+                    self.warn_of_absent(&seen);
                     self.hold(plan).await?;
                     continue;
                 }
@@ -197,21 +200,32 @@ impl Formation {
                     continue;
                 }
                 Decision::Late { name: other, cluster } => {
-if self.rules.needs_all || late_since.get_or_insert_with(Instant::now).elapsed() >= INVITATION_TIME {
-let name = name.to_owned();
-return Err(FormationError::Late { name, other, cluster });
-}
-format!("{other} belongs to cluster {cluster:016x}; waits for its invitation")
-}
-Decision::Propose(_) => format!("proposes to begin with only {}: they need the same --initial-cluster and --initial-cluster-token", present.join(", ")),
-Decision::KeepPledge => "waits for the majority with which it has agreed to begin. If one of them is lost and the cluster never \
-                     served, empty the data directories of all members".to_owned(),
+                    let waited = late_since.get_or_insert_with(Instant::now).elapsed();
+                    if !self.rules.allows_majority || waited >= INVITATION_TIME {
+                        let name = name.to_owned();
+                        return Err(FormationError::Late { name, other, cluster });
+                    }
+                    format!("{other} belongs to cluster {cluster:016x}; waits for its invitation")
+                }
+                Decision::Propose(_) => format!(
+                    "proposes to begin with only {}: they need the same --initial-cluster and --initial-cluster-token",
+                    present.join(", ")
+                ),
+                Decision::KeepPledge => String::from(
+                    "waits for the majority with which it has agreed to begin. If one of them is lost and the \
+                     cluster never served, empty the data directories of all members",
+                ),
                 Decision::Listen => {
                     "listens for members of a cluster that this address belonged to, before it founds one".to_owned()
                 }
                 Decision::Wait(missing) => format!(
                     "waits for {}: a new cluster begins when {} members of --initial-cluster are there",
-                    missing.join(", "), if self.rules.needs_all || own.holds.is_some() { "all" } else { "most" }
+                    missing.join(", "),
+                    if !self.rules.allows_majority || own.holds.is_some() {
+                        "all"
+                    } else {
+                        "most"
+                    }
                 ),
                 Decision::Agree(others) => format!(
                     "waits for {} to agree: all members need the same --initial-cluster and --initial-cluster-token, and \
@@ -262,6 +276,17 @@ Decision::KeepPledge => "waits for the majority with which it has agreed to begi
             Ok(Err(_)) | Err(_) => Ok(Some(format!(
                 "a call from {address}, where nothing answers, says that cluster {cluster:016x} has member {member} here; waits until the calls end"
             ))),
+        }
+    }
+
+    fn warn_of_absent(&self, seen: &Seen) {
+        for name in self.initial.members.keys() {
+            if name != self.listed_name() && !seen.contains_key(name) {
+                tracing::warn!(
+                    "a new cluster begins without {name}. If that member has data, this cluster lacks it: stop all \
+                     members, and start {name} with --force-new-cluster"
+                );
+            }
         }
     }
 

@@ -98,7 +98,7 @@ impl Takeover {
             File::create(dir.join(PLANNED))?;
             File::open(&dir)?.sync_all()?;
         }
-        options.formation.needs_all = true;
+        options.formation.allows_majority = false;
         options.awaits_takeover = true;
         Ok(Self { dir, data })
     }
