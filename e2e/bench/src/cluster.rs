@@ -42,6 +42,8 @@ pub(super) struct Programs {
     disk: Option<SlowDisk>,
     /// `None`: members and clients speak plain text.
     tls: Option<Tls>,
+    /// etcd gets `--listen-client-http-urls`.
+    pub(super) etcd_has_http_port: bool,
 }
 
 impl Programs {
@@ -54,6 +56,7 @@ impl Programs {
             althing: althing.to_owned(),
             disk,
             tls: None,
+            etcd_has_http_port: false,
         }
     }
 
@@ -131,7 +134,7 @@ impl Cluster {
             let launch = match system {
                 System::Etcd => Launch {
                     program: programs.etcd.clone(),
-                    arguments: cluster.etcd_args(&member, &addresses),
+                    arguments: cluster.etcd_args(&member, &addresses, programs.etcd_has_http_port),
                     disk: None,
                     log,
                 },
@@ -437,7 +440,7 @@ impl Cluster {
     }
 
     /// Arguments for etcd with its default settings, which include fsync, and more room.
-    fn etcd_args(&self, member: &MemberSpec<'_>, all: &[Addresses]) -> Vec<String> {
+    fn etcd_args(&self, member: &MemberSpec<'_>, all: &[Addresses], has_http_port: bool) -> Vec<String> {
         let scheme = self.scheme();
         let cluster: Vec<String> = all
             .iter()
@@ -447,6 +450,12 @@ impl Cluster {
         let mut arguments = member.etcd_arguments(scheme, &cluster.join(","));
         arguments.push(format!("--quota-backend-bytes={ETCD_QUOTA_BYTES}"));
         arguments.push("--log-level=warn".to_owned());
+        if has_http_port {
+            arguments.push(format!(
+                "--listen-client-http-urls={scheme}://{}",
+                member.addresses.admin
+            ));
+        }
         if let Some(tls) = &self.tls {
             arguments.extend(["--client-cert-auth", "--peer-client-cert-auth"].map(str::to_owned));
             arguments.extend(tls.arguments(["cert-file", "key-file", "trusted-ca-file"]));

@@ -112,9 +112,22 @@ fn named<T: Copy>(all: &[T], name: fn(T) -> &'static str, what: &str, text: &str
 /// # Errors
 /// A program cannot be built, a member does not start, or requests fail.
 pub fn etcd(options: &Options) -> Result<Report> {
+    compare(options, false)
+}
+
+/// The same with `--listen-client-http-urls`, which keeps etcd's gRPC over TLS out of Go's HTTP server.
+///
+/// # Errors
+/// As [`etcd`].
+pub fn etcd_with_http_port(options: &Options) -> Result<Report> {
+    compare(options, true)
+}
+
+fn compare(options: &Options, etcd_has_http_port: bool) -> Result<Report> {
     let (etcd, benchmark) = (Binaries::build_family(ETCD)?, Binaries::build_family(BENCHMARK)?);
     let folder = Folder::create()?;
     let mut programs = Programs::new(&etcd, &options.node, None);
+    programs.etcd_has_http_port = etcd_has_http_port;
     if options.tls {
         programs = programs.with_tls(&folder.0)?;
     }

@@ -48,6 +48,6 @@ fn record() -> Result<PathBuf> {
     fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
     // Not the program's path, because building the tests may replace the file.
     let mut again = Command::new("/proc/self/exe");
-    run_inherited(again.args(["e2e", TEST]).env(pictures::RECORDING, &folder))?;
+    run_inherited(again.args(["e2e", "--release", TEST]).env(pictures::RECORDING, &folder))?;
     Ok(folder)
 }

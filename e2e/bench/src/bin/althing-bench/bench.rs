@@ -148,6 +148,9 @@ pub(crate) struct Etcd {
     /// Let members and clients of both systems speak TLS, with certificates. The names of the files say so.
     #[arg(long)]
     tls: bool,
+    /// Start etcd with --listen-client-http-urls, which makes it faster with TLS. The names of the files say so.
+    #[arg(long, requires = "tls")]
+    etcd_http_port: bool,
     /// Let other clients keep 1,000 watches and 10,000 leases at both systems meanwhile. The names of the files say so.
     #[arg(long)]
     beside: bool,
@@ -223,6 +226,7 @@ fn etcd(args: Etcd) -> Result<()> {
         shards: args.shards,
         value_bytes: args.value_bytes as usize,
         tls: args.tls,
+        etcd_http_port: args.etcd_http_port,
         beside: args.beside,
     };
     let options = Options {
@@ -273,7 +277,11 @@ fn etcd(args: Etcd) -> Result<()> {
 
 /// Compares the systems once, writes the figures and prints them.
 fn compare(setup: Setup, options: &Options, out: &Path) -> Result<Report> {
-    let report = althing_bench::etcd(options)?;
+    let report = if setup.etcd_http_port {
+        althing_bench::etcd_with_http_port(options)?
+    } else {
+        althing_bench::etcd(options)?
+    };
     let name = setup.name();
     write_json(&out.join(format!("{name}.json")), &report)?;
     write(&out.join(format!("{name}.svg")), &chart::svg(&report))?;

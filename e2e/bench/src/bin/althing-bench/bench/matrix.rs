@@ -17,6 +17,7 @@ pub(super) struct Setup {
     pub(super) shards: u32,
     pub(super) value_bytes: usize,
     pub(super) tls: bool,
+    pub(super) etcd_http_port: bool,
     pub(super) beside: bool,
 }
 
@@ -30,6 +31,7 @@ impl Setup {
                     shards,
                     value_bytes,
                     tls,
+                    etcd_http_port: false,
                     beside,
                 }));
             }
@@ -51,6 +53,9 @@ impl Setup {
         }
         if self.tls {
             name.push_str("-tls");
+        }
+        if self.etcd_http_port {
+            name.push_str("-http-port");
         }
         name
     }
