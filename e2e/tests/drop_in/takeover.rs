@@ -373,6 +373,29 @@ fn an_uncertain_takeover_is_refused_and_works_after_its_remedy() {
 
 #[test]
 #[ignore = "needs etcd: cargo xtask setup"]
+fn a_damaged_database_is_refused_with_a_remedy_and_left_as_it_is() {
+    let mut servers = [Server::new()];
+    let path = servers[0].dir.path().join("data/member/snap/db");
+    assert!(serve(&mut servers, System::Etcd));
+    stop(&mut servers[0]);
+    let whole = fs::read(&path).unwrap();
+    let mut zeroed = whole.clone();
+    zeroed[8192..].fill(0);
+    for (damaged, words) in [
+        (&whole[..8192], "is truncated"),
+        (&zeroed[..], "is damaged"),
+        (&[][..], "file of etcd"),
+    ] {
+        fs::write(&path, damaged).unwrap();
+        assert!(!serve(&mut servers, System::Althing));
+        let log = servers[0].log();
+        assert!(log.contains(&format!("{words}; replace this member")), "{log}");
+        assert_eq!(fs::read(&path).unwrap(), damaged);
+    }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn etcd_refuses_a_directory_that_althing_has_created() {
     let mut servers = [Server::new()];
     assert!(serve(&mut servers, System::Althing));

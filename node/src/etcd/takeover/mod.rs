@@ -33,6 +33,20 @@ fn refuse<T>(why: impl Into<String>) -> io::Result<T> {
     Err(io::Error::other(why.into()))
 }
 
+/// Adds the next step to an error that says only that a file is damaged.
+fn with_remedy(error: io::Error) -> io::Error {
+    let damage = if error.kind() == io::ErrorKind::UnexpectedEof {
+        "a file is truncated".to_owned()
+    } else if error.kind() == io::ErrorKind::InvalidData {
+        error.to_string()
+    } else {
+        return error;
+    };
+    io::Error::other(format!(
+        "{damage}; replace this member in etcd first, or restore a snapshot"
+    ))
+}
+
 /// The directory of etcd that is still to be taken over.
 pub(super) fn find(dir: &Path, has_cluster: bool) -> Result<Option<PathBuf>, String> {
     let (member, kept) = (dir.join(MEMBER), dir.join(KEPT));
@@ -68,7 +82,7 @@ impl Takeover {
         if !holds_files(found) {
             return refuse("it is gone, and the takeover has not ended; put it back, or empty the data directory");
         }
-        let data = EtcdData::read(found, wal_dir)?;
+        let data = EtcdData::read(found, wal_dir).map_err(with_remedy)?;
         let is_alone = options.forces_new_cluster || data.members.len() == 1;
         if !has_cluster {
             let Some(me) = data.members.iter().find(|member| member.id == data.member) else {
