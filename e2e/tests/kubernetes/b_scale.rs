@@ -21,9 +21,10 @@ fn with_four_shards_scaling_from_three_to_five_to_three_loses_no_write_and_shows
     scaling("scale", 4, 5);
 }
 
+/// Twelve unoptimised members saturate two cores, so this runs on the release build.
 #[test]
-#[ignore = "needs the bed: cargo xtask e2e"]
-fn twelve_members_have_five_voters_and_scaling_there_and_back_loses_no_write() {
+#[ignore = "needs the bed: cargo xtask e2e --release"]
+fn long_twelve_members_have_five_voters_and_scaling_there_and_back_loses_no_write() {
     scaling("large", 4, 12);
 }
 
