@@ -28,7 +28,7 @@ fn the_api_server_refuses_what_the_rules_forbid_and_says_what_to_write() {
     };
     let table = [
         ("an even number of members", cluster.manifest(2, ""), "members"),
-        ("too many members", cluster.manifest(11, ""), "members"),
+        ("too many members", cluster.manifest(1001, ""), "members"),
         (
             "TLS for members that run without it",
             cluster.manifest(1, "  tls: {mode: Auto}\n"),

@@ -135,7 +135,7 @@ fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal
         draft.renew(ordinal, why);
         return;
     }
-    if consensus.active.contains(id)
+    if (consensus.active.contains(id) || (draft.is_untried() && !draft.others_have_pods(ordinal)))
         && let Some(settled) = unsettled(draft, ordinal)
     {
         let message = format!("{name} restarts with its new declaration when {settled}");

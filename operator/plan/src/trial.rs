@@ -63,7 +63,7 @@ impl Draft<'_> {
         let others = self.others_that_try(ordinal);
         if others.is_empty() {
             let as_served = slot.workload_hash == self.desired.served_hash;
-            return !as_served || is_stuck(slot) || self.can_do_without(ordinal);
+            return !as_served || is_stuck(slot) || (self.can_do_without(ordinal) && self.others_have_pods(ordinal));
         }
         let slots = &self.observed.slots;
         let answers = |other: &Ordinal| self.has_pod(*other) && slots[other].report.is_some();
@@ -93,6 +93,12 @@ impl Draft<'_> {
     /// Whether the member's pod has the present declaration.
     fn is_present(&self, slot: &Slot) -> bool {
         slot.workload_hash.as_ref() == Some(&self.desired.workload_hash)
+    }
+
+    /// While a pod is missing, its share of a quota looks free. A larger pod could take it, and keep that member out.
+    pub(crate) fn others_have_pods(&self, ordinal: Ordinal) -> bool {
+        self.desired_ordinals()
+            .all(|other| other == ordinal || self.has_pod(other))
     }
 
     /// Whether the member has a pod that stays.

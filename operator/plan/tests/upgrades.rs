@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use althing_plan::model::{Ordinal, Plan, Step};
+use althing_plan::model::{Ordinal, Plan, Step, Workload};
 use althing_plan::plan;
 use althing_plan::release::{Program, held};
 use proptest::prelude::*;
@@ -248,6 +248,36 @@ proptest! {
             cluster.declared = declared;
             (0..3).for_each(|member| cluster.restart(member));
             prop_assert_eq!(cluster.running, [declared; 3]);
+        }
+    }
+}
+
+#[test]
+fn a_starting_member_tries_no_new_declaration_while_another_lacks_its_pod() {
+    let starting = Workload::Pending {
+        reason: "ContainerCreating".to_owned(),
+        message: String::new(),
+    };
+    for workload in [starting, Workload::Running] {
+        for (other, expected) in [
+            (Workload::Running, vec![Ordinal(3)]),
+            (Workload::Terminating, vec![]),
+            (Workload::Absent, vec![]),
+        ] {
+            let mut world = World::settled(5);
+            world.desired.workload_hash = "larger".to_owned();
+            let mut observed = world.observe();
+            observed.consensus.as_mut().unwrap().active.remove(&world.member(3));
+            observed.slots.get_mut(&Ordinal(3)).unwrap().workload = workload.clone();
+            observed.slots.get_mut(&Ordinal(4)).unwrap().workload = other.clone();
+            if other != Workload::Running {
+                observed.slots.get_mut(&Ordinal(4)).unwrap().report = None;
+            }
+            assert_eq!(
+                stops(&plan(&world.desired, &observed)),
+                expected,
+                "{workload:?} {other:?}"
+            );
         }
     }
 }
