@@ -44,6 +44,77 @@ fn is_restored(keyspace: &KeyspaceStatus, through: i64) -> bool {
     !keyspace.loading && keyspace.shards.iter().any(|shard| shard.revision >= jumped)
 }
 
+/// A keyspace that is still to be restored.
+struct PendingLoad {
+    reach: Reach,
+    layout: KeyspaceRequest,
+    point: Point,
+}
+
+/// What is left to restore, with `default` last. A missing backup or key is found here, before anything changes.
+async fn pending_loads(
+    index: &ClusterIndex,
+    storage: &Storage,
+    key: Option<&Key>,
+    reach: &Reach,
+    point: Point,
+) -> Result<Vec<PendingLoad>, Error> {
+    let present = reach.target()?.members.keyspaces().await?;
+    if let Some(refusal) = cluster_in_use(&present) {
+        return Err(Error::Data(refusal));
+    }
+    let mut loads = Vec::new();
+    for (name, saved) in &index.keyspaces {
+        let manifests = storage.list_readable(name).await?.0.manifests;
+        let point = time_of(point).map_or(point, |time| saved_by(&manifests, time));
+        let plan = plan_with_key(&manifests, point, key.map(Key::encryption).as_ref());
+        let plan = plan.map_err(|error| Error::Data(format!("keyspace {name}: {error}")))?;
+        let found = present.iter().find(|keyspace| keyspace.name == *name);
+        if found.is_some_and(|found| is_restored(found, plan.through.0)) {
+            eprintln!("{name} is restored already");
+        } else {
+            loads.push(PendingLoad {
+                reach: reach.of_keyspace(name),
+                layout: found.and_then(declared).unwrap_or_else(|| saved.layout.clone()),
+                point,
+            });
+        }
+    }
+    loads.sort_by_key(|load| load.reach.keyspace == DEFAULT_KEYSPACE);
+    Ok(loads)
+}
+
+fn time_of(point: Point) -> Option<u64> {
+    match point {
+        Point::Time(time) => Some(time),
+        Point::Latest | Point::Revision(_) => None,
+    }
+}
+
+/// Closes the pending keyspaces, the last one first, and returns them.
+///
+/// The leader's figures of keys and revisions are up to a second old, so a keyspace that was finished just now is listed as
+/// pending, and refuses to be closed. A refusal is repeated for longer than that, and the list is current afterwards.
+async fn close_pending<Load>(
+    list: impl AsyncFn() -> Result<Vec<Load>, Error>,
+    close: impl AsyncFn(&Load) -> Result<(), Error>,
+) -> Result<Vec<Load>, Error> {
+    let mut loads = list().await?;
+    'listed: loop {
+        for load in loads.iter().rev() {
+            if let Err(refusal) = close(load).await {
+                let left = list().await?;
+                if left.len() >= loads.len() {
+                    return Err(refusal);
+                }
+                loads = left;
+                continue 'listed;
+            }
+        }
+        return Ok(loads);
+    }
+}
+
 pub(super) async fn restore(
     args: &Restore,
     storage: &Storage,
@@ -51,40 +122,54 @@ pub(super) async fn restore(
     reach: &Reach,
     point: Point,
 ) -> Result<(), Error> {
-    let time = match point {
-        Point::Time(time) => Some(time),
-        Point::Latest | Point::Revision(_) => None,
+    let index = index(storage, &args.place.url, time_of(point)).await?;
+    let list = async || pending_loads(&index, storage, key, reach, point).await;
+    let close = async |load: &PendingLoad| {
+        load.reach.target()?.close(load.layout.clone()).await?;
+        Ok(())
     };
-    let index = index(storage, &args.place.url, time).await?;
-    let present = reach.target()?.members.keyspaces().await?;
-    if let Some(refusal) = cluster_in_use(&present) {
-        return Err(Error::Data(refusal));
-    }
-    // A missing backup or key is found before anything changes.
-    let mut loads = Vec::new();
-    for (name, saved) in &index.keyspaces {
-        let manifests = storage.list_readable(name).await?.0.manifests;
-        let point = time.map_or(point, |time| saved_by(&manifests, time));
-        let plan = plan_with_key(&manifests, point, key.map(Key::encryption).as_ref());
-        let plan = plan.map_err(|error| Error::Data(format!("keyspace {name}: {error}")))?;
-        let found = present.iter().find(|keyspace| keyspace.name == *name);
-        if found.is_some_and(|found| is_restored(found, plan.through.0)) {
-            eprintln!("{name} is restored already");
-        } else {
-            let layout = found.and_then(declared).unwrap_or_else(|| saved.layout.clone());
-            loads.push((reach.of_keyspace(name), layout, point));
-        }
-    }
-    loads.sort_by_key(|(reach, ..)| reach.keyspace == DEFAULT_KEYSPACE);
-    for (reach, layout, _) in loads.iter().rev() {
-        reach.target()?.close(layout.clone()).await?;
-    }
     let mut reports = Vec::new();
-    for (reach, _, point) in &loads {
-        let (sentence, fields) = restore_keyspace(args, storage, key, reach, *point).await?;
+    for load in close_pending(list, close).await? {
+        let (sentence, fields) = restore_keyspace(args, storage, key, &load.reach, load.point).await?;
         eprintln!("{sentence}");
         reports.push(fields);
     }
     let sentence = format!("{} keyspaces are restored, with their layouts", index.keyspaces.len());
     tell(args.output, &sentence, &sum(reports.iter()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    /// `blue` refuses to be closed. Returns the pending keyspaces, and those that were closed.
+    async fn close_with(lists: &[&[&'static str]]) -> (Result<Vec<&'static str>, Error>, Vec<&'static str>) {
+        let (lists, closed) = (RefCell::new(lists.iter()), RefCell::new(Vec::new()));
+        let list = async || Ok(lists.borrow_mut().next().unwrap().to_vec());
+        let close = async |name: &&'static str| {
+            if *name == "blue" {
+                return Err(Error::Data("has had keys".to_owned()));
+            }
+            closed.borrow_mut().push(*name);
+            Ok(())
+        };
+        let pending = close_pending(list, close).await;
+        (pending, closed.into_inner())
+    }
+
+    #[tokio::test]
+    async fn a_keyspace_that_an_outdated_list_calls_pending_is_left_as_it_is() {
+        let (pending, closed) = close_with(&[&["amber", "blue", "default"], &["amber", "default"]]).await;
+        assert_eq!(pending.unwrap(), ["amber", "default"]);
+        assert_eq!(closed, ["default", "default", "amber"]);
+    }
+
+    #[tokio::test]
+    async fn a_keyspace_that_refuses_and_is_not_restored_ends_the_restore() {
+        let (pending, closed) = close_with(&[&["amber", "blue", "default"][..]; 2]).await;
+        assert!(pending.unwrap_err().to_string().contains("has had keys"));
+        assert_eq!(closed, ["default"]);
+    }
 }
