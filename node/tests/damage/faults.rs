@@ -29,7 +29,7 @@ fn pick<T: Copy>(among: &[T], random: &mut Random) -> T {
 pub(super) fn at_segment_end(image: &mut VolumeImage, earlier: &VolumeImage, random: &mut Random) -> String {
     let path = image.sled_file();
     loop {
-        let end = (1 + random.index(image.files[&path].len() / SLED_SEGMENT_BYTES)) * SLED_SEGMENT_BYTES;
+        let end = (1 + random.index(image.sled_bytes() / SLED_SEGMENT_BYTES)) * SLED_SEGMENT_BYTES;
         let reach = pick(&NEAR_END_BYTES, random);
         let at = end - 1 - random.index(reach);
         let fault = pick(&[FlippedBit, FlippedBit, ZeroedBlock, StaleBlock], random);

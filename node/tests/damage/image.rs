@@ -56,6 +56,10 @@ impl VolumeImage {
         }
     }
 
+    pub(super) fn sled_bytes(&self) -> usize {
+        self.files[&self.sled_file()].len()
+    }
+
     pub(super) fn sled_file(&self) -> PathBuf {
         self.files.keys().find(|path| path.ends_with("db")).unwrap().clone()
     }

@@ -17,8 +17,12 @@ use std::time::Duration;
 
 /// For each half of a process's life.
 const ROUNDS: usize = 16;
-/// A member writes its state after 50 ms, and only small batches stay in sled's file.
+/// A member writes its state after 50 ms for each shard, and only small batches stay in sled's file.
 const ROUND_PAUSE: Duration = Duration::from_millis(60);
+/// Damage at a segment's end matters most if other segments follow.
+const SLED_BYTES_MIN: usize = 2 * SLED_SEGMENT_BYTES;
+/// How often [`ROUNDS`] are written for that. A busy machine joins batches, and then less of them stays in sled's file.
+const FILLS_MAX: usize = 20;
 /// Such a value gets a row of its own in sled.
 const UNPACKED_BYTES: usize = 2_100;
 /// Their ids are random, so their rows change leaves all over the tree.
@@ -63,8 +67,7 @@ pub(super) async fn record(mut node: Node, truncate_wal: bool) -> Vec<RecordedVo
     let mut volumes = Vec::new();
     for killed in [true, false] {
         writer.node.ready().await;
-        writer.rounds(truncate_wal).await;
-        let earlier = VolumeImage::read(&writer.node.data_dir());
+        let earlier = writer.fill_sled(truncate_wal).await;
         writer.acknowledged.past = (writer.acknowledged.revision, writer.acknowledged.keys.clone());
         writer.rounds(truncate_wal).await;
         if killed {
@@ -74,9 +77,9 @@ pub(super) async fn record(mut node: Node, truncate_wal: bool) -> Vec<RecordedVo
         }
         let name = format!("killed: {killed}, truncated WAL and four shards: {truncate_wal}");
         let image = VolumeImage::read(&writer.node.data_dir());
-        let sled_bytes = image.files[&image.sled_file()].len();
+        let sled_bytes = image.sled_bytes();
         println!("{name}: {} files, {sled_bytes} bytes in sled's", image.files.len());
-        assert!(sled_bytes > 2 * SLED_SEGMENT_BYTES);
+        assert!(sled_bytes > SLED_BYTES_MIN);
         let acknowledged = writer.acknowledged.clone();
         volumes.push(RecordedVolume {
             name,
@@ -92,6 +95,18 @@ pub(super) async fn record(mut node: Node, truncate_wal: bool) -> Vec<RecordedVo
 }
 
 impl VolumeWriter {
+    /// Writes until sled's file has several segments, and returns the volume as it is then.
+    async fn fill_sled(&mut self, is_sharded: bool) -> VolumeImage {
+        for _ in 0..FILLS_MAX {
+            self.rounds(is_sharded).await;
+            let image = VolumeImage::read(&self.node.data_dir());
+            if image.sled_bytes() > SLED_BYTES_MIN {
+                return image;
+            }
+        }
+        panic!("sled's file does not grow");
+    }
+
     async fn rounds(&mut self, is_sharded: bool) {
         let mut lease = 0;
         for round in 0..ROUNDS {
@@ -112,7 +127,8 @@ impl VolumeWriter {
                 self.put((0..128).map(key).collect(), 0).await;
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
-            for prefix in if is_sharded { &PREFIXES } else { one } {
+            let shards = if is_sharded { &PREFIXES } else { one };
+            for prefix in shards {
                 let first = self.random.below(KEYS_PER_SHARD);
                 let keys = (first..).map(|number| format!("{prefix}/{number}"));
                 let lease = if round % 3 == 0 { lease } else { 0 };
@@ -122,7 +138,7 @@ impl VolumeWriter {
             for _ in 0..LEASES_PER_ROUND {
                 self.grant().await;
             }
-            tokio::time::sleep(ROUND_PAUSE).await;
+            tokio::time::sleep(ROUND_PAUSE * shards.len() as u32).await;
             let keys = &self.acknowledged.keys;
             let key = keys.keys().nth(self.random.index(keys.len())).unwrap().clone();
             self.delete(str::from_utf8(&key).unwrap()).await;
