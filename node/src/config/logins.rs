@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Shortest time to live of a token: they count in seconds.
 const TTL_MIN: Duration = Duration::from_secs(1);
 /// The options of `jwt`, as in etcd.
-const JWT_OPTIONS: [&str; 4] = ["pub-key", "priv-key", "sign-method", "ttl"];
+pub(crate) const JWT_OPTIONS: [&str; 4] = ["pub-key", "priv-key", "sign-method", "ttl"];
 
 /// Flags about clients that log in.
 #[derive(Args, Debug, Default, Clone)]

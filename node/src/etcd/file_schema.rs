@@ -98,6 +98,8 @@ fn in_section(section: &str, key: &str, value: Value) -> Option<FileSetting> {
         Some((_, _, flag)) => Some(typed(flag, value)),
         None if is_unset(&value) => None,
         None if [SOCKETS, DISCOVERY].contains(&section) => Some(typed(&format!("{section}.{key}"), value)),
+        // It relaxes a check that only the peer port has.
+        None if key == "skip-client-san-verification" => Some(typed(&format!("{section}.{key}"), value)),
         // It was meant to protect a port.
         None => Some(Err(format!("{key} is not supported in {section}"))),
     }

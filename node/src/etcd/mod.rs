@@ -10,6 +10,7 @@ mod auto_tls;
 mod file_schema;
 mod flags;
 mod given;
+mod outdated_peer_url;
 mod settings;
 mod supervisor;
 mod takeover;
@@ -28,7 +29,7 @@ use settings::{LogOutput, Machine, Settings};
 use std::ffi::OsStr;
 use std::fs::{DirBuilder, File};
 use std::io;
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::os::fd::AsFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
@@ -85,6 +86,7 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     let machine = Machine {
         address: address(),
         initialised: has_cluster || etcd_data.is_some(),
+        resolve,
     };
     let Settings {
         mut config,
@@ -95,11 +97,16 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
         mut idle,
     } = settings::translate(&values, base, machine)?;
     options.formation.allows_majority = allows_majority().map_err(one)?;
+    let given_peer = config.advertise_peer.clone().filter(|_| !options.keeps_peer_address);
     let takeover = etcd_data.map(|found| {
         Takeover::prepare(&found, wal_dir.as_deref(), has_cluster, &mut config, &mut options)
             .map_err(|error| one(format!("cannot take over etcd's data in {}: {error}", found.display())))
     });
     let takeover = takeover.transpose()?;
+    if machine.initialised {
+        let ignored = outdated_peer_url::ignore(&dir, given_peer.as_deref(), &mut options);
+        warnings.extend(ignored.map_err(|error| one(format!("cannot use --data-dir {}: {error}", dir.display())))?);
+    }
     let mut notes = Vec::new();
     if !machine.initialised && config.initial_cluster.is_none() {
         notes.push(format!(
@@ -187,6 +194,11 @@ fn address() -> Option<IpAddr> {
     let socket = UdpSocket::bind(("0.0.0.0", 0)).ok()?;
     socket.connect(("192.0.2.1", 9)).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+/// Empty if the name is unknown.
+fn resolve(address: &str) -> Vec<SocketAddr> {
+    address.to_socket_addrs().map(Iterator::collect).unwrap_or_default()
 }
 
 /// The first output takes the place of stderr, and the others get copies.

@@ -6,7 +6,7 @@ use super::auto_tls::AutoTls;
 use super::flags::{Fate, Flag, GATES};
 use super::given::{Values, switched};
 use crate::config::listen_address::ListenAddress;
-use crate::config::logins::LoginArgs;
+use crate::config::logins::{JWT_OPTIONS, LoginArgs};
 use crate::config::peer_url::{self, unix_socket};
 use crate::config::tls::{TlsArgs, scheme};
 use crate::config::{
@@ -31,6 +31,8 @@ pub(super) struct Machine {
     pub(super) address: Option<IpAddr>,
     /// Whether the data directory names a cluster. Its member goes on there, whatever is said about a new one.
     pub(super) initialised: bool,
+    /// Looks up `HOST:PORT`.
+    pub(super) resolve: fn(&str) -> Vec<SocketAddr>,
 }
 
 /// Where the log goes.
@@ -186,6 +188,8 @@ impl<'a> Reader<'a> {
                 preferred(urls.into_iter().map(|(_, address)| address))
             }
         };
+        let joins = !self.machine.initialised && values.get("initial-cluster-state") == Some("existing");
+        let own = self.listed_address().filter(|_| joins && is_unset).or(own);
         let initial_cluster = self.initial_cluster(own.as_ref());
         let name = name(values);
         if name.len() > NAME_BYTES_MAX || name.contains(|letter: char| letter.is_control() || "\"\\".contains(letter)) {
@@ -215,11 +219,7 @@ impl<'a> Reader<'a> {
         let samples = self.number("distributed-tracing-sampling-rate").unwrap_or(0);
         let milliseconds = |value| format!("{value}ms");
         let text = |name| values.get(name).map(str::to_owned);
-        let retention = text("auto-compaction-retention").map(|kept| match kept.parse::<u64>() {
-            // Hours or revisions.
-            Ok(_) => kept,
-            Err(_) => go_duration(&kept).map_or(kept, in_nanoseconds),
-        });
+        let (retention, auth_token) = (self.retention(), self.auth_token());
         if clients.is_empty() {
             self.problems
                 .push("--listen-client-urls has no URL that can be used".to_owned());
@@ -256,7 +256,7 @@ impl<'a> Reader<'a> {
             // It is translated above.
             tls: TlsArgs::default(),
             logins: LoginArgs {
-                auth_token: values.get("auth-token").map(auth_token),
+                auth_token,
                 auth_token_ttl: token_ttl.map(|seconds| format!("{seconds}s")),
                 bcrypt_cost: bcrypt_cost.map(|cost| cost.to_string()),
                 root_password_file: base.logins.root_password_file.clone(),
@@ -419,6 +419,22 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// This member's address in `--initial-cluster`.
+    fn listed_address(&self) -> Option<String> {
+        let entries = self.list("initial-cluster").into_iter();
+        let urls = entries.filter_map(|entry| entry.strip_prefix(name(self.values))?.strip_prefix('='));
+        preferred(urls.filter_map(|url| peer_url::address_of(url).ok()))
+    }
+
+    /// As etcd, it looks names up if the texts differ.
+    fn leads_to(&self, one: &str, other: &str) -> bool {
+        let resolve = self.machine.resolve;
+        same_place(one, other) || {
+            let others = resolve(other);
+            resolve(one).iter().any(|addr| others.contains(addr))
+        }
+    }
+
     /// The members to form a cluster with. `None`: the volume has a cluster, or the member is added to one that is there.
     fn initial_cluster(&mut self, own: Option<&String>) -> Option<InitialCluster> {
         let state = self.values.get("initial-cluster-state").unwrap_or("new");
@@ -454,7 +470,7 @@ impl<'a> Reader<'a> {
             members.insert(name.clone(), own.clone());
         }
         match members.get(&name) {
-            Some(listed) if same_place(listed, own) => {}
+            Some(listed) if self.leads_to(listed, own) => {}
             Some(listed) => {
                 let scheme = scheme(self.calls_have_tls);
                 self.problems.push(format!(
@@ -509,6 +525,39 @@ impl<'a> Reader<'a> {
                 .push(format!("--{name} must be a time such as 5s or 1m30s, not {text:?}"));
         }
         time
+    }
+
+    fn retention(&mut self) -> Option<String> {
+        let kept = self.values.get("auto-compaction-retention")?;
+        // A plain number is hours or revisions.
+        let Some(time) = go_duration(kept).filter(|_| kept.parse::<u64>().is_err()) else {
+            return Some(kept.to_owned());
+        };
+        if self.values.get("auto-compaction-mode") != Some("revision") {
+            return Some(in_nanoseconds(time));
+        }
+        // etcd keeps a revision for each nanosecond.
+        self.notes
+            .push("--auto-compaction-retention: a time compacts nothing in the mode `revision`".to_owned());
+        None
+    }
+
+    /// The kind of tokens with its options, as the node's own settings have them.
+    fn auth_token(&mut self) -> Option<String> {
+        let mut parts = Vec::new();
+        for part in self.values.get("auth-token")?.split(',') {
+            match part.split_once('=').filter(|_| !parts.is_empty()) {
+                Some((option, _)) if !JWT_OPTIONS.contains(&option) => {
+                    self.notes.push(format!("--auth-token: there is no option {option:?}"));
+                }
+                Some(("ttl", ttl)) => {
+                    let ttl = go_duration(ttl).map_or_else(|| ttl.to_owned(), in_nanoseconds);
+                    parts.push(format!("ttl={ttl}"));
+                }
+                Some(_) | None => parts.push(part.to_owned()),
+            }
+        }
+        Some(parts.join(","))
     }
 
     /// Whether a gate that is off by default is on. Its last value counts.
@@ -598,10 +647,12 @@ fn go_integer(text: &str) -> Option<i128> {
 
 /// Whether a value is etcd's default, however it is written.
 fn is_default(flag: &Flag, value: &str) -> bool {
-    value == flag.default || flag.is_time() && go_duration(value) == go_duration(flag.default)
+    // YAML reads `off` as `false`.
+    let is_off = (flag.default, value) == ("off", "false");
+    value == flag.default || is_off || flag.is_time() && go_duration(value) == go_duration(flag.default)
 }
 
-/// Whether two addresses for peers lead to the same place, as far as their text says. (etcd also looks names up.)
+/// Whether two addresses for peers lead to the same place, as far as their text says.
 fn same_place(one: &str, other: &str) -> bool {
     let plain = |address: &str| address.replace("localhost:", "127.0.0.1:");
     plain(one) == plain(other)
@@ -640,15 +691,6 @@ fn listen_port(url: &str) -> Result<Listen, &'static str> {
 /// A time as the node's own settings have it.
 fn in_nanoseconds(time: Duration) -> String {
     format!("{}ns", time.as_nanos())
-}
-
-/// The kind of tokens with its options. Only the time is written in another way than in the node's own settings.
-fn auth_token(given: &str) -> String {
-    let option = |option: &str| match option.strip_prefix("ttl=").and_then(go_duration) {
-        Some(ttl) => format!("ttl={}", in_nanoseconds(ttl)),
-        None => option.to_owned(),
-    };
-    given.split(',').map(option).collect::<Vec<_>>().join(",")
 }
 
 /// A time as Go writes it: numbers with units, such as `1h30m` or `1.5s`.

@@ -3,7 +3,7 @@ use super::settings::translate;
 use super::*;
 use crate::config::listen_address::ListenAddress;
 use crate::config::logins::{JwtConfig, LoginConfig, TokenConfig};
-use crate::config::tls::TlsArgs;
+use crate::config::tls::{TlsArgs, TlsVersion};
 use crate::config::{InitialCluster, LogFormat};
 use althing_api::Origins;
 use althing_shard::auto_compaction::Retention;
@@ -15,6 +15,7 @@ mod completeness;
 const MACHINE: Machine = Machine {
     address: Some(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 7))),
     initialised: false,
+    resolve: |address| address.replace("etcd-a", "10.0.0.7").parse().into_iter().collect(),
 };
 
 fn values(arguments: &str) -> Result<Values, String> {
@@ -432,6 +433,80 @@ fn the_list_of_members_is_for_the_first_start_of_a_new_cluster() {
 }
 
 #[test]
+fn a_name_in_the_list_of_members_may_stand_for_the_advertised_address() {
+    let with = |own| settings(&format!("--name=a --initial-cluster=a=http://etcd-a:2380 {own}"));
+    with("--initial-advertise-peer-urls=http://10.0.0.7:2380").unwrap();
+    for own in [
+        "--initial-advertise-peer-urls=http://10.0.0.8:2380",
+        "--initial-advertise-peer-urls=http://10.0.0.7:2390",
+        "",
+    ] {
+        let refused = with(own).unwrap_err();
+        assert!(
+            refused.contains("--initial-cluster has a=http://etcd-a:2380 but"),
+            "{refused}"
+        );
+    }
+}
+
+#[test]
+fn a_member_that_joins_without_an_advertised_url_has_its_listed_one() {
+    let joins = "--name=b --initial-cluster-state=existing --initial-cluster=bb=http://a:2380,b=http://b:2380";
+    let advertised = |more| {
+        settings(&format!("{joins} {more}"))
+            .unwrap()
+            .config
+            .advertise_peer
+            .unwrap()
+    };
+    assert_eq!(advertised(""), "b:2380");
+    assert_eq!(advertised("--initial-advertise-peer-urls=http://c:2380"), "c:2380");
+}
+
+#[test]
+fn what_etcd_starts_with_and_does_not_use_gets_a_warning() {
+    for (arguments, warning) in [
+        (
+            "--auto-compaction-mode=revision --auto-compaction-retention=5m",
+            "a time compacts nothing",
+        ),
+        (
+            "--auth-token=jwt,sign-method=HS256,priv-key=/a,colour=secret",
+            "there is no option \"colour\"",
+        ),
+        ("--discovery-password=secret", "there is no discovery"),
+    ] {
+        let idle = settings(arguments).unwrap().idle.join("\n");
+        assert!(
+            idle.contains(warning) && !idle.contains("secret"),
+            "{arguments}: {idle}"
+        );
+    }
+    let file = from_file("proxy: off\nclient-transport-security: {skip-client-san-verification: true}").unwrap();
+    let idle = translate(&file, &RunArgs::default(), MACHINE).unwrap().idle;
+    assert!(
+        matches!(&idle[..], [one] if one.contains("skip-client-san-verification")),
+        "{idle:?}"
+    );
+}
+
+#[test]
+fn suites_of_tls_13_alone_switch_tls_12_off() {
+    let oldest = |suites| {
+        settings(&format!("--cipher-suites={suites}"))
+            .unwrap()
+            .config
+            .tls
+            .oldest
+    };
+    assert_eq!(oldest("TLS_AES_128_GCM_SHA256"), TlsVersion::Tls13);
+    assert_eq!(
+        oldest("TLS_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"),
+        TlsVersion::Tls12
+    );
+}
+
+#[test]
 fn what_has_no_counterpart_is_refused_by_name_unless_it_is_the_default() {
     for (arguments, problem) in [
         (
@@ -588,8 +663,8 @@ fn clients_log_in_as_the_flags_of_auth_say() {
             "auth_token has sign-method twice",
         ),
         (
-            "--auth-token=jwt,sign-method=RS256,key=/a",
-            "\"key=/a\" must be one of pub-key=",
+            "--auth-token=jwt,sign-method=RS256,key",
+            "\"key\" must be one of pub-key=",
         ),
         (
             "--auth-token=jwt,sign-method=RS256,ttl=5",

@@ -47,6 +47,10 @@ impl Reader<'_> {
                 "--tls-max-version must be TLS1.2 or TLS1.3, and at least --tls-min-version, not {other:?}"
             )),
         }
+        // In Go, such a list leaves clients of TLS 1.2 without a suite.
+        let suites = self.list("cipher-suites");
+        let has_only_tls13 = !suites.is_empty() && suites.iter().all(|suite| is_of_tls13(suite));
+        let oldest = if has_only_tls13 { TlsVersion::Tls13 } else { oldest };
         let reads = base.admin_reads.as_deref();
         let reads = reads.map_or(Some(AdminReads::Open), AdminReads::parse);
         if reads.is_none() {
@@ -232,15 +236,12 @@ impl Reader<'_> {
                 "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305" => "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",
                 other => other,
             };
-            let is_newer = ["TLS_AES_", "TLS_CHACHA20_"]
-                .iter()
-                .any(|prefix| name.starts_with(prefix));
             if CIPHER_SUITES.contains(&name) {
                 chosen.push(name.to_owned());
             } else if !name.starts_with("TLS_") {
                 self.problems
                     .push(format!("--cipher-suites: {suite:?} is no cipher suite"));
-            } else if !is_newer {
+            } else if !is_of_tls13(name) {
                 self.notes.push(format!("--cipher-suites: {suite} is never offered"));
             }
         }
@@ -252,4 +253,8 @@ impl Reader<'_> {
         }
         chosen
     }
+}
+
+fn is_of_tls13(suite: &str) -> bool {
+    suite.starts_with("TLS_AES_") || suite.starts_with("TLS_CHACHA20_")
 }

@@ -14,6 +14,7 @@ mod replay;
 mod source;
 mod wal;
 
+use super::outdated_peer_url;
 use super::settings::preferred;
 use crate::config::{Config, InitialCluster, peer_url};
 use crate::node::{Node, StartOptions};
@@ -28,6 +29,9 @@ use std::path::{Path, PathBuf};
 /// The remedy for whatever only etcd can settle.
 const SETTLE: &str =
     "start etcd on all members again, wait until it is healthy, stop its clients, and stop it with SIGTERM";
+
+/// What `etcdutl snapshot restore` records if it is given no peer URL.
+const RESTORED_ADDRESS: &str = "localhost:2380";
 
 fn refuse<T>(why: impl Into<String>) -> io::Result<T> {
     Err(io::Error::other(why.into()))
@@ -91,11 +95,24 @@ impl Takeover {
                     data.member
                 ));
             };
-            if options.keeps_peer_address && !is_alone {
-                config.advertise_peer = Some(address(me)?);
-            }
+            let own = config.advertise_peer.clone().unwrap_or_default();
+            let own = if options.keeps_peer_address && is_alone {
+                address(me)
+                    .ok()
+                    .filter(|recorded| recorded != RESTORED_ADDRESS)
+                    .unwrap_or(own)
+            } else if options.keeps_peer_address {
+                address(me)?
+            } else if is_alone || addresses(me).any(|recorded| recorded == own) {
+                own
+            } else {
+                let recorded = address(me)?;
+                outdated_peer_url::remember(&dir, &own)?;
+                recorded
+            };
+            config.advertise_peer = Some(own.clone());
             let members = if is_alone {
-                BTreeMap::from([(me.name.clone(), config.advertise_peer.clone().unwrap_or_default())])
+                BTreeMap::from([(me.name.clone(), own)])
             } else {
                 founders(&data.members)?
             };
@@ -148,9 +165,12 @@ impl Takeover {
     }
 }
 
+fn addresses(member: &EtcdMember) -> impl Iterator<Item = String> {
+    member.peer_urls.iter().filter_map(|url| peer_url::address_of(url).ok())
+}
+
 fn address(member: &EtcdMember) -> io::Result<String> {
-    let usable = member.peer_urls.iter().filter_map(|url| peer_url::address_of(url).ok());
-    preferred(usable).map_or_else(
+    preferred(addresses(member)).map_or_else(
         || refuse(format!("member {:x} has no peer URL that can be used", member.id)),
         Ok,
     )

@@ -151,7 +151,6 @@ const IN_SECTIONS: &[(&str, &str, &str)] = &[
         "allowed-hostname",
         "client-cert-allowed-hostname",
     ),
-    ("client-transport-security", "skip-client-san-verification", ""),
     ("peer-transport-security", "cert-file", "peer-cert-file"),
     ("peer-transport-security", "key-file", "peer-key-file"),
     ("peer-transport-security", "client-cert-file", "peer-client-cert-file"),
