@@ -88,6 +88,8 @@ pub enum MemberMove {
     NoMember,
     /// Other members could not connect to this URL; says why.
     BadUrl(String),
+    /// Another member has this URL.
+    UrlTaken,
 }
 
 /// A change of the members that a client asks for.

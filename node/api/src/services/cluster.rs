@@ -19,6 +19,10 @@ fn bad_urls(reason: &str) -> Status {
     ))
 }
 
+fn url_taken() -> Status {
+    Status::failed_precondition("etcdserver: Peer URLs already exists")
+}
+
 /// The Cluster service of one keyspace's client port.
 pub(crate) struct ClusterService {
     gate: Gate,
@@ -48,7 +52,7 @@ async fn make_change(
         MemberRefusal::Operated => unsupported(rpc, USE_THE_OPERATOR),
         MemberRefusal::NoMember => Status::not_found("etcdserver: member not found"),
         MemberRefusal::BadUrl(reason) => bad_urls(&reason),
-        MemberRefusal::UrlTaken => Status::failed_precondition("etcdserver: Peer URLs already exists"),
+        MemberRefusal::UrlTaken => url_taken(),
         MemberRefusal::TooManyAwaited => Status::failed_precondition("etcdserver: too many learner members in cluster"),
         MemberRefusal::NotLearner => Status::failed_precondition("etcdserver: can only promote a learner member"),
         MemberRefusal::Behind => {
@@ -120,6 +124,7 @@ impl pb::cluster_server::Cluster for ClusterService {
             MemberMove::Done => {}
             MemberMove::NoMember => return Err(Status::not_found("etcdserver: member not found")),
             MemberMove::BadUrl(reason) => return Err(bad_urls(&reason)),
+            MemberMove::UrlTaken => return Err(url_taken()),
         }
         let members = keyspace.members(Consistency::Linearizable).await;
         let (header, members) = members.map_err(|error| status_of(&error))?;

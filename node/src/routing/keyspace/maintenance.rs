@@ -142,9 +142,14 @@ impl RoutedKeyspace {
         self.catch_up_members().await?;
         let store = self.layer.local.store(GroupId::META)?;
         let config = store.applied().config;
-        let Some((member, known)) = meant(&store.members(), member.0) else {
+        let members = store.members();
+        let Some((member, known)) = meant(&members, member.0) else {
             return Ok(MemberMove::NoMember);
         };
+        let mut others = listed(&members).into_iter().filter(|(_, other, _)| *other != member);
+        if others.any(|(_, _, info)| info.peer_address == address) {
+            return Ok(MemberMove::UrlTaken);
+        }
         let info = known.moved(Addresses {
             peer_address: address,
             client_urls: known.client_urls.clone(),
