@@ -37,21 +37,22 @@ enum Task {
     Promote(MemberId),
 }
 
-/// All that is to be done.
-fn tasks(members: &BTreeMap<MemberId, MemberInfo>, config: &ConfigState) -> Vec<Task> {
+/// All that is to be done. The leader has a stream to each of `connected`.
+fn tasks(members: &BTreeMap<MemberId, MemberInfo>, config: &ConfigState, connected: &[MemberId]) -> Vec<Task> {
     let mut tasks = Vec::new();
     for (member, info) in members {
         if members.len() < LARGE_CLUSTER_MIN - 1 && info.is_non_voter(*member, config) {
             tasks.push(Task::Promote(*member));
         }
         let Some(invitation) = info.invitation else { continue };
-        let came = |(other, info): (&MemberId, &MemberInfo)| other != member && info.invitation == Some(invitation);
+        let came = |(other, info): &(&MemberId, &MemberInfo)| *other != member && info.invitation == Some(invitation);
         if info.is_awaited(*member) {
-            tasks.push(if members.iter().any(came) {
-                Task::Close(*member)
-            } else {
-                Task::Look(info.clone())
-            });
+            match members.iter().find(came) {
+                None => tasks.push(Task::Look(info.clone())),
+                // Until a call for its own id has reached it, a founder that restarts needs to be invited again.
+                Some((guest, info)) if info.is_learner(*guest, config) && !connected.contains(guest) => {}
+                Some(_) => tasks.push(Task::Close(*member)),
+            }
         } else if invitation.votes && info.is_learner(*member, config) {
             tasks.push(Task::Promote(*member));
         }
@@ -90,7 +91,7 @@ impl Invitations {
     /// Makes one change at most: the next one depends on what this leaves.
     async fn look_after(&self, members: &BTreeMap<MemberId, MemberInfo>, config: &ConfigState) {
         let mut asked = JoinSet::new();
-        for task in tasks(members, config) {
+        for task in tasks(members, config, &self.transport.peers.connected()) {
             let step = match task {
                 Task::Look(info) => {
                     asked.spawn(guest(Arc::clone(&self.transport), info));
@@ -158,8 +159,8 @@ mod tests {
             ..ConfigState::default()
         };
         let members = |count| (1..=count).map(|id| (MemberId(id), info.clone())).collect();
-        assert_eq!(tasks(&members(10), &config), []);
-        assert_eq!(tasks(&members(9), &config), [Task::Promote(MemberId(1))]);
+        assert_eq!(tasks(&members(10), &config, &[]), []);
+        assert_eq!(tasks(&members(9), &config, &[]), [Task::Promote(MemberId(1))]);
     }
 
     #[test]
@@ -176,17 +177,19 @@ mod tests {
         let (invitation, came) = (MemberId(7), MemberId(9));
         let mut members = BTreeMap::from([(MemberId(1), MemberInfo::default()), (invitation, info(true))]);
         let look = Task::Look(info(true));
-        assert_eq!(tasks(&members, &config(&[7])), [look]);
+        assert_eq!(tasks(&members, &config(&[7]), &[]), [look]);
         members.insert(came, info(true));
+        assert_eq!(tasks(&members, &config(&[7, 9]), &[]), [Task::Promote(came)]);
         assert_eq!(
-            tasks(&members, &config(&[7, 9])),
+            tasks(&members, &config(&[7, 9]), &[came]),
             [Task::Close(invitation), Task::Promote(came)]
         );
+        assert_eq!(tasks(&members, &config(&[7]), &[]), [Task::Close(invitation)]);
         members.remove(&invitation);
-        assert_eq!(tasks(&members, &config(&[9])), [Task::Promote(came)]);
-        assert!(tasks(&members, &config(&[])).is_empty());
+        assert_eq!(tasks(&members, &config(&[9]), &[]), [Task::Promote(came)]);
+        assert!(tasks(&members, &config(&[]), &[]).is_empty());
         // As a learner it stays one until a client promotes it.
         members.insert(came, info(false));
-        assert!(tasks(&members, &config(&[9])).is_empty());
+        assert!(tasks(&members, &config(&[9]), &[]).is_empty());
     }
 }
