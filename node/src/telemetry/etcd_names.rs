@@ -136,7 +136,7 @@ const SUMS: [(&str, &str, &str, &str); 17] = [
         "etcd_network_peer_round_trip_time_seconds",
         HISTOGRAM,
         "althing_peer_round_trip_seconds",
-        "Time until a peer answers a call that needs no work",
+        "Time until a peer responds to a call that needs no work",
     ),
 ];
 

@@ -306,7 +306,7 @@ metrics! { named;
     /// Bytes of the log.
     wal_bytes: Gauge = Gauge::default(), "althing_wal_bytes", "Bytes of the write-ahead log on disk";
     /// `DiskWait::so_far`, in seconds.
-    wal_wait: Gauge = Gauge::default(), "althing_wal_wait_seconds", "Seconds that the present write of the log has taken so far: more than one means that the volume does not answer";
+    wal_wait: Gauge = Gauge::default(), "althing_wal_wait_seconds", "Seconds that the present write of the log has taken so far: more than one means that the volume does not respond";
     /// Bytes of the store.
     store_bytes: Gauge = Gauge::default(), "althing_store_bytes", "Bytes of the state store on disk";
     /// The alarm CORRUPT.
@@ -358,7 +358,7 @@ metrics! { named;
     /// 1 if connected.
     peer_connected: Family<Peer, Gauge> = Family::default(), "althing_peer_connected", "Whether the stream to a peer is up";
     /// Time per round trip.
-    peer_round_trip: Histograms<Peer> = latencies(), "althing_peer_round_trip_seconds", "Time until a peer answers a call that needs no work";
+    peer_round_trip: Histograms<Peer> = latencies(), "althing_peer_round_trip_seconds", "Time until a peer responds to a call that needs no work";
     /// Messages that were refused.
     peer_distrusted: Counter = Counter::default(), "althing_peer_distrusted", "Times that a peer sent what no member sends, and its connections were closed";
     /// Groups.
@@ -380,7 +380,7 @@ metrics! { named;
     /// Calls to other nodes.
     calls: Family<Call, Counter> = Family::default(), "althing_calls", "Calls to other members, by how they ended";
     /// Calls of other nodes.
-    calls_answered: Counter = Counter::default(), "althing_calls_answered", "Calls of other members that this one answered";
+    calls_answered: Counter = Counter::default(), "althing_calls_answered", "Calls of other members that this one responded to";
     /// Time per call.
     call_duration: Histogram = latency(), "althing_call_duration_seconds", "Time from a call to another member to its response";
     /// Connections of clients.
