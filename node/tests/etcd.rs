@@ -224,6 +224,15 @@ impl Etcd {
     async fn metrics(&self) -> String {
         http1::get((self.host.as_str(), 2379), "/metrics").await.unwrap()
     }
+
+    async fn open_metrics(&self) -> String {
+        let request = http1::http_request("GET", "/metrics", "");
+        let request = request.replacen("\r\n", "\r\naccept: application/openmetrics-text\r\n", 1);
+        let socket = tokio::net::TcpStream::connect((self.host.as_str(), 2379))
+            .await
+            .unwrap();
+        String::from_utf8(http1::send(socket, request.as_bytes(), false).await).unwrap()
+    }
 }
 
 /// Three members that do not run, and their list.
@@ -288,6 +297,10 @@ async fn members_that_are_started_with_the_same_list_form_one_cluster_and_go_on_
             .lines()
             .any(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{'])));
         assert!(is_there, "{name} is missing in\n{metrics}");
+    }
+    let metrics = members[2].open_metrics().await;
+    for words in ["content-type: application/openmetrics-text", "\n# EOF\n"] {
+        assert!(metrics.contains(words), "{words:?} is missing in\n{metrics}");
     }
 
     assert!(members[2].terminate().success());

@@ -326,3 +326,39 @@ fn an_at_sign_means_nothing_until_there_is_a_second_keyspace() {
     let refusal = put(System::Althing, &althing, &client).unwrap_err().to_string();
     assert!(refusal.contains("permission denied"), "{refusal}");
 }
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn an_empty_key_outside_its_section_does_not_switch_client_certificates_off() {
+    let mut pki = Pki::new();
+    let client = pki.issue("ca > leaf");
+    for system in SYSTEMS {
+        let mut server = Server::new();
+        let own = pki.issue(&format!("ca > leaf subjectAltName=IP:{}", server.host));
+        let (clients, peers) = (url(&server, 2379), server.url(2380));
+        let file = format!(
+            "name: m\ndata-dir: data\nlisten-client-urls: {clients}\nadvertise-client-urls: {clients}\n\
+             listen-peer-urls: {peers}\ninitial-advertise-peer-urls: {peers}\ntrusted-ca-file:\n\
+             client-transport-security: {{cert-file: {}, key-file: {}, trusted-ca-file: ca.crt}}\n",
+            own.chain, own.key
+        );
+        fs::write(server.dir.path().join("etcd.yaml"), file).unwrap();
+        fs::copy(pki.bundle(), server.dir.path().join("ca.crt")).unwrap();
+        server.start(system, |command| {
+            command.arg("--config-file=etcd.yaml");
+        });
+        await_ready(&mut server);
+        put(system, &server, &client).unwrap();
+
+        let read = || {
+            let mut curl = Command::new("curl");
+            curl.args(["--fail", "--noproxy", "*", "--max-time", "60", "--http1.1"])
+                .arg(format!("{clients}/metrics"));
+            curl
+        };
+        call(&mut read(), &server, &client).unwrap();
+        let anonymous = run(read().current_dir(&server.dir).args(["--cacert", "ca.crt"]));
+        assert!(anonymous.is_err(), "{system:?} serves a client without a certificate");
+        await_log(&mut server, "rejected connection");
+    }
+}

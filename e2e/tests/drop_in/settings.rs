@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use althing_harness::binaries::etcd_source;
 use althing_harness::paths::checkout;
 use althing_harness::system::System;
 use rand::prelude::*;
@@ -32,6 +33,8 @@ const VALID: &[&str] = &[
     "feature-gates=CompactHashCheck=True,InitialCorruptCheck=1",
     "feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=t,AllBeta=true",
     "auto-compaction-mode=periodic auto-compaction-retention=1h30m",
+    "auto-compaction-mode=revision auto-compaction-retention=5m",
+    "discovery-user=user discovery-password=password",
     "log-outputs=stderr,copy.log",
     "log-level=WARN log-format=console",
     "tls-max-version=TLS1.2",
@@ -83,7 +86,7 @@ const DIFFERENT: &[(&str, bool, &str)] = &[
 ];
 
 /// etcd 3.7 ignores these keys of earlier versions.
-const OBSOLETE: &str = "proxy: 'off'\nproxy-failure-wait: 5000\nenable-v2: true\ndebug: false\nlog-package-levels:\n";
+const OBSOLETE: &str = "proxy: off\nproxy-failure-wait: 5000\nenable-v2: true\ndebug: false\nlog-package-levels:\n";
 
 #[derive(Clone, Copy, Debug)]
 enum Form {
@@ -180,4 +183,51 @@ fn each_difference_has_a_row_in_the_manual() {
         expect([*etcd_serves, !etcd_serves], Form::Flags, settings);
         assert!(manual.contains(row), "{row}");
     }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_service_name_without_a_domain_asks_for_no_discovery() {
+    // With this setting etcd has no default for the list, which depends on other groups of `VALID`.
+    for form in FORMS {
+        expect(
+            [true, true],
+            form,
+            "discovery-srv-name=blue initial-cluster=m=http://@:2380",
+        );
+    }
+}
+
+/// `@` is the member's host.
+fn file_starts_both(text: &str) {
+    for system in [System::Etcd, System::Althing] {
+        let mut server = Server::new();
+        fs::write(server.dir.path().join("etcd.yaml"), text.replace('@', &server.host)).unwrap();
+        server.start(system, |command| {
+            command.arg("--config-file=etcd.yaml");
+        });
+        assert!(server.serves(), "{system:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn etcds_sample_file_starts_both() {
+    let sample = fs::read_to_string(etcd_source().unwrap().join("etcd.conf.yml.sample")).unwrap();
+    let lines = sample.lines().map(|line| match line.trim_end() {
+        "data-dir:" => "data-dir: data\n".to_owned(),
+        // Its default has localhost too.
+        "initial-cluster:" => "initial-cluster: default=http://@:2380\n".to_owned(),
+        other => other.replace("//localhost:", "//@:") + "\n",
+    });
+    file_starts_both(&lines.collect::<String>());
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_key_for_peers_in_the_section_for_clients_starts_both() {
+    file_starts_both(
+        "name: m\ndata-dir: data\nlisten-client-urls: http://@:2379\nlisten-peer-urls: http://@:2380\n\
+         initial-advertise-peer-urls: http://@:2380\nclient-transport-security: {skip-client-san-verification: true}\n",
+    );
 }

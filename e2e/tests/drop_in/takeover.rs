@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 use althing_harness::binaries::{OWN_PROFILE, build_node};
 use althing_harness::command::run;
 use althing_harness::system::System;
+use althing_proto::etcdserverpb::alarm_request::AlarmAction;
 use althing_proto::etcdserverpb::compare::TargetUnion;
+use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_proto::etcdserverpb::request_op::Request as Op;
 use althing_proto::etcdserverpb::{self as pb, kv_client::KvClient, lease_client::LeaseClient};
 use althing_proto::mvccpb::KeyValue;
@@ -25,13 +27,18 @@ fn list(servers: &[Server]) -> String {
 }
 
 fn start(server: &mut Server, system: System, list: &str) {
+    start_with(server, system, list, |_| {});
+}
+
+/// A flag that is given again replaces the usual one.
+fn start_with(server: &mut Server, system: System, list: &str, configure: impl FnOnce(&mut Command)) {
     let (name, client, peer) = (&server.host, server.url(2379), server.url(2380));
     let flags = format!(
         "--name={name} --data-dir=data --listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer} \
          --initial-advertise-peer-urls={peer} --initial-cluster={list} --backend-batch-interval=1h --backend-batch-limit=100 --bcrypt-cost=4"
     );
     server.start(system, |command| {
-        command.args(flags.split_whitespace());
+        configure(command.args(flags.split_whitespace()));
     });
 }
 
@@ -139,13 +146,24 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
         }
     };
 
-    let loads = "this member loads";
-    for (step, delay) in [
-        ("the volume is open", 0),
-        ("etcd's data is read", 0),
-        (loads, 0),
-        (loads, 100),
-    ] {
+    // No volume has this reserve, so nothing is loaded, and the takeover cannot end before these kills.
+    for (step, marker) in [("the volume is open", "planned"), ("etcd's data is read", "loading")] {
+        for server in &mut servers {
+            start_with(server, System::Althing, &list, |command| {
+                command.env("ALTHING_VOLUME_RESERVE_BYTES", (1_u64 << 50).to_string());
+            });
+        }
+        wait(step, || servers.iter().any(|server| server.log().contains(step)));
+        servers.iter_mut().for_each(|server| server.process = None);
+        let is_unfinished = |server: &Server| {
+            [marker, "loading"]
+                .iter()
+                .any(|state| server.dir.path().join(format!("data/takeover-{state}")).exists())
+        };
+        assert!(servers.iter().any(is_unfinished), "{step}");
+    }
+    let step = "this member loads";
+    for delay in [0, 100] {
         servers
             .iter_mut()
             .for_each(|server| start(server, System::Althing, &list));
@@ -403,4 +421,150 @@ fn etcd_refuses_a_directory_that_althing_has_created() {
     assert!(!serve(&mut servers, System::Etcd));
     assert!(serve(&mut servers, System::Althing));
     assert_eq!(etcdctl(&servers[0], "get key --print-value-only").trim(), "value");
+}
+
+fn assert_refused(server: &mut Server, list: &str, words: &str) {
+    start(server, System::Althing, list);
+    assert!(!server.serves() && server.log().contains(words), "{words}");
+}
+
+fn value_of_key(server: &Server) -> String {
+    etcdctl(server, "get key --print-value-only").trim().to_owned()
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_takeover_keeps_the_recorded_peer_address_against_a_flag_that_etcd_has_ignored() {
+    let mut servers = [(); 2].map(|()| Server::new());
+    let list = list(&servers);
+    assert!(serve(&mut servers, System::Etcd));
+    etcdctl(&servers[0], "put key value");
+    for system in [System::Etcd, System::Althing] {
+        servers.iter_mut().for_each(stop);
+        for server in &mut servers {
+            let stale = format!("--initial-advertise-peer-urls={}", server.url(2390));
+            start_with(server, system, &list, |command| {
+                command.arg(stale);
+            });
+        }
+        assert!(servers.iter_mut().all(Server::serves), "{system:?}");
+    }
+    assert_eq!(value_of_key(&servers[1]), "value");
+    etcdctl(&servers[1], "put key newer");
+    assert_eq!(value_of_key(&servers[0]), "newer");
+    let listed = etcdctl(&servers[0], "member list");
+    for server in &servers {
+        assert!(listed.contains(&format!(", {}, ", server.url(2380))), "{listed}");
+        assert!(server.log().contains("keeps the peer address that etcd has recorded"));
+    }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_takeover_is_refused_until_a_learner_is_removed() {
+    let mut servers = [(); 2].map(|()| Server::new());
+    let (alone, both) = (list(&servers[..1]), list(&servers));
+    assert!(serve(&mut servers[..1], System::Etcd));
+    let [voter, learner] = &mut servers;
+    etcdctl(voter, "put key value");
+    etcdctl(
+        voter,
+        &format!(
+            "member add {} --learner --peer-urls={}",
+            learner.host,
+            learner.url(2380)
+        ),
+    );
+    start_with(learner, System::Etcd, &both, |command| {
+        command.arg("--initial-cluster-state=existing");
+    });
+    // A member that has not started is refused for that alone.
+    wait("the learner starts", || {
+        !etcdctl(voter, "member list").contains("unstarted")
+    });
+    let listed = etcdctl(voter, "member list");
+    let row = listed.lines().find(|row| row.ends_with("true")).unwrap();
+    let id = row.split_once(',').unwrap().0.trim();
+    learner.process = None;
+    stop(voter);
+    assert_refused(
+        voter,
+        &both,
+        &format!("member {} is a learner", id.trim_start_matches('0')),
+    );
+
+    start(voter, System::Etcd, &alone);
+    assert!(voter.serves());
+    etcdctl(voter, &format!("member remove {id}"));
+    stop(voter);
+    start(voter, System::Althing, &alone);
+    assert!(voter.serves());
+    assert_eq!(value_of_key(voter), "value");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_takeover_is_refused_until_an_alarm_is_disarmed() {
+    let (mut servers, runtime) = ([Server::new()], Runtime::new().unwrap());
+    let (list, path) = (list(&servers), servers[0].dir.path().join("data/member/snap/db"));
+    assert!(serve(&mut servers, System::Etcd));
+    let [server] = &mut servers;
+    etcdctl(server, "put key value");
+    etcdctl(server, "put ballast value");
+    for (alarm, name) in [(pb::AlarmType::Corrupt, "CORRUPT"), (pb::AlarmType::Nospace, "NOSPACE")] {
+        runtime.block_on(async {
+            let request = pb::AlarmRequest {
+                action: AlarmAction::Activate.into(),
+                member_id: 1,
+                alarm: alarm.into(),
+            };
+            let mut maintenance = MaintenanceClient::connect(server.url(2379)).await.unwrap();
+            maintenance.alarm(request).await.unwrap();
+        });
+        stop(server);
+        // This alarm matters only with a write that is only in the WAL. With an alarm etcd is not healthy, so etcdctl does the waiting.
+        if alarm == pb::AlarmType::Nospace {
+            let database = fs::read(&path).unwrap();
+            start(server, System::Etcd, &list);
+            etcdctl(server, "del ballast");
+            server.process = None;
+            fs::write(&path, database).unwrap();
+        }
+        assert_refused(server, &list, &format!("it has the alarm {name}"));
+        start(server, System::Etcd, &list);
+        etcdctl(server, "alarm disarm");
+    }
+    stop(server);
+    start(server, System::Althing, &list);
+    assert!(server.serves());
+    assert_eq!(etcdctl(server, "get --prefix --keys-only ballast").trim(), "");
+    assert_eq!(value_of_key(server), "value");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_takeover_needs_etcds_wal_dir_and_replays_it() {
+    let mut servers = [Server::new()];
+    let (list, path) = (list(&servers), servers[0].dir.path().join("data/member/snap/db"));
+    let serve_with_flag = |server: &mut Server, system: System| {
+        start_with(server, system, &list, |command| {
+            command.arg("--wal-dir=fast");
+        });
+        assert!(server.serves(), "{system:?}");
+    };
+    let [server] = &mut servers;
+    serve_with_flag(server, System::Etcd);
+    stop(server);
+    let database = fs::read(&path).unwrap();
+    serve_with_flag(server, System::Etcd);
+    etcdctl(server, "put key logged");
+    server.process = None;
+    fs::write(&path, database).unwrap();
+
+    assert_refused(server, &list, "give etcd's --wal-dir");
+    serve_with_flag(server, System::Althing);
+    assert_eq!(value_of_key(server), "logged");
+    etcdctl(server, "put key newer");
+    serve_with_flag(server, System::Althing);
+    assert_eq!(value_of_key(server), "newer");
 }

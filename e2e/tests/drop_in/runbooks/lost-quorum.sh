@@ -12,6 +12,13 @@ has 1 key value --consistency s
 ctl 1 member list --consistency s
 ctl 1 endpoint hashkv
 ctl 1 lease list | grep "$lease"
+# By the gateway, because etcdctl's watch requires a leader, and its timetolive retries for ever.
+gateway() { curl --silent --no-buffer --fail-with-body --max-time 90 --noproxy '*' "$(client 1)/v3/$1" --data "$2"; }
+fails_with 'no leader\|request timed out' gateway lease/timetolive "{\"ID\": \"$((16#$lease))\"}"
+fails_with 'no leader' ctl 1 watch key --rev 1
+# It ends with the server.
+gateway watch "{\"create_request\": {\"key\": \"$(printf key | base64)\", \"start_revision\": 1}}" >events || true &
+retry grep -q "$(printf value | base64)" events
 ctl 1 defrag
 ctl 1 snapshot save survivor.db
 

@@ -36,3 +36,14 @@ ctl 1 put key restored "${root[@]}"
 stop 1 KILL
 start 1
 retry has 1 key restored "${root[@]}"
+stop 1 KILL
+rm -rf m1
+
+# The peer URL that is restored counts, not the first one that the member listens on.
+"$etcdutl" snapshot restore backup.db --name m1 --data-dir m1 \
+  --initial-cluster "$(cluster 1)" --initial-advertise-peer-urls "$(peer 1)" 2>>restore.log
+start 1 --listen-peer-urls "http://${host[1]}:2390,$(peer 1)"
+retry is_ready 1
+has_client_url() { ctl 1 member list "${root[@]}" >members && grep -F "$(client 1)" members; }
+retry has_client_url
+grep -F ", m1, $(peer 1), " members
