@@ -80,6 +80,16 @@ large:
       compaction, s = {compactionSeconds}
       put p99 before / during / after it, ms = {puts/all/before/p99Ms} / {puts/all/meanwhile/p99Ms} / {puts/all/after/p99Ms}
       restart, s = {restartSeconds}
+large-20-million:
+  - rows: /lines
+    columns: |
+      system = {system}
+      writing, s = {writeSeconds}
+      RSS, MiB = {written/rssMib}
+      disk, MiB = {written/diskMib}
+      listing = {listedKeys} keys in {listSeconds} s
+      compaction, s = {compactionSeconds}
+      restart, s = {restartSeconds}
 backup:
   - rows: /lines
     columns: |
