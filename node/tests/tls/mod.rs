@@ -212,6 +212,22 @@ async fn only_clients_with_a_valid_certificate_get_in_and_the_log_says_once_why_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_without_its_key_opens_neither_the_client_port_nor_the_admin_port() {
+    let ours = Authority::new("ours");
+    let member = alone(&ours).await;
+    let (shown, other) = (ours.member(&member.host), ours.member(&member.host));
+    for version in rustls::ALL_VERSIONS {
+        for (signer, gets_in) in [(&shown, true), (&other, false)] {
+            let client = Client::with_key_of(&ours, &shown, signer, version);
+            assert_eq!(client.write(&member.host).await.is_ok(), gets_in, "{version:?}");
+            let response = client.ask_admin(&member.host, "GET", "/healthz").await;
+            assert_eq!(response.starts_with("HTTP/1.1 200"), gets_in, "{version:?}: {response}");
+        }
+    }
+    member.says("BadSignature").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_unix_socket_asks_for_the_same_certificates_as_a_port() {
     let ours = Authority::new("ours");
     let member = alone(&ours).await;

@@ -11,7 +11,8 @@ use rcgen::{
 };
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -129,6 +130,23 @@ impl Client {
                     .unwrap()
             }
         })
+    }
+
+    /// Shows the certificate of `shown`, and signs with the key of `signer`.
+    pub(crate) fn with_key_of(
+        trusted: &Authority,
+        shown: &Identity,
+        signer: &Identity,
+        version: &'static SupportedProtocolVersion,
+    ) -> Self {
+        let (provider, mut roots) = (Arc::new(ring::default_provider()), RootCertStore::empty());
+        roots.add(trusted.0.der().clone()).unwrap();
+        let key = PrivateKeyDer::try_from(signer.key.serialize_der()).unwrap();
+        let key = provider.key_provider.load_private_key(key).unwrap();
+        let own = SingleCertAndKey::from(CertifiedKey::new(vec![shown.certificate.clone()], key));
+        let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]);
+        let config = config.unwrap().with_root_certificates(roots);
+        Self(config.with_client_cert_resolver(Arc::new(own)))
     }
 
     /// Shakes hands for a protocol.
