@@ -18,6 +18,7 @@ mod shards;
 mod shrink;
 pub mod stage;
 mod stall_watch;
+mod testbed;
 mod world;
 
 pub use althing_lincheck::{SimError, history, lin, rng};
@@ -27,4 +28,4 @@ pub use mutant::Mutant;
 pub use profile::Profile;
 pub use run::{Report, Run, repeat, run};
 pub use shrink::shrink;
-pub use world::{Case, Counts};
+pub use testbed::{Case, Counts};

@@ -20,6 +20,8 @@ use std::process::ExitCode;
 
 /// Runs that a search for a smaller case may take: a minute or two.
 const SHRINK_RUNS: u64 = 5_000;
+/// A run with shards takes several times as long.
+const SHRINK_RUNS_WITH_SHARDS: u64 = 1_000;
 
 fn main() -> ExitCode {
     let base = std::time::SystemTime::now()
@@ -110,7 +112,12 @@ fn write_smallest(path: &Path, report: &Report) -> Result<(), SimError> {
     let Some(case) = &report.case else {
         return Ok(());
     };
-    let mut small = shrink(case, report.run.mutant, SHRINK_RUNS);
+    let runs_max = if report.run.profile.has_shards() {
+        SHRINK_RUNS_WITH_SHARDS
+    } else {
+        SHRINK_RUNS
+    };
+    let mut small = shrink(case, report.run.mutant, runs_max);
     println!(
         "{} faults and {} operations became {} and {}: {}",
         case.faults(),

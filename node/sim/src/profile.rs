@@ -1,10 +1,12 @@
-//! Fault profiles. `world/conditions.rs` draws the numbers of each.
+//! Fault profiles. `testbed/conditions.rs` draws the numbers of each.
 
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
 /// The load and the kinds of faults in a run.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Profile {
     /// No faults: many operations, membership changes and leadership transfers. A bug that shows here needs no fault.
     Calm,
@@ -43,9 +45,15 @@ impl Profile {
     /// Whether its runs can be stored as lists of decisions ([`crate::Case`]), and not only as a seed.
     #[must_use]
     pub const fn has_cases(self) -> bool {
+        true
+    }
+
+    /// Whether its runs have a shard map and the request layer, and not a single group.
+    #[must_use]
+    pub const fn has_shards(self) -> bool {
         match self {
-            Self::Calm | Self::Swarm | Self::LeaseHeavy | Self::WildClocks => true,
-            Self::Shards | Self::HotKeys | Self::ShardStalls => false,
+            Self::Calm | Self::Swarm | Self::LeaseHeavy | Self::WildClocks => false,
+            Self::Shards | Self::HotKeys | Self::ShardStalls => true,
         }
     }
 }

@@ -4,9 +4,11 @@ use crate::lin::{self, Verdict};
 use crate::mutant::{Broken, Mutant};
 use crate::profile::Profile;
 use crate::shards;
-use crate::world::{Case, Counts, Outcomes, Record, World};
+use crate::testbed::decision::Record;
+use crate::testbed::{Case, Counts};
+use crate::world::{Outcomes, World};
 use althing_raft::mark::Mark;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
@@ -87,7 +89,7 @@ pub struct Report {
     pub trace_hash: u64,
     /// Simulated nanoseconds.
     pub simulated_ns: u64,
-    /// All decisions of the run; `None` if its profile has no cases.
+    /// All decisions of the run; `None` if it failed before it began.
     pub case: Option<Case>,
 }
 
@@ -118,42 +120,7 @@ impl fmt::Display for Report {
 /// production code is a violation like any other.
 #[must_use]
 pub fn run(run: Run) -> Report {
-    if !run.profile.has_cases() {
-        return run_shards(run);
-    }
-    judge(run, |record| World::drawn(run, record))
-}
-
-/// Runs a seed with many groups, which have checks of their own.
-fn run_shards(run: Run) -> Report {
-    let now = Rc::new(Cell::new(0));
-    let broken = Broken::by(run.mutant);
-    let _of_earlier_runs = Mark::take();
-    let outcomes = caught(|| shards::run(run, &now));
-    drop(broken);
-    let marks = Mark::take();
-    let report = Report {
-        run,
-        violations: Vec::new(),
-        counts: Counts::default(),
-        marks,
-        trace_hash: 0,
-        simulated_ns: now.get(),
-        case: None,
-    };
-    match outcomes {
-        Ok(outcomes) => Report {
-            violations: outcomes.violations,
-            counts: outcomes.counts,
-            trace_hash: outcomes.trace_hash,
-            simulated_ns: outcomes.simulated_ns,
-            ..report
-        },
-        Err(panic) => Report {
-            violations: vec![format!("an assertion failed: {panic}")],
-            ..report
-        },
-    }
+    judge(run, None)
 }
 
 /// Runs a case again, with the given rule broken or none.
@@ -161,19 +128,36 @@ fn run_shards(run: Run) -> Report {
 pub fn repeat(case: &Case, mutant: Option<Mutant>, trace: bool) -> Report {
     let run = Run {
         seed: case.seed,
-        profile: Profile::default(),
+        profile: case.shards.map(|setup| setup.profile).unwrap_or_default(),
         mutant,
         seconds: None,
         trace,
     };
-    judge(run, |record| World::repeated(case, mutant, trace, record))
+    judge(run, Some(case))
 }
 
-fn judge(run: Run, world: impl FnOnce(Rc<RefCell<Record>>) -> World) -> Report {
+fn simulate(run: Run, case: Option<&Case>, record: Rc<RefCell<Record>>) -> shards::Outcomes {
+    if run.profile.has_shards() {
+        return shards::run(run, case, record);
+    }
+    let world = match case {
+        Some(case) => World::repeated(case, run.mutant, run.trace, record),
+        None => World::drawn(run, record),
+    };
+    let mut outcomes = world.run();
+    shards::Outcomes {
+        violations: verdict(&mut outcomes),
+        counts: outcomes.counts,
+        trace_hash: outcomes.trace_hash,
+        simulated_ns: outcomes.simulated_ns,
+    }
+}
+
+fn judge(run: Run, case: Option<&Case>) -> Report {
     let record = Rc::new(RefCell::new(Record::default()));
     let broken = Broken::by(run.mutant);
     let _of_earlier_runs = Mark::take();
-    let outcomes = caught(|| world(Rc::clone(&record)).run());
+    let outcomes = caught(|| simulate(run, case, Rc::clone(&record)));
     drop(broken);
     let marks = Mark::take();
     let record = record.take();
@@ -184,8 +168,10 @@ fn judge(run: Run, world: impl FnOnce(Rc<RefCell<Record>>) -> World) -> Report {
         conditions,
         faults: record.faults,
         operations: record.operations,
+        shards: record.shards,
+        requests: record.requests,
     });
-    let mut outcomes = match outcomes {
+    let outcomes = match outcomes {
         Ok(outcomes) => outcomes,
         Err(panic) => {
             return Report {
@@ -199,10 +185,9 @@ fn judge(run: Run, world: impl FnOnce(Rc<RefCell<Record>>) -> World) -> Report {
             };
         }
     };
-    let violations = verdict(&mut outcomes);
     Report {
         run,
-        violations,
+        violations: outcomes.violations,
         counts: outcomes.counts,
         marks,
         trace_hash: outcomes.trace_hash,

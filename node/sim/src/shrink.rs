@@ -4,16 +4,22 @@
 use crate::mutant::Mutant;
 use crate::rng::mix;
 use crate::run::{Report, repeat};
-use crate::world::Case;
+use crate::testbed::Case;
 
 /// Seeds tried before a decision counts as needed: dropping a decision also shifts everything that the seed determines.
 const SEEDS: u64 = 4;
 /// Most passes over the whole case. Two are nearly always enough: the second finds nothing more.
 const PASSES_MAX: usize = 4;
 
-/// A violation without numbers and names of members, which differ from run to run.
+/// A violation without numbers, names of members and the data in braces, which differ from run to run.
 fn signature(report: &Report) -> Option<String> {
     let line = report.violations.first()?.lines().next()?;
+    let mut depth = 0;
+    let outside_braces = |letter: &char| {
+        depth += i32::from(*letter == '{') - i32::from(*letter == '}');
+        depth == 0
+    };
+    let line: String = line.chars().filter(outside_braces).collect();
     let words = line.split_whitespace().map(|word| {
         if word.contains(|letter: char| letter.is_ascii_digit()) {
             "#"
@@ -68,7 +74,7 @@ impl Search {
         let mut piece = list(&mut self.best).len().div_ceil(2).max(1);
         loop {
             let mut from = 0;
-            while from < list(&mut self.best).len() {
+            while self.runs_left > 0 && from < list(&mut self.best).len() {
                 let dropped = self.try_change(|case| {
                     let list = list(case);
                     let to = (from + piece).min(list.len());
@@ -103,11 +109,13 @@ pub fn shrink(case: &Case, mutant: Option<Mutant>, runs_max: u64) -> Case {
     search.try_change(|case| {
         case.faults.retain(|fault| fault.at_ns <= end);
         case.operations.retain(|operation| operation.at_ns <= end);
+        case.requests.retain(|request| request.at_ns <= end);
     });
     for _ in 0..PASSES_MAX {
         let before = search.best.clone();
         search.thin(|case| &mut case.faults);
         search.thin(|case| &mut case.operations);
+        search.thin(|case| &mut case.requests);
         for simpler in Case::SIMPLER {
             search.try_change(simpler);
         }

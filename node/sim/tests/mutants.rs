@@ -111,7 +111,7 @@ fn recorded(mutant: Mutant) -> Option<MutantKiller> {
         .find_map(|(other, killer)| (other == mutant).then_some(killer))
 }
 
-/// The decisions of the recorded run that kills a mutant, if its profile has cases.
+/// The decisions of the recorded run that kills a mutant.
 pub(crate) fn killing_case(mutant: Mutant) -> Option<Case> {
     let MutantKiller::Seed(profile, seed) = recorded(mutant)? else {
         return None;
@@ -177,12 +177,12 @@ fn every_mutant_has_one_row() {
 
 #[test]
 fn recorded_seeds_of_one_group_kill_their_mutants() {
-    check_rows(|profile| profile.is_some_and(Profile::has_cases));
+    check_rows(|profile| profile.is_some_and(|profile| !profile.has_shards()));
 }
 
 #[test]
 fn recorded_seeds_with_shards_kill_their_mutants() {
-    check_rows(|profile| profile.is_some_and(|profile| !profile.has_cases()));
+    check_rows(|profile| profile.is_some_and(Profile::has_shards));
 }
 
 #[test]
@@ -223,4 +223,16 @@ fn a_failing_run_shrinks_to_a_handful_of_decisions() {
     assert!(!repeat(&small, Some(mutant), false).violations.is_empty());
     assert!(repeat(&small, None, false).violations.is_empty());
     assert!(small.faults() + small.operations() <= 12, "{}", small.to_json());
+}
+
+#[test]
+fn a_failing_run_with_shards_shrinks() {
+    let mutant: Mutant = "future-compacted".parse().expect("there is one of this name");
+    let case = killing_case(mutant).expect(RECORD_HINT);
+    let small = shrink(&case, Some(mutant), 60);
+    let [before, after] = [&case, &small].map(|case| case.faults() + case.operations());
+    println!("{before} decisions became {after}");
+    assert!(!repeat(&small, Some(mutant), false).violations.is_empty());
+    assert!(repeat(&small, None, false).violations.is_empty());
+    assert!(after < before, "{}", small.to_json());
 }

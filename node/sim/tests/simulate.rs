@@ -100,9 +100,6 @@ fn the_same_seed_gives_the_same_run_and_so_do_its_decisions() {
                 "{profile} seed {seed:#x} went two ways"
             );
             assert_eq!(first.counts, second.counts);
-            if !profile.has_cases() {
-                continue;
-            }
             let case = first.case.expect("a run tells what was decided");
             let read = Case::from_json(&case.to_json()).expect("a case survives its file");
             assert_eq!(read, case);

@@ -5,6 +5,7 @@ use super::machine::{self, Job, Said};
 use super::turn::DOWN;
 use super::{Errand, Todo, World};
 use crate::process_todo::ProcessTodo;
+use crate::testbed::nemesis::FaultTarget as _;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::GroupId;
 use althing_routing::apply::{Applied, Batch, SplitOff, cut};
@@ -48,8 +49,8 @@ impl World {
         process.working = false;
         process.stall_watch.end();
         if torn {
-            machine.copies += 1;
-            process.torn = Some((machine.copies, process.engine.fork()));
+            machine.volume.copies += 1;
+            process.torn = Some((machine.volume.copies, process.engine.fork()));
         }
         match process.jobs.pop_front() {
             None => {}
@@ -231,6 +232,11 @@ impl World {
                     &[group.0, meta.position.index.0],
                     || format!("group {group}: {:?}", meta.position),
                 );
+                if let Some(down) = self.machines[number].dies_at_install.take() {
+                    // The log does not know of the snapshot yet (pitfall P15).
+                    self.counts.install_crashes += 1;
+                    return self.restart(number, down);
+                }
                 let mut events = vec![Event::Installed { group, meta }];
                 events.extend(self.facts(number, group));
                 self.poll(number, events);

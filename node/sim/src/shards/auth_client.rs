@@ -5,7 +5,7 @@ use super::Simulation;
 use super::client::serve_at;
 use super::member::Shell;
 use crate::rng::Rng;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_auth::{AuthCommand, AuthError, Identity, ROOT};
 use althing_store::KeyspaceError;
 use bytes::Bytes;

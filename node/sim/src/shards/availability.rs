@@ -15,7 +15,7 @@ use super::conditions::ShardConditions;
 use super::member::nanos;
 use super::{Simulation, Todo, World};
 use crate::history::Op;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_raft::ids::GroupId;
 use althing_routing::scheduler::{LOOK_TIMEOUT, STEP_TIMEOUT};
 use althing_shard::map::{SequencePhase, Work};

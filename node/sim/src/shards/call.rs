@@ -5,9 +5,9 @@ use super::task::{Promise, promise, within};
 use super::{Errand, Node, Todo, World};
 use crate::mutant::Sabotage;
 use crate::process_todo::ProcessTodo;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
+use crate::testbed::trace::describe;
 use crate::world::machine::Parcel;
-use crate::world::trace::describe;
 use althing_raft::ids::{GroupId, MemberId, Term};
 use althing_raft::message::{Body, Message};
 use althing_routing::message::{ShardRequest, ShardResponse};
@@ -176,7 +176,7 @@ impl World {
 
     /// Sends a call.
     fn send_call(&mut self, from: usize, to: usize, ask: ShardRequest, reply: Reply) {
-        if self.is_silent(to) {
+        if self.machines[to].is_silent(self.now) {
             return self.reply_later(0, from, Err(not_sent()), reply);
         }
         let target = &self.machines[to];
@@ -207,7 +207,7 @@ impl World {
     }
 
     fn break_off(&mut self, from: usize, reply: Reply) {
-        let wait = self.rng.below(BREAK_MAX);
+        let wait = self.machines[from].rng.below(BREAK_MAX);
         self.reply_later(wait, from, Err(broken()), reply);
     }
 
@@ -298,7 +298,8 @@ impl Node {
             if left == 0 {
                 return Err(CallError::Unknown("no answer in time".to_owned()));
             }
-            if self.simulation.world.borrow().is_silent(target) {
+            let world = self.simulation.world.borrow();
+            if world.machines[target].is_silent(world.now) {
                 return Err(broken());
             }
         }

@@ -18,17 +18,19 @@ pub(crate) use leased::{Leases, Moment, lease_of, leased_key};
 use super::machine::Store;
 use crate::history::{ClientId, Event, Expect, History, Op, Outcome, Reply, Seen};
 use crate::lin;
-use crate::world::Counts;
+use crate::testbed::Counts;
 use althing_raft::ids::GroupId;
 use althing_store::ops::{Command, Decision, KeyRange, OpError, OpResult, Range, Revision, ShardCommand, ShardResult};
 use althing_store::{ApplyItem, CommandResult, Locks};
 use bytes::Bytes;
 use leased::may_have_lease;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use watched::Watched;
 
 /// A client's request.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub(crate) enum Ask {
     /// An operation on one key.
     One(Op),
@@ -46,7 +48,7 @@ pub(crate) enum Ask {
 }
 
 /// A read at a revision that the client names, or a serializable read.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Wanted {
     /// The key; `None` for all keys.
     pub(crate) key: Option<String>,

@@ -6,8 +6,9 @@ use super::task::{promise, within};
 use super::{Simulation, World, waiting};
 use crate::history::{Expect, Op, Reply, Seen};
 use crate::rng::Rng;
+use crate::testbed::conditions::MS;
+use crate::testbed::decision::Planned;
 use crate::world::clients::{command, compare, put, reply_of, seen};
-use crate::world::conditions::MS;
 use althing_routing::platform::Env as _;
 use althing_shard::route::ReadConsistency;
 use althing_store::ops::{Command, KeyRange, Op as StoreOp, OpError, OpResult, Put, Range, RangeResult, Revision, Txn};
@@ -41,6 +42,22 @@ pub(crate) async fn act(simulation: Rc<Simulation>, number: usize) {
         written: 0,
         known: BTreeMap::new(),
     };
+    let planned = simulation.world.borrow().planned.clone();
+    match planned {
+        Some(planned) => {
+            for request in planned.into_iter().filter(|request| request.client == number) {
+                let wait = request.at_ns.saturating_sub(simulation.world.borrow().now);
+                simulation.sleep(None, wait).await;
+                client.machine = request.machine;
+                client.request(&simulation, request.op).await;
+            }
+        }
+        None => draw_operations(&mut client, &simulation).await,
+    }
+    simulation.world.borrow_mut().clients_busy -= 1;
+}
+
+async fn draw_operations(client: &mut Client, simulation: &Rc<Simulation>) {
     let (mut left, think_max) = {
         let world = simulation.world.borrow();
         (
@@ -56,12 +73,11 @@ pub(crate) async fn act(simulation: Rc<Simulation>, number: usize) {
         }
         let think = client.rng.below(if calm { MS } else { think_max });
         simulation.sleep(None, think).await;
-        match client.operation(&simulation).await {
+        match client.operation(simulation).await {
             true => left -= 1,
             false => drop(simulation.sleep(None, RETRY).await),
         }
     }
-    simulation.world.borrow_mut().clients_busy -= 1;
 }
 
 impl Client {
@@ -84,6 +100,11 @@ impl Client {
         } else {
             self.next(simulation)
         };
+        self.request(simulation, ask).await;
+        true
+    }
+
+    async fn request(&mut self, simulation: &Rc<Simulation>, ask: Ask) {
         let invoked = simulation.world.borrow().now;
         let call = {
             let mut world = simulation.world.borrow_mut();
@@ -93,6 +114,12 @@ impl Client {
                 .note(now, u64::from(number), "client", &[machine as u64], || {
                     format!("at {machine}: {ask:?}")
                 });
+            world.record.borrow_mut().requests.push(Planned {
+                at_ns: now,
+                client: number as usize,
+                machine,
+                op: ask.clone(),
+            });
             world.checker.begin(number, ask.clone(), now)
         };
         simulation.sleep(None, CLIENT_DELAY).await;
@@ -108,11 +135,12 @@ impl Client {
         world
             .trace
             .note(now, u64::from(self.number), what, &[], || format!("{end:?}"));
-        if hot && let Some(text) = waiting::check_wait(self.number, &ask, &end, invoked, now) {
+        if world.shard_conditions.hot
+            && let Some(text) = waiting::check_wait(self.number, &ask, &end, invoked, now)
+        {
             world.violation(text);
         }
         world.checker.end(call, end, now);
-        true
     }
 
     fn key(&mut self, keys: u64) -> String {

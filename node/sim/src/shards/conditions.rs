@@ -4,9 +4,11 @@ use super::availability::PROBERS;
 use super::waiting::HOT_KEYS;
 use crate::profile::Profile;
 use crate::rng::Rng;
+use crate::run::Run;
 use crate::stage::Cast;
-use crate::world::conditions::{Churn, Conditions, MS, Weights};
+use crate::testbed::conditions::{Churn, Conditions, MS, Weights};
 use althing_shard::scheduler::Limits;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How much longer than its node a client waits.
@@ -50,7 +52,54 @@ pub(crate) struct ShardConditions {
     pub(crate) requests_per_second: Option<u32>,
 }
 
+/// What a case keeps of [`ShardConditions`]: the run that they were drawn for, and the clients that shrinking may drop.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ShardSetup {
+    pub(crate) profile: Profile,
+    seed: u64,
+    seconds: Option<u32>,
+    pub(crate) watchers: usize,
+    pub(crate) lease_holders: usize,
+    pub(crate) user_admins: usize,
+    pub(crate) loads: bool,
+}
+
+impl ShardSetup {
+    pub(super) fn draw(run: Run) -> Self {
+        let drawn = ShardConditions::of(run);
+        Self {
+            profile: run.profile,
+            seed: run.seed,
+            seconds: run.seconds,
+            watchers: drawn.watchers,
+            lease_holders: drawn.lease_holders,
+            user_admins: drawn.user_admins,
+            loads: drawn.loads,
+        }
+    }
+
+    pub(super) fn conditions(self) -> ShardConditions {
+        let run = Run {
+            seconds: self.seconds,
+            ..Run::of(self.profile, self.seed)
+        };
+        ShardConditions {
+            watchers: self.watchers,
+            lease_holders: self.lease_holders,
+            user_admins: self.user_admins,
+            loads: self.loads,
+            ..ShardConditions::of(run)
+        }
+    }
+}
+
 impl ShardConditions {
+    pub(super) fn of(run: Run) -> Self {
+        let chaos_time = run.seconds.map(|seconds| u64::from(seconds) * 1000 * MS);
+        Self::draw(run.profile, run.seed, chaos_time)
+    }
+
     pub(crate) fn draw(profile: Profile, seed: u64, chaos_time: Option<u64>) -> Self {
         let shard_conditions = Self::swarm(seed, chaos_time);
         let drawn = match profile {
@@ -87,7 +136,8 @@ impl ShardConditions {
         let mut maybe = |per_mille: u64| if rng.chance(per_mille) { rng.between(1, 8) } else { 0 };
         let faults = Weights {
             freeze_disk: maybe(600),
-            slow_store: maybe(600),
+            slow_store: maybe(400),
+            stall_store: maybe(400),
             long_pause: maybe(400),
             vanish: maybe(400),
             transfer: 1,
@@ -255,6 +305,9 @@ impl ShardConditions {
                 slow_sync: some(&mut rng, 300, 6),
                 disk_full: some(&mut rng, 200, 4),
                 clock_jump: some(&mut rng, 300, 6),
+                storm: drawn.faults.storm,
+                flap: drawn.faults.flap,
+                install_crash: drawn.faults.install_crash,
                 ..Weights::NONE
             },
             leases: None,

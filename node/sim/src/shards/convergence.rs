@@ -2,8 +2,7 @@
 
 use super::checker::keys_of;
 use super::{Errand, Todo, World};
-use crate::world::conditions::MS;
-use crate::world::machine::end_pause;
+use crate::testbed::conditions::MS;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::map::{KeyspaceId, RouteTable};
 use althing_shard::meta::{LARGE_CLUSTER_MIN, MetaState};
@@ -48,13 +47,7 @@ impl World {
         for number in 0..self.machines.len() {
             let machine = &mut self.machines[number];
             machine.clock.change(self.now, 0);
-            end_pause(&mut machine.paused_until, self.now, &mut self.queue);
-            machine.slow = (0, 0);
-            machine.slow_store = (0, 0);
-            machine.frozen_until = 0;
-            machine.store_stands_until = 0;
-            machine.vanished = false;
-            machine.disk.fill(false);
+            machine.repair(self.now, &mut self.queue);
             self.start(number);
         }
         self.errands.push(Errand::LastReconfiguration);

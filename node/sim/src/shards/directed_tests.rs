@@ -8,7 +8,7 @@ use super::member::Shell;
 use super::{Simulation, Todo, World, client, reconfigure};
 use crate::history::{Op, Reply};
 use crate::stage::Cast;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_raft::io::{Role, Witness};

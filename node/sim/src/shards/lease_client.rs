@@ -9,7 +9,7 @@ use super::member::Shell;
 use super::{Simulation, World};
 use crate::history::Op;
 use crate::rng::Rng;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_store::KeyspaceError;
 use althing_store::ops::{LeaseId, OpError};
 use std::rc::Rc;

@@ -5,7 +5,7 @@ use super::Simulation;
 use super::client::serve_at;
 use super::member::Shell;
 use crate::rng::Rng;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::KeyspaceSpec;

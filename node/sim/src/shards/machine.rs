@@ -1,10 +1,8 @@
 //! One machine with many groups: its disks, which survive a crash, and its process, which does not.
 
 use super::task::Promise;
-use crate::rng::Rng;
 use crate::stall_watch::StallWatch;
-use crate::world::conditions::Conditions;
-use crate::world::machine::Clock;
+use crate::testbed::conditions::Conditions;
 use althing_raft::entry::{Entry, HardState, SnapshotMeta};
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::{Config, RequestId};
@@ -20,7 +18,6 @@ use althing_shard::log_truncation::TruncationPolicy;
 use althing_shard::multi_raft::{APPLY_BACKLOG_BYTES_MAX, REQUEST_BYTES_MAX};
 use althing_shard::{Done, GroupStart, Item, MultiRaft, MultiRaftConfig, Refusal, WriteToken};
 use althing_store::{CommandResult, MemStore, Mvcc, StoreError};
-use althing_wal::sim_disk::SimDisk;
 use althing_wal::{GroupWrite, Options, Wal, WalError};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -29,33 +26,13 @@ use std::sync::Arc;
 /// A group's state machine.
 pub(crate) type Store = Mvcc<MemStore>;
 
-/// A machine and its volumes.
-pub(crate) struct Machine {
-    pub(crate) member: MemberId,
-    pub(crate) disk: SimDisk,
-    /// The engine as of its last checkpoint: a crash leaves at least this.
-    pub(crate) checkpoint: MemStore,
-    /// Number of that copy of the engine.
+pub(crate) type Machine = crate::testbed::machine::Machine<Process, EngineCopies>;
+
+/// Numbers the copies of an engine, so that an older one never replaces a newer one.
+#[derive(Default)]
+pub(crate) struct EngineCopies {
     pub(crate) checkpoint_number: u64,
     pub(crate) copies: u64,
-    pub(crate) clock: Clock,
-    pub(crate) process: Option<Process>,
-    pub(crate) paused_until: u64,
-    /// Number of the current process, so that events for an earlier one do not reach a later one.
-    pub(crate) boot: u64,
-    /// Until the first time, every sync takes as long as the second.
-    pub(crate) slow: (u64, u64),
-    /// Until the first time, every job of the state machines takes as long as the second.
-    pub(crate) slow_store: (u64, u64),
-    /// Until then its disk neither answers nor fails.
-    pub(crate) frozen_until: u64,
-    /// Until then its state machines apply nothing, as on a volume without room for them; the log continues.
-    pub(crate) store_stands_until: u64,
-    /// Whether it vanished without closing its connections, so that its peers still use the old ones.
-    pub(crate) vanished: bool,
-    /// When its peers give up their calls to it, if it is paused or has vanished and still says nothing then.
-    pub(crate) silent_at: u64,
-    pub(crate) rng: Rng,
 }
 
 /// Answer to a request of this process.

@@ -6,7 +6,7 @@ use super::machine::{Process, Said, Store};
 use super::task::{Answer, promise};
 use super::{Simulation, Todo};
 use crate::process_todo::ProcessTodo;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::{RequestId, SoftState};

@@ -28,13 +28,14 @@ mod reconfigure;
 mod replica_steps;
 mod shard_ranges;
 mod stage;
-mod stalls;
 mod task;
 mod todo;
 mod turn;
 mod waiting;
 mod watch_client;
 
+pub(crate) use checker::Ask;
+pub(crate) use conditions::ShardSetup;
 pub(crate) use stage::ShardStage;
 
 use crate::instant::Instant;
@@ -42,12 +43,13 @@ use crate::mutant::{Mutant, Sabotage};
 use crate::process_todo::ProcessTodo;
 use crate::rng::Rng;
 use crate::run::Run;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
+use crate::testbed::decision::{Planned, Record};
+use crate::testbed::nemesis::{strike, take_step};
+use crate::testbed::net::Network;
+use crate::testbed::trace::Trace;
+use crate::testbed::{Case, Counts};
 use crate::world::invariants::Invariants;
-use crate::world::machine::Clock;
-use crate::world::net::Network;
-use crate::world::trace::Trace;
-use crate::world::{Counts, FROZEN_LOOK};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_routing::auto_compaction::AutoCompactor;
@@ -56,13 +58,11 @@ use althing_routing::message::ShardRequest;
 use althing_routing::platform::Replicas;
 use althing_shard::auto_compaction::Retention;
 use althing_shard::{AllocationId, Event};
-use althing_store::MemStore;
-use althing_wal::sim_disk::SimDisk;
 use availability::Availability;
 use call::Reply;
 use checker::Checker;
 use conditions::ShardConditions;
-use machine::Machine;
+use machine::{EngineCopies, Machine};
 use member::{Node, Shell};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,7 +98,7 @@ enum Errand {
     /// A process has started.
     Started { machine: usize, boot: u64 },
     /// The wanted shards or members change.
-    Reconfigure,
+    Reconfigure { choice: u64 },
     /// The wanted shards and members of the end are set.
     LastReconfiguration,
 }
@@ -118,6 +118,11 @@ pub(crate) struct World {
     mutant: Option<Mutant>,
     pub(crate) now: u64,
     sequence: u64,
+    decisions: u64,
+    /// Shared, so that it survives a panic of the run.
+    record: Rc<RefCell<Record>>,
+    /// What the clients of a repeated run do.
+    planned: Option<Vec<Planned<Ask>>>,
     queue: BTreeMap<(u64, u64), Todo>,
     errands: Vec<Errand>,
     /// Machines whose process has just ended.
@@ -155,12 +160,32 @@ pub(crate) struct Simulation {
     seed: u64,
 }
 
-/// Runs a seed to the end.
-pub(crate) fn run(run: Run, now: &Rc<Cell<u64>>) -> Outcomes {
-    let simulation = Simulation::new(World::new(run), run.seed);
-    simulation.world.borrow_mut().initial_map();
+/// Runs to the end, with the decisions of a case or with those that the seed draws.
+pub(crate) fn run(run: Run, case: Option<&Case>, record: Rc<RefCell<Record>>) -> Outcomes {
+    let setup = case
+        .and_then(|case| case.shards)
+        .unwrap_or_else(|| ShardSetup::draw(run));
+    let mut shard_conditions = setup.conditions();
+    if let Some(case) = case {
+        shard_conditions.conditions = case.conditions.clone();
+    }
+    record.borrow_mut().shards = Some(setup);
+    record.borrow_mut().conditions = Some(shard_conditions.conditions.without_dice());
+    let mut world = World::under(shard_conditions, run);
+    world.record = record;
+    world.initial_map();
+    if let Some(case) = case {
+        world
+            .queue
+            .retain(|_, todo| !matches!(todo, Todo::Fault | Todo::Reconfigure));
+        for decision in &case.faults {
+            world.decide(decision.at_ns, decision.fault.clone());
+        }
+        world.planned = Some(case.requests.clone());
+    }
+    let simulation = Simulation::new(world, run.seed);
     simulation.begin_clients();
-    simulation.drive(now);
+    simulation.drive(&Cell::new(0));
     simulation.end();
     let mut world = simulation.world.borrow_mut();
     world.outcomes()
@@ -230,6 +255,7 @@ impl Simulation {
         assert!(at >= world.now, "invariant: time does not go back");
         world.now = at;
         now.set(at);
+        world.record.borrow_mut().now = at;
         world.counts.events += 1;
         if let Err(stuck) = world.instant.event(at) {
             world.violation(stuck);
@@ -313,10 +339,10 @@ impl Simulation {
                     }
                 }
             }
-            Errand::Reconfigure => {
+            Errand::Reconfigure { choice } => {
                 let there = Rc::clone(self);
                 self.tasks
-                    .spawn(None, async move { reconfigure::reconfigure(there).await });
+                    .spawn(None, async move { reconfigure::reconfigure(there, choice).await });
             }
             Errand::LastReconfiguration => {
                 let there = Rc::clone(self);
@@ -364,41 +390,14 @@ impl Simulation {
 
 impl World {
     fn new(run: Run) -> Self {
-        let chaos_time = run.seconds.map(|seconds| u64::from(seconds) * 1000 * MS);
-        Self::under(ShardConditions::draw(run.profile, run.seed, chaos_time), run)
+        Self::under(ShardConditions::of(run), run)
     }
 
     fn under(shard_conditions: ShardConditions, run: Run) -> Self {
         let seed = run.seed;
-        let mut ids = Rng::split(seed, "ids", 0);
-        let machines = (0..shard_conditions.conditions.members)
-            .map(|number| {
-                let mut rng = Rng::split(seed, "machine", number as u64);
-                Machine {
-                    member: MemberId(ids.next_u64() | 1),
-                    disk: SimDisk::new(rng.next_u64()),
-                    checkpoint: MemStore::default(),
-                    checkpoint_number: 0,
-                    copies: 0,
-                    clock: Clock {
-                        offset: rng.below(1 << 40),
-                        since: 0,
-                        drift_ppm: i64::try_from(rng.below(shard_conditions.conditions.clock_drift_ppm + 1))
-                            .expect("invariant: at most a million"),
-                    },
-                    process: None,
-                    paused_until: 0,
-                    boot: 0,
-                    slow: (0, 0),
-                    slow_store: (0, 0),
-                    frozen_until: 0,
-                    store_stands_until: 0,
-                    vanished: false,
-                    silent_at: 0,
-                    rng,
-                }
-            })
-            .collect();
+        let conditions = &shard_conditions.conditions;
+        let volumes = (0..conditions.members).map(|_| EngineCopies::default());
+        let machines = Machine::draw_all(seed, conditions, volumes);
         Self {
             net: Network::new(seed, &shard_conditions.conditions),
             rng: Rng::split(seed, "nemesis", 0),
@@ -408,7 +407,10 @@ impl World {
             shard_conditions,
             mutant: run.mutant,
             now: 0,
-            sequence: 0,
+            sequence: nemesis::DECISIONS_MAX,
+            decisions: 0,
+            record: Rc::default(),
+            planned: None,
             queue: BTreeMap::new(),
             errands: Vec::new(),
             ended: Vec::new(),
@@ -543,8 +545,18 @@ impl World {
             return self.later(until - self.now, todo);
         }
         // Work that needs a stalled volume waits; the process continues.
-        if let Some(wait) = self.volume_hangs(&todo) {
-            return self.later(wait.min(FROZEN_LOOK), todo);
+        let applies = matches!(
+            todo,
+            Todo::Process {
+                todo: ProcessTodo::Worked,
+                ..
+            }
+        );
+        if let Some(wait) = todo
+            .disk()
+            .and_then(|machine| self.machines[machine].volume_wait(self.now, applies))
+        {
+            return self.later(wait, todo);
         }
         match todo {
             Todo::Process { machine, boot, todo } => {
@@ -597,13 +609,13 @@ impl World {
             Todo::Start { machine } => self.start(machine),
             Todo::Timer { promise, .. } => promise.keep(()),
             Todo::Fault => self.fault(),
-            Todo::DiskFreed { machine } => self.machines[machine].disk.fill(false),
-            Todo::Thaw { machine, restarts } => self.thaw(machine, restarts),
-            Todo::Reconnect { machine } => self.reconnect(machine),
+            Todo::Strike(fault) => strike(self, fault),
+            Todo::FaultStep(step) => take_step(self, step),
             Todo::CheckAvailability => self.check_availability(),
             Todo::Reconfigure => {
                 if self.calm_at.is_none() {
-                    self.errands.push(Errand::Reconfigure);
+                    let reshard = self.draw_reshard();
+                    self.decide(self.now + 1, reshard);
                     let wait = self.rng.between(MS, 2 * self.shard_conditions.reconfigure_every);
                     self.later(wait, Todo::Reconfigure);
                 }

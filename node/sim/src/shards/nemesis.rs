@@ -1,34 +1,98 @@
-//! Faults among many groups.
+//! Connects the world of many shards to the nemesis.
 
-use super::{Todo, World};
+use super::machine::{EngineCopies, Process};
+use super::{Errand, Todo, World};
 use crate::process_todo::ProcessTodo;
-use crate::world::conditions::MS;
-use althing_raft::ids::{GroupId, Now};
+use crate::testbed::Fault;
+use crate::testbed::conditions::MS;
+use crate::testbed::fault_choice::draw_faults;
+use crate::testbed::nemesis::{FaultStep, FaultTarget, Testbed, strike};
+use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::{RequestId, Role};
 use althing_shard::Event;
 
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    Crash,
-    CrashAll,
-    Pause,
-    Split,
-    OneWay,
-    IsolateLeader,
-    Heal,
-    Transfer,
-    SyncError,
-    SlowSync,
-    DiskFull,
-    ClockJump,
-    FreezeDisk,
-    SlowStore,
-    LongPause,
-    Vanish,
+/// Decisions come before all other events of their instant, whose numbers begin here. So their order does not depend on
+/// whether they are drawn or repeated.
+pub(super) const DECISIONS_MAX: u64 = 1 << 24;
+
+impl FaultTarget for World {
+    type Process = Process;
+    type Volume = EngineCopies;
+    /// From unnoticed by clients to a volume whose server is restarted, or on which an administrator has to free space.
+    const STALL_MS: Option<(u64, u64)> = Some((1_000, 70_000));
+
+    fn testbed(&mut self) -> Testbed<'_, Process, EngineCopies> {
+        Testbed {
+            now: self.now,
+            is_calm: self.calm_at.is_some(),
+            conditions: &self.shard_conditions.conditions,
+            machines: &mut self.machines,
+            net: &mut self.net,
+            rng: &mut self.rng,
+            counts: &mut self.counts,
+            trace: &mut self.trace,
+            record: &self.record,
+        }
+    }
+
+    fn schedule(&mut self, wait: u64, step: FaultStep) {
+        self.later(wait, Todo::FaultStep(step));
+    }
+
+    fn restart(&mut self, machine: usize, down_ns: u64) {
+        self.crash(machine);
+        self.later(down_ns, Todo::Start { machine });
+    }
+
+    fn notify(&mut self, machine: usize, events: Vec<Event>) {
+        self.poll(machine, events);
+    }
+
+    fn fail_next_sync(&mut self, machine: usize) {
+        if let Some(process) = &mut self.machines[machine].process {
+            process.sync_fails = true;
+        }
+    }
+
+    fn members(&self) -> Vec<usize> {
+        (0..self.machines.len()).collect()
+    }
+
+    fn leader_of(&self, group: GroupId) -> Option<usize> {
+        self.leader(group)
+    }
+
+    fn draw_group(&mut self) -> GroupId {
+        let groups: Vec<GroupId> = self.group_invariants.keys().copied().collect();
+        self.rng.pick(&groups).copied().unwrap_or(GroupId::META)
+    }
+
+    fn draw_membership(&mut self, _machine: usize) -> Option<Fault> {
+        Some(self.draw_reshard())
+    }
+
+    fn transfer(&mut self, machine: usize, group: GroupId, to: Option<MemberId>) {
+        self.counts.transfers += 1;
+        self.ask_multi_raft(machine, |request, deadline| Event::Transfer {
+            request,
+            group,
+            to,
+            deadline,
+        });
+    }
+
+    /// Runs that check availability have only faults that last long enough to be seen.
+    fn excuse(&mut self, _machines: Option<&[usize]>) {}
+
+    fn administer(&mut self, fault: Fault) {
+        if let Fault::Reshard { choice } = fault {
+            self.errands.push(Errand::Reconfigure { choice });
+        }
+    }
 }
 
 impl World {
-    /// Draws and carries out a fault, and schedules the next one.
+    /// Draws faults, and schedules the next draw.
     pub(super) fn fault(&mut self) {
         if self.calm_at.is_some() {
             return;
@@ -38,138 +102,31 @@ impl World {
         if self.shard_conditions.probers() > 0 && !self.can_spare_one() {
             return;
         }
-        let kind = self.draw_kind();
-        self.trace
-            .note(self.now, 0, "fault", &[kind as u64], || format!("{kind:?}"));
-        self.strike(kind);
-    }
-
-    fn draw_kind(&mut self) -> Kind {
-        let weights = self.shard_conditions.conditions.faults;
-        let kinds = [
-            (weights.crash, Kind::Crash),
-            (weights.crash_all, Kind::CrashAll),
-            (weights.pause, Kind::Pause),
-            (weights.split, Kind::Split),
-            (weights.one_way, Kind::OneWay),
-            (weights.isolate_leader, Kind::IsolateLeader),
-            (weights.heal, Kind::Heal),
-            (weights.transfer, Kind::Transfer),
-            (weights.sync_error, Kind::SyncError),
-            (weights.slow_sync, Kind::SlowSync),
-            (weights.disk_full, Kind::DiskFull),
-            (weights.clock_jump, Kind::ClockJump),
-            (weights.freeze_disk, Kind::FreezeDisk),
-            (weights.slow_store, Kind::SlowStore),
-            (weights.long_pause, Kind::LongPause),
-            (weights.vanish, Kind::Vanish),
-        ];
-        let mut choice = self.rng.below(kinds.iter().map(|(weight, _)| weight).sum());
-        for (weight, kind) in kinds {
-            if choice < weight {
-                return kind;
-            }
-            choice -= weight;
-        }
-        Kind::Heal
-    }
-
-    /// A random group.
-    pub(super) fn draw_group(&mut self) -> GroupId {
-        let groups: Vec<GroupId> = self.group_invariants.keys().copied().collect();
-        self.rng.pick(&groups).copied().unwrap_or(GroupId::META)
-    }
-
-    fn strike(&mut self, kind: Kind) {
-        let count = self.machines.len();
-        let running = self.running();
-        let Some(machine) = self.rng.pick(&running).copied() else {
-            return;
-        };
-        let other = usize::try_from(self.rng.below(count as u64)).expect("invariant: few machines");
-        match kind {
-            Kind::Crash => self.crash_for(machine),
-            Kind::CrashAll => running.into_iter().for_each(|machine| self.crash_for(machine)),
-            Kind::Pause => {
-                let long = self.rng.between(10, 3000) * MS;
-                self.pause(machine, long);
-            }
-            Kind::Split => {
-                self.counts.cuts += 1;
-                let side = self.rng.below(1 << count);
-                self.cut_off(side);
-            }
-            Kind::OneWay => {
-                self.counts.cuts += 1;
-                self.net.cut(machine, other);
-            }
-            Kind::IsolateLeader => {
-                let group = self.draw_group();
-                if let Some(leader) = self.leader(group) {
-                    self.counts.cuts += 1;
-                    self.cut_off(1 << leader);
-                }
-            }
-            Kind::Heal => self.net.heal(),
-            Kind::Transfer => {
-                let group = self.draw_group();
-                if let Some(leader) = self.leader(group) {
-                    self.counts.transfers += 1;
-                    let to = self.machines[other].member;
-                    self.ask_multi_raft(leader, |request, deadline| Event::Transfer {
-                        request,
-                        group,
-                        to: Some(to),
-                        deadline,
-                    });
-                }
-            }
-            Kind::SyncError => {
-                if let Some(process) = &mut self.machines[machine].process {
-                    process.sync_fails = true;
-                }
-            }
-            Kind::SlowSync => {
-                let (wait, long) = (self.rng.between(50, 1500) * MS, self.rng.between(100, 5000) * MS);
-                self.machines[machine].slow = (self.now + long, wait);
-            }
-            Kind::DiskFull => {
-                self.machines[machine].disk.fill(true);
-                let wait = self.rng.between(500, 5000) * MS;
-                self.later(wait, Todo::DiskFreed { machine });
-            }
-            Kind::ClockJump => {
-                self.counts.clock_jumps += 1;
-                self.machines[machine].clock.offset += self.rng.between(1, 5000) * MS;
-                if self.machines[machine].paused_until <= self.now {
-                    self.poll(machine, Vec::new());
-                }
-            }
-            Kind::FreezeDisk => self.freeze_disk(machine),
-            Kind::SlowStore => self.slow_store(machine),
-            Kind::LongPause => self.pause_for_long(machine),
-            Kind::Vanish => self.vanish(machine),
+        for fault in draw_faults(self) {
+            self.decide(self.now + 1, fault);
         }
     }
 
-    fn crash_for(&mut self, machine: usize) {
-        self.crash(machine);
-        let down = self.rng.between(1, 3000) * MS;
-        self.later(down, Todo::Start { machine });
+    pub(super) fn draw_reshard(&mut self) -> Fault {
+        Fault::Reshard {
+            choice: self.rng.next_u64(),
+        }
     }
 
-    /// Cuts links. Some machines notice it at once, because their connections break.
-    fn cut_off(&mut self, side: u64) {
-        self.net.split(side);
-        for machine in 0..self.machines.len() {
-            for other in 0..self.machines.len() {
-                let notices = self.rng.chance(500) && !self.net.reaches(machine, other);
-                if notices && self.machines[machine].paused_until <= self.now {
-                    let peer = self.machines[other].member;
-                    self.poll(machine, vec![Event::Unreachable(peer)]);
-                }
-            }
-        }
+    pub(super) fn decide(&mut self, at: u64, fault: Fault) {
+        self.decisions += 1;
+        self.queue.insert((at, self.decisions), Todo::Strike(fault));
+    }
+
+    pub(super) fn pause(&mut self, machine: usize, for_ns: u64) {
+        strike(
+            self,
+            Fault::Pause {
+                machine,
+                for_ns,
+                clock_stops: false,
+            },
+        );
     }
 
     /// Sends multi-Raft a request whose answer is ignored.

@@ -4,7 +4,7 @@ use super::Simulation;
 use super::member::Shell;
 use super::task::promise;
 use crate::rng::Rng;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::map::MemberState;
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaState, REPLICAS_MAX};
@@ -175,11 +175,8 @@ impl Simulation {
 }
 
 /// Makes one random change.
-pub(crate) async fn reconfigure(simulation: Rc<Simulation>) {
-    let mut rng = {
-        let mut world = simulation.world.borrow_mut();
-        Rng::new(world.rng.next_u64())
-    };
+pub(crate) async fn reconfigure(simulation: Rc<Simulation>, choice: u64) {
+    let mut rng = Rng::new(choice);
     if let Some(shell) = simulation.scheduling_member() {
         // A change that fails is not repeated, as if a person had made it at a console.
         let (said, answer) = promise();

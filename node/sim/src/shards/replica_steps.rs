@@ -4,7 +4,7 @@
 use super::machine::{Job, Store, Writes, core_config};
 use super::task::promise;
 use super::{Node, World};
-use crate::world::FROZEN_LOOK;
+use crate::testbed::FROZEN_LOOK;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::io::Start;

@@ -8,7 +8,7 @@ use crate::stage::picture::{
     ANSWERS_SHOWN, Cluster, EntryText, InFlight, LOG_SHOWN, MemberState, ReplicaState, entries, text,
 };
 use crate::stage::{Act, Cast, Progress, Scene, Staged};
-use crate::world::Fault;
+use crate::testbed::Fault;
 use althing_raft::ids::GroupId;
 use althing_routing::message::ShardRequest;
 use std::cell::Cell;

@@ -3,6 +3,8 @@
 use super::call::Reply;
 use super::task::Promise;
 use crate::process_todo::ProcessTodo;
+use crate::testbed::Fault;
+use crate::testbed::nemesis::FaultStep;
 use crate::world::machine::Parcel;
 use althing_raft::ids::{GroupId, LogPosition, Term};
 use althing_routing::message::{ShardRequest, ShardResponse};
@@ -20,7 +22,11 @@ pub(crate) enum Todo {
         todo: ProcessTodo,
     },
     /// A message frame arrives, which was sent at that time.
-    Arrive { to: usize, sent: u64, frame: Bytes },
+    Arrive {
+        to: usize,
+        sent: u64,
+        frame: Bytes,
+    },
     /// A snapshot arrives, or its sender learns that it did not.
     Snapshot {
         from: usize,
@@ -56,7 +62,9 @@ pub(crate) enum Todo {
         positions: BTreeMap<GroupId, (u64, LogPosition)>,
     },
     /// A crashed machine starts again.
-    Start { machine: usize },
+    Start {
+        machine: usize,
+    },
     /// The wait of a task ends.
     Timer {
         machine: Option<usize>,
@@ -64,12 +72,8 @@ pub(crate) enum Todo {
     },
     /// A fault is drawn.
     Fault,
-    /// A full disk has space again.
-    DiskFreed { machine: usize },
-    /// A stalled disk works again; its machine may have been restarted because of it.
-    Thaw { machine: usize, restarts: bool },
-    /// The peers of a machine that vanished connect to it again.
-    Reconnect { machine: usize },
+    Strike(Fault),
+    FaultStep(FaultStep),
     /// Checks that a working majority serves writes.
     CheckAvailability,
     /// The wanted shards or members change.
@@ -94,9 +98,8 @@ impl Todo {
             Self::Timer { machine: None, .. }
             | Self::Start { .. }
             | Self::Fault
-            | Self::DiskFreed { .. }
-            | Self::Thaw { .. }
-            | Self::Reconnect { .. }
+            | Self::Strike(_)
+            | Self::FaultStep(_)
             | Self::CheckAvailability
             | Self::Reconfigure
             | Self::Calm

@@ -5,7 +5,7 @@ use super::machine::{self, NoStart, Said, Started, Writes};
 use super::{Errand, Todo, World};
 use crate::mutant::Sabotage;
 use crate::process_todo::ProcessTodo;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::io::Role;
 use althing_routing::apply;
@@ -71,11 +71,11 @@ impl World {
         // The engine keeps at least its last checkpoint, and at most everything.
         match (machine.rng.below(4), process.torn.take()) {
             (0 | 1, _) => machine.checkpoint = process.engine.fork(),
-            (2, Some((number, torn))) if number > machine.checkpoint_number => machine.checkpoint = torn,
+            (2, Some((number, torn))) if number > machine.volume.checkpoint_number => machine.checkpoint = torn,
             (_, _) => {}
         }
-        machine.copies += 1;
-        machine.checkpoint_number = machine.copies;
+        machine.volume.copies += 1;
+        machine.volume.checkpoint_number = machine.volume.copies;
         drop(process);
         machine.disk.crash();
         self.ended.push(number);
@@ -281,8 +281,8 @@ impl World {
         let machine = &mut self.machines[number];
         if let Some(process) = &machine.process {
             machine.checkpoint = process.engine.fork();
-            machine.copies += 1;
-            machine.checkpoint_number = machine.copies;
+            machine.volume.copies += 1;
+            machine.volume.checkpoint_number = machine.volume.copies;
         }
     }
 
@@ -297,13 +297,13 @@ impl World {
             positions.insert(*group, (process.register.incarnation(*group), store.applied().position));
         }
         let engine = process.engine.fork();
-        machine.copies += 1;
+        machine.volume.copies += 1;
         let wait = machine.rng.below(self.shard_conditions.conditions.checkpoint_time);
         let done = Todo::Checkpointed {
             machine: number,
             boot,
             engine,
-            number: machine.copies,
+            number: machine.volume.copies,
             positions,
         };
         self.later(wait, done);
@@ -320,9 +320,9 @@ impl World {
         positions: BTreeMap<GroupId, (u64, LogPosition)>,
     ) {
         let machine = &mut self.machines[number];
-        if copy > machine.checkpoint_number {
+        if copy > machine.volume.checkpoint_number {
             machine.checkpoint = engine;
-            machine.checkpoint_number = copy;
+            machine.volume.checkpoint_number = copy;
         }
         let Some(process) = &mut machine.process else { return };
         let mut events = Vec::new();

@@ -7,7 +7,7 @@
 use super::checker::{Ask, End};
 use crate::history::Op;
 use crate::rng::Rng;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use std::collections::BTreeMap;
 
 /// Keys of such a run: the outermost pair is the hot one, the innermost four are quiet.

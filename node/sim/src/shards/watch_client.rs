@@ -8,7 +8,7 @@ use super::member::{Node, Shell};
 use super::task::{promise, within};
 use super::{Simulation, World};
 use crate::rng::Rng;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use althing_raft::ids::Now;
 use althing_routing::platform::Env;
 use althing_routing::watch::{SEARCH_MAX, WatchSession};

@@ -281,7 +281,7 @@ fn begin(script: &Script, run: Run) -> Box<dyn Staged> {
     match script.scene {
         Some(scene @ (Scene::Group | Scene::Leases)) => Box::new(World::scene(scene, script.cast(), run)),
         Some(scene @ (Scene::Shard | Scene::Shards)) => Box::new(ShardStage::scene(scene, script.cast(), run)),
-        None if run.profile.has_cases() => Box::new(World::drawn(run, Rc::default())),
+        None if !run.profile.has_shards() => Box::new(World::drawn(run, Rc::default())),
         None => Box::new(ShardStage::drawn(run)),
     }
 }

@@ -6,7 +6,7 @@ use crate::history::Op;
 use crate::mutant::Mutant;
 use crate::profile::Profile;
 use crate::run::Run;
-use crate::world::Fault;
+use crate::testbed::Fault;
 use serde::{Deserialize, Serialize};
 
 /// Longest time that an act may name, in nanoseconds. The page means "until it is started again" by it.

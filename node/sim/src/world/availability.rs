@@ -5,8 +5,8 @@
 //! until one is acknowledged. So the result depends neither on the clients' load nor on their timeouts.
 
 use super::World;
-use super::conditions::{Conditions, MACHINES_MAX, MS};
 use super::machine::{GROUP, Waiter};
+use crate::testbed::conditions::{Conditions, MACHINES_MAX, MS};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{Index, MemberId, Now};
 use althing_shard::Event;
@@ -186,7 +186,11 @@ impl World {
             .max(machine.frozen_until)
             .max(slow_log)
             .max(slow_store);
-        boot == machine.boot && serves && hindered_until <= self.now && !machine.disk.is_full() && !machine.set_back
+        boot == machine.boot
+            && serves
+            && hindered_until <= self.now
+            && !machine.disk.is_full()
+            && !machine.volume.set_back
     }
 }
 

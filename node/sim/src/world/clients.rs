@@ -1,9 +1,9 @@
 //! Clients: each does one operation after another at some machine, and records its answers.
 
-use super::conditions::Conditions;
-use super::decision::Planned;
 use crate::history::{CallId, ClientId, Expect, Op, Outcome, Recorder, Reply, Seen};
 use crate::rng::Rng;
+use crate::testbed::conditions::Conditions;
+use crate::testbed::decision::Planned;
 use althing_raft::ids::Index;
 use althing_raft::io::RequestId;
 use althing_shard::Refusal;

@@ -1,8 +1,8 @@
 //! The end of a run: everything is repaired, and the cluster must recover completely.
 
-use super::conditions::MS;
-use super::machine::{GROUP, Machine, Waiter, end_pause};
+use super::machine::{GROUP, Machine, Waiter};
 use super::{Todo, World, clients};
+use crate::testbed::conditions::MS;
 use althing_raft::ids::{Index, MemberId, Term};
 use althing_raft::roster::{Footprint, ReadMode, Responders};
 use althing_shard::{Done, Event, Refusal};
@@ -32,12 +32,7 @@ impl World {
             machine.clock.change(self.now, 0);
         }
         for machine in 0..self.machines.len() {
-            end_pause(&mut self.machines[machine].paused_until, self.now, &mut self.queue);
-            self.machines[machine].slow = (0, 0);
-            self.machines[machine].slow_store = (0, 0);
-            self.machines[machine].frozen_until = 0;
-            self.machines[machine].dies_at_install = None;
-            self.machines[machine].disk.fill(false);
+            self.machines[machine].repair(self.now, &mut self.queue);
             self.start(machine);
         }
         self.later(CALM_LOOK, Todo::Look);
@@ -72,7 +67,7 @@ impl World {
     /// Asks every member for a read, until each has served one. Returns how many are asked now.
     fn probes(&mut self) -> usize {
         let asked: Vec<usize> = (0..self.machines.len())
-            .filter(|&number| self.machines[number].wanted && !self.probed.contains(&number))
+            .filter(|&number| self.machines[number].volume.wanted && !self.probed.contains(&number))
             .collect();
         for &number in &asked {
             let Some(view) = self.machines[number]
@@ -129,14 +124,14 @@ impl World {
         let wanted: BTreeSet<MemberId> = self
             .machines
             .iter()
-            .filter(|machine| machine.wanted)
+            .filter(|machine| machine.volume.wanted)
             .map(|machine| machine.member)
             .collect();
         if config.voters != wanted || !config.learners.is_empty() || config.is_joint() {
             return Err(format!("the configuration is {config:?} and should be {wanted:?}"));
         }
         let last: Index = view.raft.last.index;
-        for machine in self.machines.iter().filter(|machine| machine.wanted) {
+        for machine in self.machines.iter().filter(|machine| machine.volume.wanted) {
             let process = machine.process.as_ref().ok_or(format!("{} is down", machine.member))?;
             let seen = process.multi_raft.view(GROUP).ok_or("a group is missing")?;
             if seen.raft.soft.leader != Some(self.machines[leader].member) || seen.applied.index != last {
@@ -160,7 +155,7 @@ impl World {
                     .as_ref()
                     .and_then(|process| process.multi_raft.view(GROUP));
                 // A hibernating member has read locally before, and will again.
-                machine.wanted && seen.is_none_or(|seen| !seen.raft.lease.open && !seen.raft.hibernates)
+                machine.volume.wanted && seen.is_none_or(|seen| !seen.raft.lease.open && !seen.raft.hibernates)
             })
         {
             return Err(format!("{} does not read locally", closed.member));
@@ -191,7 +186,7 @@ impl World {
                 .violation("the leader's state cannot be read".to_owned());
         };
         for number in 0..self.machines.len() {
-            if self.machines[number].wanted && dump(&self.machines[number]).as_ref() != Some(&expected) {
+            if self.machines[number].volume.wanted && dump(&self.machines[number]).as_ref() != Some(&expected) {
                 let text = format!(
                     "{} and the leader have applied the same and hold different states",
                     self.machines[number].member

@@ -3,13 +3,14 @@
 use super::Todo;
 use super::World;
 use super::clients;
-use super::conditions::MS;
 use super::io_layer::Io;
 use super::lease_invariants;
-use super::machine::{self, Clock, GROUP, Job, NoStart, Origin, Waiter};
+use super::machine::{self, GROUP, Job, NoStart, Origin, Waiter};
 use crate::history::Outcome;
 use crate::mutant::Sabotage;
 use crate::process_todo::ProcessTodo;
+use crate::testbed::clock::Clock;
+use crate::testbed::conditions::MS;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{Index, LogPosition, MemberId};
 use althing_raft::io::{RequestId, Role, View};
@@ -31,7 +32,7 @@ impl World {
     pub(super) fn start(&mut self, number: usize) {
         let forget_vote = self.breaks(Sabotage::ForgetVote);
         let machine = &mut self.machines[number];
-        if machine.process.is_some() || machine.gone {
+        if machine.process.is_some() || machine.volume.gone {
             return;
         }
         machine.boot += 1;
@@ -44,7 +45,7 @@ impl World {
             self.leases.rebased(member, before, machine.clock.local(self.now));
         }
         match machine::start(machine, &self.conditions, self.now, forget_vote) {
-            Err(NoStart::Damaged(_)) if machine.damaged => self.replace_damaged(number),
+            Err(NoStart::Damaged(_)) if machine.volume.damaged => self.replace_damaged(number),
             Err(NoStart::Damaged(error) | NoStart::Broken(error)) => {
                 self.invariants.violation(format!("{member} cannot start: {error}"));
             }
@@ -53,7 +54,7 @@ impl World {
                 self.later(500 * MS, Todo::Start { machine: number });
             }
             Ok(found) => {
-                machine.damaged = false;
+                machine.volume.damaged = false;
                 self.invariants
                     .booted(member, found.hard_state, found.log_start, &found.entries);
                 let facts = facts(GROUP, &found.process.mvcc);
@@ -84,7 +85,7 @@ impl World {
         // The engine keeps at least its last checkpoint, and at most everything.
         if machine.rng.chance(500) {
             machine.checkpoint = process.store.fork();
-            machine.checkpoint_at = process.mvcc.applied().position.index;
+            machine.volume.checkpoint_at = process.mvcc.applied().position.index;
         }
         drop(process);
         machine.disk.crash();
@@ -417,7 +418,7 @@ impl World {
             Ok(found) if found == meta => {
                 // An installation is durable by the store's contract.
                 machine.checkpoint = process.store.fork();
-                machine.checkpoint_at = meta.position.index;
+                machine.volume.checkpoint_at = meta.position.index;
                 self.counts.installs += 1;
                 if again {
                     self.second_snapshot(member, origin);
@@ -486,9 +487,9 @@ impl World {
     /// Ends a checkpoint. The state machine has applied more meanwhile, and may even have installed a snapshot.
     pub(super) fn checkpointed(&mut self, number: usize, store: MemStore, position: LogPosition) {
         let machine = &mut self.machines[number];
-        if position.index >= machine.checkpoint_at {
+        if position.index >= machine.volume.checkpoint_at {
             machine.checkpoint = store;
-            machine.checkpoint_at = position.index;
+            machine.volume.checkpoint_at = position.index;
             self.poll(number, vec![Event::Checkpointed { group: GROUP, position }]);
         }
     }

@@ -14,7 +14,7 @@
 //!
 //! The checks remember what members forget: a promise given before a crash binds until it expires or is revoked.
 
-use super::machine::Clock;
+use crate::testbed::clock::Clock;
 use althing_raft::ids::{Index, MemberId, Now};
 use althing_raft::io::{ReadLeaseView, Role, SoftState};
 use althing_raft::message::{Body, Message};

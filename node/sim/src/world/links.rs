@@ -1,11 +1,11 @@
 //! Transfers between machines: message frames in production's wire format, and snapshots.
 
-use super::conditions::MS;
 use super::machine::{GROUP, Origin, Parcel};
-use super::trace::describe;
 use super::{Todo, World};
 use crate::mutant::Sabotage;
 use crate::process_todo::ProcessTodo;
+use crate::testbed::conditions::MS;
+use crate::testbed::trace::describe;
 use althing_raft::ids::{Index, MemberId, Term};
 use althing_raft::message::{Body, Message};
 use althing_shard::Event;

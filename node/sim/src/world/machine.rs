@@ -1,11 +1,11 @@
 //! One machine: its disks, which survive a crash, and its process, which does not.
 
-use super::conditions::Conditions;
 use super::set_back::Copied;
-use crate::rng::Rng;
+use crate::testbed::conditions::Conditions;
+
 use crate::stall_watch::StallWatch;
 use althing_raft::entry::{Entry, HardState, ReadLeaseState, SnapshotMeta};
-use althing_raft::ids::{Epoch, GroupId, Index, LogPosition, MemberId, Now, Term};
+use althing_raft::ids::{Epoch, GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::{Config, RequestId, Start};
 use althing_raft::roster::Ballot;
 use althing_routing::member_info::MemberInfo;
@@ -43,31 +43,14 @@ const QUIET_STATE: HardState = HardState {
     },
 };
 
-/// A machine and its volumes.
-pub(crate) struct Machine {
-    /// The member that the volume belongs to; a new one after a wipe.
-    pub(crate) member: MemberId,
-    pub(crate) disk: SimDisk,
-    /// The state engine as of its last checkpoint: a crash leaves at least this.
-    pub(crate) checkpoint: MemStore,
+pub(crate) type Machine = crate::testbed::machine::Machine<Process, VolumeState>;
+
+#[derive(Default)]
+pub(crate) struct VolumeState {
     /// The last entry that the checkpoint has applied.
     pub(crate) checkpoint_at: Index,
-    pub(crate) clock: Clock,
-    pub(crate) process: Option<Process>,
-    /// Paused until then (a virtual machine that migrates, a process that swaps).
-    pub(crate) paused_until: u64,
-    /// Number of the current process, so that events for an earlier one do not reach a later one.
-    pub(crate) boot: u64,
     /// Whether this machine's member should belong to the cluster.
     pub(crate) wanted: bool,
-    /// Until the first time, every sync takes as long as the second.
-    pub(crate) slow: (u64, u64),
-    /// Until the first time, every job of the state machine takes as long as the second.
-    pub(crate) slow_store: (u64, u64),
-    /// Until then its disk neither answers nor fails.
-    pub(crate) frozen_until: u64,
-    /// Its process dies right after it next installs a snapshot, and is down for so long.
-    pub(crate) dies_at_install: Option<u64>,
     /// Whether its log has the vote of [`QUIET`] durably.
     pub(crate) quiet_voted: bool,
     /// Whether a durable bit of its log has flipped.
@@ -78,64 +61,6 @@ pub(crate) struct Machine {
     pub(crate) set_back: bool,
     /// Switched off for good, until it gets a new volume.
     pub(crate) gone: bool,
-    pub(crate) rng: Rng,
-}
-
-/// A clock with its own zero and rate, which may change. Monotonic, as in production.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
-    /// Its value at `since`.
-    pub(crate) offset: u64,
-    /// When its present rate began, in true time; before that it stands still.
-    pub(crate) since: u64,
-    /// Parts per million that it gains on true time; negative if it loses.
-    pub(crate) drift_ppm: i64,
-}
-
-const MILLION: u128 = 1_000_000;
-
-impl Clock {
-    pub(crate) fn local(self, world: u64) -> Now {
-        let elapsed = u128::from(world.saturating_sub(self.since)) * self.rate() / MILLION;
-        Now(self.offset + u64::try_from(elapsed).expect("invariant: runs last minutes"))
-    }
-
-    /// The first true time at which the clock has reached `local`.
-    pub(crate) fn world(self, local: Now) -> u64 {
-        let elapsed = u128::from(local.0.saturating_sub(self.offset)) * MILLION;
-        u64::try_from(elapsed.div_ceil(self.rate()))
-            .unwrap_or(u64::MAX)
-            .saturating_add(self.since)
-    }
-
-    /// Changes the rate from now on.
-    pub(crate) fn change(&mut self, world: u64, drift_ppm: i64) {
-        self.offset = self.local(world).0;
-        self.since = world;
-        self.drift_ppm = drift_ppm;
-    }
-
-    /// The machine is paused until then, which is no sooner than any earlier pause ends. A clock that `stops`, or that stands already,
-    /// goes on with the machine: a process that ran beside a standing clock would never see a timeout.
-    pub(crate) fn pause(&mut self, world: u64, until: u64, stops: bool) {
-        if stops || self.since > world {
-            self.offset = self.local(world).0;
-            self.since = until;
-        }
-    }
-
-    fn rate(self) -> u128 {
-        u128::try_from(1_000_000 + self.drift_ppm).expect("invariant: no clock stands still")
-    }
-}
-
-/// Ends a machine's pause now. Its timers and messages wait in `queue` for the planned end, and come now too.
-pub(crate) fn end_pause<T>(paused_until: &mut u64, now: u64, queue: &mut BTreeMap<(u64, u64), T>) {
-    let planned = std::mem::take(paused_until);
-    if planned > now {
-        let waiting: Vec<_> = queue.extract_if((planned, 0)..(planned + 1, 0), |_, _| true).collect();
-        queue.extend(waiting.into_iter().map(|((_, number), todo)| ((now, number), todo)));
-    }
 }
 
 /// What waits for a request's answer.
@@ -260,10 +185,10 @@ pub(crate) fn start(
     let opened = Wal::open(Arc::new(machine.disk.clone()), Path::new("/wal"), options);
     let (mut wal, mut recovered) = opened?;
     let quiet = recovered.groups.remove(&QUIET).map(|group| group.hard_state);
-    if machine.quiet_voted && quiet != Some(QUIET_STATE) {
+    if machine.volume.quiet_voted && quiet != Some(QUIET_STATE) {
         return Err(NoStart::Broken(format!("the vote of a quiet group became {quiet:?}")));
     }
-    if !machine.quiet_voted {
+    if !machine.volume.quiet_voted {
         let vote = GroupWrite {
             group: QUIET,
             hard_state: Some(QUIET_STATE),
@@ -271,7 +196,7 @@ pub(crate) fn start(
             entries: Vec::new(),
         };
         wal.append(&[vote]).and_then(|()| wal.sync())?;
-        machine.quiet_voted = true;
+        machine.volume.quiet_voted = true;
     }
     let store = machine.checkpoint.fork();
     let states = recover::open_states(&store)?;

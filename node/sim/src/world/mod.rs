@@ -10,10 +10,7 @@
 
 mod availability;
 pub(crate) mod clients;
-pub(crate) mod conditions;
 mod convergence;
-mod counts;
-mod decision;
 mod effects;
 pub(crate) mod invariants;
 mod io_layer;
@@ -21,18 +18,14 @@ mod lease_invariants;
 mod links;
 pub(crate) mod machine;
 mod nemesis;
-pub(crate) mod net;
 mod operator;
 mod read_specs;
 mod rounds;
 mod set_back;
 mod stage;
 mod todo;
-pub(crate) mod trace;
 
-pub use counts::Counts;
-pub use decision::Case;
-pub(crate) use decision::Fault;
+pub(crate) use read_specs::{ReadSpecData, draw_drift};
 
 use crate::history::{History, Outcome, Seen};
 use crate::instant::Instant;
@@ -40,46 +33,33 @@ use crate::mutant::{Mutant, Sabotage};
 use crate::process_todo::ProcessTodo;
 use crate::rng::Rng;
 use crate::run::Run;
+use crate::testbed::conditions::{Churn, Conditions, MACHINES_MAX, MS, REST_PER_MILLE};
+use crate::testbed::decision::{Planned, Record};
+use crate::testbed::nemesis::{strike, take_step};
+use crate::testbed::net::Network;
+use crate::testbed::trace::Trace;
+use crate::testbed::{Case, Counts};
 use althing_raft::entry::ConfigState;
-use althing_raft::ids::{Index, LogPosition, MemberId, Now};
+use althing_raft::ids::{LogPosition, MemberId, Now};
 use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
 use althing_shard::Event;
-use althing_store::MemStore;
 use althing_store::ops::{KeyRange, Range};
-use althing_wal::sim_disk::SimDisk;
 use availability::Availability;
 use bytes::Bytes;
 use clients::{Clients, Current};
-use conditions::{Churn, Conditions, MACHINES_MAX, MS, REST_PER_MILLE};
-use decision::{Decision, Planned};
 use invariants::Invariants;
 use lease_invariants::LeaseInvariants;
-use machine::{Clock, GROUP, Machine, Origin, Waiter};
-use net::Network;
+use machine::{GROUP, Machine, Origin, VolumeState, Waiter};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use todo::Todo;
-use trace::Trace;
 
 /// Delay from a client to its machine.
 const CLIENT_DELAY: u64 = MS / 20;
 /// When a client that finds no running process tries again.
 const RETRY: u64 = 100 * MS;
-/// How often work that waits for a frozen disk checks it again: calm may repair the disk early.
-pub(crate) const FROZEN_LOOK: u64 = 100 * MS;
-
-/// The decisions of a run so far.
-#[derive(Debug, Default)]
-pub(crate) struct Record {
-    pub(crate) conditions: Option<Conditions>,
-    pub(crate) faults: Vec<Decision>,
-    pub(crate) operations: Vec<Planned>,
-    /// Simulated time that the run has reached.
-    pub(crate) now: u64,
-}
-
 /// Result of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcomes {
@@ -161,38 +141,12 @@ impl World {
         print: bool,
         record: Rc<RefCell<Record>>,
     ) -> Self {
-        let mut ids = Rng::split(seed, "ids", 0);
-        let machines = (0..MACHINES_MAX)
-            .map(|number| {
-                let mut rng = Rng::split(seed, "machine", number as u64);
-                Machine {
-                    member: MemberId(ids.next_u64() | 1),
-                    disk: SimDisk::new(rng.next_u64()),
-                    checkpoint: MemStore::default(),
-                    checkpoint_at: Index::ZERO,
-                    clock: Clock {
-                        offset: rng.below(1 << 40),
-                        since: 0,
-                        drift_ppm: i64::try_from(rng.below(conditions.clock_drift_ppm + 1))
-                            .expect("invariant: at most a million"),
-                    },
-                    process: None,
-                    paused_until: 0,
-                    slow: (0, 0),
-                    slow_store: (0, 0),
-                    frozen_until: 0,
-                    copied: None,
-                    set_back: false,
-                    damaged: false,
-                    quiet_voted: false,
-                    dies_at_install: None,
-                    boot: 0,
-                    wanted: number < conditions.members,
-                    gone: number >= conditions.members,
-                    rng,
-                }
-            })
-            .collect();
+        let volumes = (0..MACHINES_MAX).map(|number| VolumeState {
+            wanted: number < conditions.members,
+            gone: number >= conditions.members,
+            ..VolumeState::default()
+        });
+        let machines = Machine::draw_all(seed, &conditions, volumes);
         Self {
             net: Network::new(seed, &conditions),
             clients: Clients::new(seed, &conditions),
@@ -334,12 +288,18 @@ impl World {
             return self.later(until - self.now, todo);
         }
         // Work that needs a frozen disk waits; the process continues.
-        if let Some(until) = todo
+        let applies = matches!(
+            todo,
+            Todo::Process {
+                todo: ProcessTodo::Worked,
+                ..
+            }
+        );
+        if let Some(wait) = todo
             .disk()
-            .map(|machine| self.machines[machine].frozen_until)
-            .filter(|until| *until > self.now)
+            .and_then(|machine| self.machines[machine].volume_wait(self.now, applies))
         {
-            return self.later((until - self.now).min(FROZEN_LOOK), todo);
+            return self.later(wait, todo);
         }
         match todo {
             Todo::Process { machine, boot, todo } => {
@@ -421,25 +381,8 @@ impl World {
                 }
             }
             Todo::Fault => self.fault(),
-            Todo::Strike(fault) => self.strike(fault),
-            Todo::Storm {
-                machine,
-                times,
-                every_ns,
-            } => self.storm(machine, times, every_ns),
-            Todo::Flap {
-                one,
-                other,
-                times,
-                every_ns,
-            } => self.flap(one, other, times, every_ns),
-            Todo::DiskFreed { machine } => self.machines[machine].disk.fill(false),
-            Todo::Thaw { machine, restarts } => {
-                if restarts && self.calm_at.is_none() {
-                    self.crash(machine);
-                    self.later(0, Todo::Start { machine });
-                }
-            }
+            Todo::Strike(fault) => strike(self, fault),
+            Todo::FaultStep(step) => take_step(self, step),
             Todo::CheckAvailability => {
                 self.check_availability();
                 if self.calm_at.is_none() {
@@ -447,7 +390,6 @@ impl World {
                 }
             }
             Todo::SetBack { machine, down_ns } => self.set_back(machine, down_ns),
-            Todo::Reconnect { machine } => (0..MACHINES_MAX).for_each(|other| self.net.mend(other, machine)),
             Todo::Replace { machine } => self.replace(machine),
             Todo::Operate => self.operate(),
             Todo::Calm => self.calm(),

@@ -4,8 +4,8 @@
 
 use super::Todo;
 use super::World;
-use super::conditions::{Churn, MS};
 use super::machine::GROUP;
+use crate::testbed::conditions::{Churn, MS};
 use althing_raft::entry::{ConfigState, ConfigStep, JointTarget};
 use althing_raft::ids::MemberId;
 use althing_raft::io::Role;
@@ -46,7 +46,7 @@ impl World {
         let wanted: BTreeSet<MemberId> = self
             .machines
             .iter()
-            .filter(|machine| machine.wanted)
+            .filter(|machine| machine.volume.wanted)
             .map(|machine| machine.member)
             .collect();
         let planned = if self.conditions.churn == Churn::Joint {
@@ -95,9 +95,9 @@ impl World {
         let Some(config) = told else { return };
         for number in 0..self.machines.len() {
             let machine = &self.machines[number];
-            if !machine.wanted && !machine.gone && !config.contains(machine.member) {
+            if !machine.volume.wanted && !machine.volume.gone && !config.contains(machine.member) {
                 self.crash(number);
-                self.machines[number].gone = true;
+                self.machines[number].volume.gone = true;
             }
         }
     }

@@ -1,9 +1,9 @@
 //! Random changes of how reads are answered.
 
 use super::World;
-use super::conditions::MACHINES_MAX;
 use super::machine::GROUP;
 use crate::rng::Rng;
+use crate::testbed::conditions::MACHINES_MAX;
 use althing_raft::ids::{Index, MemberId};
 use althing_raft::roster::{ReadMode, ReadSpec, ResponderRange, Responders, Revisions, Span};
 use althing_shard::Event;
@@ -39,7 +39,7 @@ impl ReadSpecData {
     };
 
     /// Mostly a roster.
-    pub(super) fn draw(rng: &mut Rng) -> Self {
+    pub(crate) fn draw(rng: &mut Rng) -> Self {
         let beats = u32::try_from(rng.between(4, 16)).expect("invariant: small");
         let mode = match rng.below(8) {
             0 => Mode::Index,
@@ -55,7 +55,7 @@ impl ReadSpecData {
 }
 
 /// Draws a new rate for a clock. The extremes find most bugs.
-pub(super) fn draw_drift(rng: &mut Rng, most: u64) -> i64 {
+pub(crate) fn draw_drift(rng: &mut Rng, most: u64) -> i64 {
     let signed = |ppm| i64::try_from(ppm).expect("invariant: below two million");
     let above = *rng.pick(&[0, most, 2 * most, 2 * most]).expect("invariant: not empty");
     signed(above) - signed(most)

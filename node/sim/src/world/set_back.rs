@@ -1,7 +1,7 @@
 //! Sets a volume back to an earlier copy, and handles the consequences.
 
-use super::conditions::MS;
 use super::{Todo, World};
+use crate::testbed::conditions::MS;
 use althing_raft::ids::{Index, MemberId, Term};
 use althing_raft::io::LostEntries;
 use althing_store::MemStore;
@@ -39,12 +39,12 @@ impl World {
         let copied = Copied {
             disk: machine.disk.copy(),
             checkpoint: machine.checkpoint.fork(),
-            checkpoint_at: machine.checkpoint_at,
+            checkpoint_at: machine.volume.checkpoint_at,
             of: self.invariants.durable(machine.member),
             config: self.invariants.config().index,
             at: self.now,
         };
-        self.machines[number].copied = Some(copied);
+        self.machines[number].volume.copied = Some(copied);
         let machine = number;
         self.later(LOOK, Todo::SetBack { machine, down_ns });
     }
@@ -53,7 +53,7 @@ impl World {
     /// it: every other copy must have everything acknowledged, and the member's vote must be unchanged. No protocol
     /// survives a vote that is given twice.
     pub(super) fn set_back(&mut self, number: usize, down_ns: u64) {
-        let Some(copied) = self.machines[number].copied.take() else {
+        let Some(copied) = self.machines[number].volume.copied.take() else {
             return;
         };
         if self.calm_at.is_some() || self.now - copied.at > LOOK_FOR {
@@ -72,7 +72,7 @@ impl World {
                 .iter()
                 .all(|voter| self.invariants.durable(*voter).last >= committed);
         if !bearable {
-            self.machines[number].copied = Some(copied);
+            self.machines[number].volume.copied = Some(copied);
             let machine = number;
             return self.later(LOOK, Todo::SetBack { machine, down_ns });
         }
@@ -87,8 +87,8 @@ impl World {
         copied.disk.fill(machine.disk.is_full());
         machine.disk = copied.disk;
         machine.checkpoint = copied.checkpoint;
-        machine.checkpoint_at = copied.checkpoint_at;
-        machine.set_back = true;
+        machine.volume.checkpoint_at = copied.checkpoint_at;
+        machine.volume.set_back = true;
         self.invariants.wiped(member);
         self.later(down_ns, Todo::Start { machine: number });
     }
@@ -98,7 +98,7 @@ impl World {
         let Some(loser) = self.machine_of(lost.member) else {
             return;
         };
-        if !self.machines[loser].set_back {
+        if !self.machines[loser].volume.set_back {
             let member = self.machines[number].member;
             return self.invariants.violation(format!(
                 "{member} says that entries were lost, and no disk lost any: {lost:?}"
@@ -112,7 +112,7 @@ impl World {
 
     /// Gives the machine a new volume, and its member a new id.
     pub(super) fn replace(&mut self, number: usize) {
-        if self.machines[number].set_back {
+        if self.machines[number].volume.set_back {
             self.crash(number);
             self.new_volume(number, false);
             self.later(500 * MS, Todo::Start { machine: number });

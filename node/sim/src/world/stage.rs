@@ -1,7 +1,5 @@
 //! The simulated Raft group on a stage (`crate::stage`): two scenes, the picture of them, and the user's actions.
 
-use super::conditions::{Churn, Conditions, LeaseConditions, MS, Weights};
-use super::decision::{Fault, Planned};
 use super::machine::GROUP;
 use super::{Todo, World};
 use crate::run::{Run, verdict};
@@ -10,6 +8,9 @@ use crate::stage::picture::{
     entries,
 };
 use crate::stage::{Act, Cast, Progress, Scene, Staged};
+use crate::testbed::conditions::{Churn, Conditions, LeaseConditions, MS, Weights};
+use crate::testbed::decision::Planned;
+use crate::testbed::{Fault, nemesis};
 use althing_raft::ids::GroupId;
 use althing_raft::roster::DRIFT_PPM_MIN;
 use std::rc::Rc;
@@ -108,7 +109,7 @@ impl Staged for World {
             } if !self.can_lose(*machine) => {
                 return Err("another copy is not complete, and no protocol survives the loss of both: wait".to_owned());
             }
-            Act::Strike { fault } => self.strike(fault.clone()),
+            Act::Strike { fault } => nemesis::strike(self, fault.clone()),
             Act::Start { machine } => self.start(*machine),
             Act::Ask { machine, .. } if self.machines[*machine].process.is_none() => {
                 return Err("this member is down: start it first".to_owned());
@@ -132,7 +133,9 @@ impl Staged for World {
 
     fn cluster(&self) -> Cluster {
         let machines = 0..self.machines.len();
-        let here: Vec<usize> = machines.filter(|machine| !self.machines[*machine].gone).collect();
+        let here: Vec<usize> = machines
+            .filter(|machine| !self.machines[*machine].volume.gone)
+            .collect();
         let links = here.iter().flat_map(|from| here.iter().map(move |to| (*from, *to)));
         let clients = self.clients.all.iter().enumerate().map(|(number, client)| {
             let current = client.current.as_ref();

@@ -1,9 +1,10 @@
 //! Scheduled events of a world.
 
-use super::decision::Fault;
 use super::machine::Parcel;
 use crate::history::CallId;
 use crate::process_todo::ProcessTodo;
+use crate::testbed::Fault;
+use crate::testbed::nemesis::FaultStep;
 use althing_raft::ids::{LogPosition, MemberId, Term};
 use althing_raft::io::RequestId;
 use althing_shard::Event;
@@ -19,7 +20,11 @@ pub(super) enum Todo {
         todo: ProcessTodo,
     },
     /// A message frame arrives, which was sent at that time.
-    Arrive { to: MemberId, sent: u64, frame: Bytes },
+    Arrive {
+        to: MemberId,
+        sent: u64,
+        frame: Bytes,
+    },
     /// A snapshot arrives, or its sender learns that it did not.
     Snapshot {
         from: usize,
@@ -40,9 +45,13 @@ pub(super) enum Todo {
         position: LogPosition,
     },
     /// A crashed machine starts again.
-    Start { machine: usize },
+    Start {
+        machine: usize,
+    },
     /// A client does its next operation.
-    Client { client: usize },
+    Client {
+        client: usize,
+    },
     /// A client's request reaches its machine.
     Request {
         machine: usize,
@@ -51,32 +60,26 @@ pub(super) enum Todo {
         event: Event,
     },
     /// A client's operation times out.
-    GiveUp { client: usize, call: CallId },
+    GiveUp {
+        client: usize,
+        call: CallId,
+    },
     /// Faults are drawn.
     Fault,
     /// A fault of a repeated run.
     Strike(Fault),
-    /// The next crash in a storm of restarts.
-    Storm { machine: usize, times: u64, every_ns: u64 },
-    /// A flapping link fails or recovers.
-    Flap {
-        one: usize,
-        other: usize,
-        times: u64,
-        every_ns: u64,
-    },
-    /// A full disk has space again.
-    DiskFreed { machine: usize },
-    /// A frozen disk works again; its machine may have been restarted because of it.
-    Thaw { machine: usize, restarts: bool },
+    FaultStep(FaultStep),
     /// Checks that a working majority serves writes.
     CheckAvailability,
     /// Checks whether a volume can be set back to its copy.
-    SetBack { machine: usize, down_ns: u64 },
-    /// The peers of a machine that vanished connect to it again.
-    Reconnect { machine: usize },
+    SetBack {
+        machine: usize,
+        down_ns: u64,
+    },
     /// The operator replaces a member that has lost entries.
-    Replace { machine: usize },
+    Replace {
+        machine: usize,
+    },
     /// The operator checks the cluster.
     Operate,
     /// Chaos ends.
@@ -116,13 +119,9 @@ impl Todo {
             | Self::GiveUp { .. }
             | Self::Fault
             | Self::Strike(_)
-            | Self::Storm { .. }
-            | Self::Flap { .. }
-            | Self::DiskFreed { .. }
-            | Self::Thaw { .. }
+            | Self::FaultStep(_)
             | Self::CheckAvailability
             | Self::SetBack { .. }
-            | Self::Reconnect { .. }
             | Self::Replace { .. }
             | Self::Operate
             | Self::Calm

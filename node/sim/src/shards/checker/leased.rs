@@ -4,7 +4,7 @@
 //! such a key is the end of a lease.
 
 use super::{Checker, Effects};
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use std::collections::BTreeMap;
 
 /// By how much a machine's clock may run fast, in parts per million.

@@ -7,7 +7,7 @@ use crate::shards::conditions::ShardConditions;
 use crate::shards::replica_steps::ZONES;
 use crate::shards::{Simulation, Todo, World};
 use crate::stage::Cast;
-use crate::world::conditions::MS;
+use crate::testbed::conditions::MS;
 use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_shard::map::{KeyspaceId, MemberState};

@@ -133,6 +133,7 @@ pub(crate) struct Weights {
     pub(crate) drift: u64,
     pub(crate) freeze_disk: u64,
     pub(crate) slow_store: u64,
+    pub(crate) stall_store: u64,
     pub(crate) long_pause: u64,
     pub(crate) vanish: u64,
 }
@@ -176,6 +177,7 @@ impl Weights {
         drift: 0,
         freeze_disk: 0,
         slow_store: 0,
+        stall_store: 0,
         long_pause: 0,
         vanish: 0,
     };
@@ -223,7 +225,7 @@ impl Conditions {
 
     /// Whether a promise of that length is always renewed in time when nothing fails: the holder asks once per
     /// heartbeat, the answer may take a round trip, and both ends subtract a little for the drift of their clocks.
-    pub(super) fn outlives_a_round(&self, lease: Duration) -> bool {
+    pub(crate) fn outlives_a_round(&self, lease: Duration) -> bool {
         let round = Duration::from_nanos(2 * self.net_delay.1) + 2 * self.heartbeat_interval;
         lease * 9 / 10 > round
     }
@@ -441,6 +443,7 @@ impl Conditions {
                 // Drawn by `stalls`.
                 freeze_disk: 0,
                 slow_store: 0,
+                stall_store: 0,
                 long_pause: 0,
                 vanish: 0,
             },
