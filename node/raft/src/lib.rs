@@ -59,6 +59,7 @@ pub mod roster;
 pub mod sole_survivor;
 pub mod spec_codec;
 mod stall;
+mod step_scope;
 
 pub use lost_state::FOLLOWER_SNAPSHOT_TERM;
 pub use membership::PROMOTE_LAG_MAX;

@@ -18,6 +18,7 @@ use crate::read_lease::ReadLease;
 use crate::rng::Rng;
 use crate::roster::{DRIFT_PPM_MAX, DRIFT_PPM_MIN, ReadsState};
 use crate::stall::Stall;
+use crate::step_scope::{ALL_FOLLOWERS, StepScope};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A leadership transfer in progress.
@@ -236,7 +237,7 @@ impl Raft {
             // No other member can lead, so a single voter need not wait for the election timeout.
             raft.election_deadline = Some(now);
         }
-        let out = raft.finish();
+        let out = raft.finish(None);
         (raft, out)
     }
 
@@ -245,6 +246,7 @@ impl Raft {
     pub fn step(&mut self, now: Now, input: Input) -> Output {
         self.watch_clock(now);
         self.now = self.now.max(now);
+        let scope = self.scope_of(&input);
         match input {
             Input::Tick => self.tick(),
             Input::Message(message) => self.receive(message),
@@ -272,7 +274,7 @@ impl Raft {
             Input::VolumeLostEntries => self.retire_for_loss(self.log.last_index()),
             Input::StoreStands(stands) => self.store_stands = stands,
         }
-        self.finish()
+        self.finish(scope.as_ref())
     }
 
     /// When `Input::Tick` is due next.
@@ -560,7 +562,7 @@ impl Raft {
         }
     }
 
-    fn finish(&mut self) -> Output {
+    fn finish(&mut self, scope: Option<&StepScope>) -> Output {
         self.emit();
         self.stand();
         self.review_roster();
@@ -572,15 +574,16 @@ impl Raft {
                 self.transfer_leader(None);
             }
             self.leave_joint();
-            self.replicate();
-            self.tell_commit();
+            let followers = self.concerned(scope);
+            self.replicate(followers.clone());
+            self.tell_commit(followers);
         }
         self.renew();
         self.persist();
         let same = self.reported_soft_state.as_ref().is_some_and(|said| {
             (said.role, said.leader, said.term, said.config.index)
                 == (self.role, self.leader, self.term, self.members.index)
-                && said.config == self.members
+                && (self.concerned(scope) != ALL_FOLLOWERS || said.config == self.members)
         });
         if !same {
             self.reported_soft_state = Some(self.soft());

@@ -264,7 +264,12 @@ impl Raft {
     /// The smallest set of voters that makes a majority together with this member. Those that confirmed the newest
     /// round come first, and among them the fastest.
     fn quickest_majority(&self) -> BTreeSet<MemberId> {
-        let mut voters: Vec<_> = self.progress.iter().collect();
+        let mut voters: Vec<_> = self
+            .members
+            .voting()
+            .iter()
+            .filter_map(|voter| self.progress.get_key_value(voter))
+            .collect();
         voters.sort_by_key(|(peer, progress)| (Reverse(progress.round), progress.confirmed_at, **peer));
         let mut chosen = BTreeSet::new();
         for (peer, _) in voters {
@@ -274,9 +279,7 @@ impl Raft {
             {
                 break;
             }
-            if self.members.is_voter(*peer) {
-                chosen.insert(*peer);
-            }
+            chosen.insert(*peer);
         }
         chosen
     }

@@ -9,6 +9,7 @@ use crate::message::Body;
 use crate::mutant::Mutant;
 use crate::progress::{Flow, Progress};
 use crate::raft::Raft;
+use crate::step_scope::{ALL_FOLLOWERS, Followers};
 use bytes::Bytes;
 use std::time::Duration;
 
@@ -81,14 +82,13 @@ impl Raft {
         self.progress.values_mut().for_each(|progress| progress.awaits = last);
     }
 
-    /// Sends every follower the entries that it lacks, as far as flow control allows.
-    pub(crate) fn replicate(&mut self) {
-        // This runs in every step, also in a group with a thousand members that lack nothing.
+    /// Sends followers the entries that they lack, as far as flow control allows.
+    pub(crate) fn replicate(&mut self, followers: Followers) {
         let last = self.log.last_index();
         let lacks = |progress: &Progress| {
             progress.next <= last || (matches!(progress.flow, Flow::Probe { .. }) && progress.matched < last)
         };
-        let behind = self.progress.iter().filter(|(_, progress)| lacks(progress));
+        let behind = self.progress.range(followers).filter(|(_, progress)| lacks(progress));
         for peer in behind.map(|(peer, _)| *peer).collect::<Vec<_>>() {
             self.replicate_to(peer, false);
         }
@@ -181,23 +181,27 @@ impl Raft {
     /// Sends the commit index to followers that no append has told it: at once where a client or a responder waits for
     /// it, otherwise after `NEWS_DELAY`. Unlike a heartbeat this message needs no answer. If it is lost, the next
     /// heartbeat carries the index.
-    pub(crate) fn tell_commit(&mut self) {
+    pub(crate) fn tell_commit(&mut self, followers: Followers) {
         let told = self.commit_to_tell();
         let lacks = |progress: &Progress| told.min(progress.matched) > progress.commit_told;
-        if !self.progress.values().any(lacks) {
-            self.news_at = None;
+        let behind = self
+            .progress
+            .range(followers.clone())
+            .filter(|(_, progress)| lacks(progress));
+        let behind: Vec<MemberId> = behind.map(|(peer, _)| *peer).collect();
+        if behind.is_empty() {
+            self.news_at.take_if(|_| followers == ALL_FOLLOWERS);
             return;
         }
         let due = *self.news_at.get_or_insert(self.now.after(NEWS_DELAY)) <= self.now;
-        for peer in self.peers() {
+        for peer in behind {
             let reads = self.is_responder(peer);
             let Some(progress) = self.progress.get_mut(&peer) else {
                 continue;
             };
             let index = told.min(progress.matched);
             let awaited = reads || progress.awaits > progress.commit_told;
-            if lacks(progress)
-                && (due || awaited)
+            if (due || awaited)
                 && let Some(term) = self.log.term_at(index)
             {
                 progress.commit_told = index;
