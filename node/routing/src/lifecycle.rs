@@ -285,17 +285,21 @@ pub async fn close<P: Platform>(
 pub async fn forget_groups<P: Platform>(shard_maps: Arc<ShardMapCache<P>>) {
     let platform = shard_maps.platform();
     loop {
+        let mut forgotten = platform.register().known().retired.clone();
+        // The map is not kept meanwhile: its next change would have to copy it.
         let shard_map = shard_maps.current();
+        forgotten.retain(|group, _| shard_map.state.is_forgotten(*group));
+        drop(shard_map);
         // Taken later than the map, so the map is durable when this is.
         let meta = platform.store(GroupId::META);
         let seen = meta.map_or(Index::ZERO, |meta| meta.applied().position.index);
         platform.sleep(FORGET_INTERVAL).await;
-        if shard_map.state.version == 0 || platform.durable(GroupId::META).index < seen {
+        if forgotten.is_empty() || platform.durable(GroupId::META).index < seen {
             continue;
         }
         let register = platform.register();
         let _turn = register.changes.lock().await;
-        let is_forgotten = |group: &GroupId, _: &mut HardState| shard_map.state.is_forgotten(*group);
+        let is_forgotten = |group: &GroupId, _: &mut HardState| forgotten.contains_key(group);
         let gone: Vec<(GroupId, HardState)> = register.known().retired.extract_if(.., is_forgotten).collect();
         if !gone.is_empty() {
             platform.forget_votes(gone.into_iter().map(|(group, _)| group).collect());

@@ -8,7 +8,6 @@ use crate::replica_command::{ReplicaCommand, ReplicaReport, StepDto, source, spe
 use crate::report::Reporter;
 use crate::request_layer::RequestLayer;
 use crate::scheduler::LOOK_TIMEOUT;
-use crate::shard_map::load;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId};
 use althing_shard::Event;
 use althing_store::ops::{Revision, TxnId};
@@ -103,8 +102,8 @@ impl<P: Platform> ReplicaService<P> {
                 let _busy = self.busy.keep(platform, group).await?;
                 let group = GroupId(group);
                 // Its votes here may be forgotten, once the map has done with the group.
-                let map = load(platform).map_err(|error| error.to_string())?;
-                if map.is_forgotten(group) {
+                let map = self.layer.shard_maps.latest();
+                if map.map_err(|error| error.to_string())?.state.is_forgotten(group) {
                     return Err(format!("the map has done with shard {group}"));
                 }
                 lifecycle::open(platform, group).await.map_err(text)?;

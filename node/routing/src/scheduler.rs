@@ -13,7 +13,7 @@ use crate::queue::within;
 use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, send_command};
 use crate::request_layer::RequestLayer;
 use crate::running_tasks::RunningTasks;
-use crate::shard_map::{ShardMapError, load};
+use crate::shard_map::{ShardMapCache, ShardMapError};
 use crate::step::carry_out;
 use crate::task::{Task, Work};
 use althing_raft::entry::ConfigStep;
@@ -57,6 +57,7 @@ const OLD_ROWS_MAX: u64 = 4_096;
 pub struct Scheduler<P> {
     platform: P,
     local: LocalReplicas<P>,
+    shard_maps: Arc<ShardMapCache<P>>,
     limits: Limits,
     /// What the last round could not do yet, and why.
     pending: Mutex<Vec<Pending>>,
@@ -119,6 +120,7 @@ impl<P: Platform> Scheduler<P> {
         Arc::new(Self {
             platform: layer.platform.clone(),
             local: layer.local.clone(),
+            shard_maps: Arc::clone(&layer.shard_maps),
             limits,
             pending: Mutex::default(),
             seen: Mutex::default(),
@@ -194,7 +196,7 @@ impl<P: Platform> Scheduler<P> {
             .catch_up(GroupId::META, Footprint::All)
             .await
             .map_err(|error| ShardMapError::Meta(error.to_string()))?;
-        load(&self.platform)
+        Ok(self.shard_maps.latest()?.state.clone())
     }
 
     /// Makes a change of the map, if it is still the one that it was made for.

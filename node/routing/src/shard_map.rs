@@ -1,16 +1,22 @@
 //! The cached shard map. It is read from this member's replica of the meta group, so it may be old but is always there.
+//!
+//! It follows the changed rows. All rows are read only at the start, and after more changes than the history has.
 
 use crate::platform::{Platform, PlatformEvent};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
 use althing_shard::map::{KeyspaceId, KeyspaceState, MemberRecord, MemberState, RouteTable};
-use althing_shard::meta::{MetaError, MetaState, REPLICAS_MAX, VERSION_KEY, map_rows};
+use althing_shard::meta::{MapIncrement, MetaError, MetaState, REPLICAS_MAX, VERSION_KEY, map_rows};
 use althing_store::ops::{KeyRange, Range, Revision};
-use althing_store::{KeyspaceError, Mvcc, StateStore};
+use althing_store::{ChangeQuery, KeyspaceError, Mvcc, StateStore};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+
+/// Most changed rows, and their bytes, that are read as an increment. Beyond that, reading the whole map is no slower.
+const INCREMENT_ROWS_MAX: usize = 8_192;
+const INCREMENT_BYTES_MAX: usize = 4 << 20;
 
 /// One version of the map, ready for use.
 #[derive(Debug, Default)]
@@ -26,6 +32,37 @@ pub struct ShardMap {
 }
 
 impl ShardMap {
+    fn copy(&self) -> Self {
+        Self {
+            revision: AtomicI64::new(self.revision.load(Ordering::Relaxed)),
+            written_at: self.written_at,
+            state: self.state.clone(),
+            tables: self.tables.clone(),
+        }
+    }
+
+    /// What has changed since this map, at least up to `wanted`, and the revision of the last of these changes.
+    fn increment<S: StateStore>(&self, meta: &Mvcc<S>, wanted: Revision) -> Option<(MapIncrement, Revision)> {
+        if self.state.version == 0 {
+            return None;
+        }
+        let query = ChangeQuery {
+            keys: Some(map_rows()),
+            after: self.written_at.max(Revision(self.revision.load(Ordering::Relaxed))),
+            resolved: Revision(0),
+            prev_kv: false,
+            retained: false,
+            events_max: INCREMENT_ROWS_MAX,
+            bytes_max: INCREMENT_BYTES_MAX,
+        };
+        let events = meta.changes(&query).ok()?.ok()?.events;
+        let written_at = Some(events.last()?.kv.mod_revision).filter(|last| *last >= wanted)?;
+        let rows = events
+            .iter()
+            .map(|event| (&*event.kv.key, (!event.deleted).then_some(&*event.kv.value)));
+        Some((self.state.increment(rows)?, written_at))
+    }
+
     /// The routes of a keyspace; `None` if it does not serve (yet, or any more).
     #[must_use]
     pub fn table(&self, keyspace: KeyspaceId) -> Option<&Arc<RouteTable>> {
@@ -103,55 +140,109 @@ impl<P: Platform> ShardMapCache<P> {
     /// a new map, this is still the one before.
     #[must_use]
     pub fn current(&self) -> Arc<ShardMap> {
-        self.refresh(|| self.reading.try_lock().ok())
+        let present = self.last_found();
+        let is_behind = self
+            .platform
+            .store(GroupId::META)
+            .is_some_and(|meta| meta.current_revision().0 != present.revision.load(Ordering::Relaxed));
+        if is_behind && let Ok(_reading) = self.reading.try_lock() {
+            drop(present);
+            return self.or_last_found(self.refresh());
+        }
+        present
     }
 
-    /// Reads the map if it has changed, and if `turn` gives the lock for that.
-    fn refresh<'a>(&self, turn: impl FnOnce() -> Option<MutexGuard<'a, ()>>) -> Arc<ShardMap> {
+    /// The map with everything that this member's replica has applied.
+    ///
+    /// # Errors
+    /// If the meta group is not here, or its rows cannot be read.
+    pub fn latest(&self) -> Result<Arc<ShardMap>, ShardMapError> {
+        let _reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
+        self.refresh()
+    }
+
+    fn or_last_found(&self, read: Result<Arc<ShardMap>, ShardMapError>) -> Arc<ShardMap> {
+        read.unwrap_or_else(|error| {
+            if self.platform.store(GroupId::META).is_some() {
+                tracing::error!(%error, "the shard map cannot be read; requests go where they went before");
+                self.platform.note(PlatformEvent::MapFailed(&error));
+            }
+            self.last_found()
+        })
+    }
+
+    /// The caller holds `reading`.
+    fn refresh(&self) -> Result<Arc<ShardMap>, ShardMapError> {
+        let meta = self
+            .platform
+            .store(GroupId::META)
+            .ok_or_else(|| ShardMapError::Meta(KeyspaceError::Stopped.to_string()))?;
         let present = self.last_found();
-        let Some(meta) = self.platform.store(GroupId::META) else {
-            return present;
-        };
+        // Both before the rows. If those change meanwhile, the next increment repeats a version, and all are read again.
         let Revision(revision) = meta.current_revision();
         if revision == present.revision.load(Ordering::Relaxed) {
-            return present;
+            return Ok(present);
         }
-        let Some(_reading) = turn() else {
-            return present;
-        };
-        // Another thread may have read it meanwhile.
-        let present = self.last_found();
-        // Before the rows: if they change meanwhile, the next look reads them again.
         let written_at = written_at(&meta);
         if written_at == Some(present.written_at) {
             present.revision.store(revision, Ordering::Relaxed);
-            return present;
+            return Ok(present);
         }
-        let state = match load(&self.platform) {
-            Ok(state) => state,
-            Err(error) => {
-                tracing::error!(%error, "the shard map cannot be read; requests go where they went before");
-                self.platform.note(PlatformEvent::MapFailed(&error));
-                return present;
-            }
-        };
+        if let Some((increment, written_at)) = written_at.and_then(|wanted| present.increment(&meta, wanted)) {
+            drop(present);
+            return Ok(self.advance(increment, revision, written_at));
+        }
+        let state = load(&self.platform)?;
         self.platform.tenants().update(&state);
         let tables = RouteTable::all(&state);
-        let shard_map = Arc::new(ShardMap {
+        Ok(self.publish(ShardMap {
             revision: AtomicI64::new(revision),
             written_at: written_at.unwrap_or_default(),
             tables: tables.into_iter().map(|(id, table)| (id, Arc::new(table))).collect(),
             state,
-        });
-        *self.shard_map.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&shard_map);
-        shard_map
+        }))
+    }
+
+    /// Changes the map in place, or a copy if a request still uses it.
+    fn advance(&self, increment: MapIncrement, revision: i64, written_at: Revision) -> Arc<ShardMap> {
+        // Freed after the lock, for which requests wait.
+        let mut replaced = Vec::new();
+        let apply = |map: &mut ShardMap| {
+            map.state.advance(&increment);
+            if !increment.tables.is_empty() {
+                self.platform.tenants().update(&map.state);
+            }
+            for (keyspace, table) in increment.tables {
+                replaced.push(match table {
+                    Some(table) => map.tables.insert(keyspace, Arc::new(table)),
+                    None => map.tables.remove(&keyspace),
+                });
+            }
+            (map.revision, map.written_at) = (AtomicI64::new(revision), written_at);
+        };
+        let mut published = self.shard_map.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(map) = Arc::get_mut(&mut published) {
+            apply(map);
+            return Arc::clone(&published);
+        }
+        drop(published);
+        let present = self.last_found();
+        let mut copy = present.copy();
+        apply(&mut copy);
+        self.publish(copy)
+    }
+
+    fn publish(&self, map: ShardMap) -> Arc<ShardMap> {
+        let map = Arc::new(map);
+        *self.shard_map.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&map);
+        map
     }
 
     /// A map with every change that was committed before this was called. Without a quorum it may be older.
     pub async fn fresh(&self) -> Arc<ShardMap> {
         // A failure shows where the map is used: the request goes to the same wrong place again.
         let _ = self.platform.catch_up(GroupId::META, Footprint::All).await;
-        self.refresh(|| Some(self.reading.lock().unwrap_or_else(PoisonError::into_inner)))
+        self.or_last_found(self.latest())
     }
 }
 

@@ -21,4 +21,5 @@ pub use intent::{
     SPLIT_KEYS_MAX,
 };
 pub use rows::{FORMAT, printable, unprintable};
+pub use state::increment::MapIncrement;
 pub use state::{MetaState, VERSION_KEY, auth_key, auth_rows, map_rows};

@@ -1,5 +1,7 @@
 //! All rows of the meta group.
 
+pub(super) mod increment;
+
 use crate::map::{KeyspaceId, KeyspaceRecord, MemberRecord, Operation, OperationId, ShardRecord};
 use crate::meta::rows;
 use crate::meta::{Counters, MetaChange, MetaError};
