@@ -198,6 +198,14 @@ mutants! {
     SettledUnapplied,
     /// Decisions of transactions are forgotten while their coordinator still runs them.
     CleanUpTheLiving,
+    /// A client learns that its transaction succeeded before the decision is recorded.
+    AckBeforeDecision,
+    /// A decision is forgotten before all participants have finished.
+    ForgetBeforeFinish,
+    /// A transaction asks for its revision before its participants have prepared.
+    StampBeforePrepare,
+    /// A shard counts as settled although its leader has not confirmed that it still leads.
+    ResolveUnconfirmed,
     /// A shard that was split off starts before the split is durable.
     ChildBeforeDurable,
     /// A replica is closed even if it has changed since the scheduler looked at it.

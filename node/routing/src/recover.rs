@@ -293,7 +293,8 @@ pub fn empty_replica(group: GroupId, left: Option<HardState>) -> (Start, Option<
 }
 
 /// The first record of a replica that begins with a state, or with nothing.
-pub(crate) fn first_write(group: GroupId, start: &Start) -> GroupWrite {
+#[must_use]
+pub fn first_write(group: GroupId, start: &Start) -> GroupWrite {
     GroupWrite {
         group,
         hard_state: Some(start.hard_state),

@@ -1,4 +1,4 @@
-//! `cargo run --release -p althing-sim --example cross_shard -- SEEDS BASE [mutants]`: searches the model of several
+//! `cargo run --release -p althing-sim --example cross_shard -- SEEDS BASE [mutants]`: runs the workloads for several
 //! shards for longer.
 //!
 //! Prints for each workload how many seeds failed, and what the runs exercised. With `mutants`, it breaks each rule in

@@ -7,9 +7,7 @@
 //! Not here: faults against real processes or a real Kubernetes. The `e2e` crate makes those; it records a [`History`]
 //! and passes it to [`lin::check`], so that one checker judges both.
 
-pub mod cross_shard;
 mod instant;
-pub mod many_groups;
 pub mod mutant;
 mod process_todo;
 pub mod profile;
@@ -27,5 +25,6 @@ pub use history::{CallId, ClientId, Event, History, Op, Outcome, Recorder, Reply
 pub use mutant::Mutant;
 pub use profile::Profile;
 pub use run::{Report, Run, repeat, run};
+pub use shards::{cross_shard, many_groups};
 pub use shrink::shrink;
 pub use testbed::{Case, Counts};

@@ -235,7 +235,7 @@ thread_local! {
 }
 
 /// Runs something and turns a panic into its message and place, without printing a backtrace.
-fn caught<T>(act: impl FnOnce() -> T) -> Result<T, String> {
+pub(crate) fn caught<T>(act: impl FnOnce() -> T) -> Result<T, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let usual = std::panic::take_hook();

@@ -392,7 +392,8 @@ impl MultiRaft {
         let led = group
             .soft
             .led_when_asked(self.config.me, witness)
-            .then_some(Index::ZERO);
+            .then_some(Index::ZERO)
+            .or(Mutant::ResolveUnconfirmed.active().then_some(Index::ZERO));
         if let Some(group) = self.admit(request, id, Stage::Resolve, deadline) {
             group.revision_allocation.resolves.push(Resolve {
                 request,

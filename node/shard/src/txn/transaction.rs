@@ -3,6 +3,7 @@
 use crate::route::{Parts, Prepared};
 use crate::txn::{Answer, CommandKind, Failure, Propose};
 use althing_raft::ids::GroupId;
+use althing_raft::mutant::Mutant;
 use althing_store::ops::{Decision, OpResult, Revision, ShardCommand, ShardResult, TxnId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,6 +98,8 @@ pub struct Transaction {
     /// Whether a decision was ever proposed, so that there may be one to forget.
     decided: bool,
     late_ticks: Option<u32>,
+    /// Only under [`Mutant::StampBeforePrepare`].
+    early_stamp: Option<Revision>,
 }
 
 impl Transaction {
@@ -125,8 +128,10 @@ impl Transaction {
             answered: false,
             decided: false,
             late_ticks: None,
+            early_stamp: None,
         };
         let mut out = Vec::new();
+        out.extend(Mutant::StampBeforePrepare.active().then_some(Output::Stamp));
         this.prepare(&mut out);
         (this, out)
     }
@@ -262,9 +267,10 @@ impl Transaction {
 
     fn stamped(&mut self, revision: Option<Revision>, out: &mut Vec<Output>) {
         if self.phase != (Phase::Stamping { asked: true }) {
+            self.early_stamp = revision.filter(|_| Mutant::StampBeforePrepare.active());
             return;
         }
-        let Some(revision) = revision else {
+        let Some(revision) = self.early_stamp.or(revision) else {
             self.phase = Phase::Stamping { asked: false };
             return;
         };
@@ -278,6 +284,10 @@ impl Transaction {
                     unsure: false,
                 };
                 self.decide(out);
+                if Mutant::AckBeforeDecision.active() {
+                    let (succeeded, results) = (true, Vec::new());
+                    self.answer(Ok((revision, OpResult::Txn { succeeded, results })), out);
+                }
             }
         }
     }
@@ -377,6 +387,9 @@ impl Transaction {
             Answer::Did(ShardResult::Finished(result)) => {
                 self.holding.remove(&group);
                 self.results.insert(group, result);
+                if Mutant::ForgetBeforeFinish.active() {
+                    self.forget(out);
+                }
                 self.finish(out);
             }
             // The next tick tries again.

@@ -11,12 +11,15 @@ use althing_raft::ids::GroupId;
 use althing_routing::apply::{Applied, Batch, SplitOff, cut};
 use althing_routing::recover::clear;
 use althing_shard::{EntryWork, Event, Item};
-use althing_store::ops::{Command, OpResult, ShardCommand};
+use althing_store::ops::{Command, Decision, OpResult, ShardCommand, ShardResult};
 use althing_store::{ApplyItem, CommandResult, StoreError, codec};
 use std::sync::Arc;
 
 /// Chance that a job leaves a copy of the engine to which a crash may return.
 const TORN_PER_MILLE: u64 = 100;
+
+/// In a cluster of more machines, only splits and merges cause a look at the owners of all keys.
+const OWNERS_CHECKED_OFTEN_MAX: usize = 16;
 
 impl World {
     /// The state machines' thread takes the next job.
@@ -48,7 +51,7 @@ impl World {
         };
         process.working = false;
         process.stall_watch.end();
-        if torn {
+        if torn && self.tears_state {
             machine.volume.copies += 1;
             process.torn = Some((machine.volume.copies, process.engine.fork()));
         }
@@ -150,9 +153,11 @@ impl World {
             self.invariants(group)
                 .answered(member, item.position.index, result.as_ref());
             let Some(result) = result else { continue };
-            reshapes |= matches!(&result.result, Ok(OpResult::Shard(_)));
+            reshapes |= matches!(&result.result, Ok(OpResult::Shard(_)))
+                && (self.machines.len() <= OWNERS_CHECKED_OFTEN_MAX || work.ends_batch());
             self.judge_result(group, &stores, work, &result, before.as_ref());
             if let Some(promise) = waiter.and_then(|request| self.close(number, request)) {
+                self.recovered_commits += u64::from(finds_commit(work, &result));
                 promise.keep(Said::Applied(result));
             }
         }
@@ -245,4 +250,19 @@ impl World {
             Err(error) => self.violation(format!("{member} cannot install a snapshot of group {group}: {error}")),
         }
     }
+}
+
+/// Whether a recovery proposed to abort a transaction, and learns that it has committed.
+fn finds_commit(item: &ApplyItem, result: &CommandResult) -> bool {
+    let ApplyItem::Command {
+        command: Command::Shard(ShardCommand::Decide {
+            decision: Decision::Abort,
+            ..
+        }),
+        ..
+    } = item
+    else {
+        return false;
+    };
+    matches!(&result.result, Ok(OpResult::Shard(ShardResult::Decided(decision))) if *decision != Decision::Abort)
 }

@@ -47,7 +47,12 @@ impl World {
         let Some(target) = self.machine_of(to) else {
             return;
         };
-        let (frames, too_long) = messages_to_frames(messages);
+        let (mut frames, too_long) = messages_to_frames(messages);
+        self.sent.add(messages, &frames);
+        if let Some(loses) = self.loses {
+            let kept: Vec<Message> = messages.iter().filter(|message| !loses(message)).cloned().collect();
+            (frames, _) = messages_to_frames(&kept);
+        }
         if too_long > 0 {
             self.violation(format!("{too_long} messages do not fit into a frame"));
         }

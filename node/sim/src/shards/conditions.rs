@@ -1,6 +1,7 @@
 //! One run's numbers, drawn from the seed.
 
 use super::availability::PROBERS;
+use super::many_groups::{ELECTION, HEARTBEAT, HIBERNATE_AFTER};
 use super::waiting::HOT_KEYS;
 use crate::profile::Profile;
 use crate::rng::Rng;
@@ -266,6 +267,22 @@ impl ShardConditions {
             requests_per_second: None,
             ..drawn
         }
+    }
+
+    /// Production's timers on a good network, without clients or faults.
+    pub(super) fn scripted(seed: u64, members: usize) -> Self {
+        let mut staged = Self::staged(seed, Cast { members, clients: 0 });
+        staged.conditions = Conditions {
+            members,
+            net_delay: (MS / 10, MS),
+            heartbeat_interval: HEARTBEAT,
+            election_timeout: ELECTION,
+            hibernate_after: Some(HIBERNATE_AFTER),
+            checkpoint_every: 10_000 * MS,
+            segment_bytes: 512 << 10,
+            ..staged.conditions
+        };
+        staged
     }
 
     fn swarm(seed: u64, chaos_time: Option<u64>) -> Self {

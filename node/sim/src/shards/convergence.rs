@@ -41,6 +41,12 @@ impl World {
 
     /// Ends the chaos and repairs everything.
     pub(super) fn calm(&mut self) {
+        self.repair();
+        self.errands.push(Errand::LastReconfiguration);
+        self.later(CALM_LOOK, Todo::Look);
+    }
+
+    pub(super) fn repair(&mut self) {
         self.trace.note(self.now, 0, "calm", &[], String::new);
         self.calm_at = Some(self.now);
         self.net.calm();
@@ -50,8 +56,6 @@ impl World {
             machine.repair(self.now, &mut self.queue);
             self.start(number);
         }
-        self.errands.push(Errand::LastReconfiguration);
-        self.later(CALM_LOOK, Todo::Look);
     }
 
     pub(super) fn look(&mut self) {
@@ -140,7 +144,7 @@ impl World {
         Ok(())
     }
 
-    fn group_is_whole(&self, group: GroupId, replicas: &BTreeSet<MemberId>) -> Result<(), String> {
+    pub(super) fn group_is_whole(&self, group: GroupId, replicas: &BTreeSet<MemberId>) -> Result<(), String> {
         let leader = self.leader(group).ok_or(format!("no member leads group {group}"))?;
         let view = self.view(leader, group).ok_or(format!("group {group} has gone"))?;
         let config = &view.raft.soft.config;

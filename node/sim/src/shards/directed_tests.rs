@@ -1,9 +1,13 @@
 //! Scripted faults in a simulated cluster, for interleavings that a seed search rarely finds.
 
 mod large_clusters;
+mod map_increments;
+mod scale;
+mod transactions;
 
 use super::checker::{Ask, End, Told, Wanted};
 use super::conditions::ShardConditions;
+use super::layout::ShardLayout;
 use super::member::Shell;
 use super::{Simulation, Todo, World, client, reconfigure};
 use crate::history::{Op, Reply};
@@ -68,6 +72,14 @@ impl ScriptedCluster {
             cluster.response(&cluster.request(0, put(key, key)));
         }
         cluster
+    }
+
+    fn with_layout(mut world: World, layout: &ShardLayout) -> Self {
+        world.start_with_layout(layout);
+        Self {
+            simulation: Simulation::new(world, SEED),
+            clients: Cell::new(0),
+        }
     }
 
     fn with_two_shards() -> Self {

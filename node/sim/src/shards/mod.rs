@@ -11,17 +11,21 @@
 mod apply;
 mod auth_client;
 mod availability;
+mod cached_maps;
 mod call;
 mod checker;
 mod client;
 mod conditions;
 mod convergence;
+pub mod cross_shard;
 #[cfg(test)]
 mod directed_tests;
 mod io_layer;
+mod layout;
 mod lease_client;
 mod load_client;
 mod machine;
+pub mod many_groups;
 mod member;
 mod nemesis;
 mod reconfigure;
@@ -128,7 +132,19 @@ pub(crate) struct World {
     /// Machines whose process has just ended.
     ended: Vec<usize>,
     pub(crate) machines: Vec<Machine>,
+    machine_numbers: BTreeMap<MemberId, usize>,
     net: Network,
+    /// Picks Raft messages that are lost.
+    loses: Option<many_groups::Loses>,
+    sent: many_groups::Sent,
+    /// Whether members run the scheduler. Without it, replicas and leaders stay where a test puts them.
+    schedules: bool,
+    /// Whether a crash may leave a state between the last checkpoint and the present. That takes many copies of the engine.
+    tears_state: bool,
+    /// Recoveries that found their transaction committed.
+    recovered_commits: u64,
+    /// Groups that may have a violation: there are too many to look at all after each event.
+    suspects: Vec<GroupId>,
     rng: Rng,
     group_invariants: BTreeMap<GroupId, Invariants>,
     /// Groups without keys of the default keyspace: sequencers, which hold a ceiling, and those of the keyspace that is
@@ -186,6 +202,7 @@ pub(crate) fn run(run: Run, case: Option<&Case>, record: Rc<RefCell<Record>>) ->
     let simulation = Simulation::new(world, run.seed);
     simulation.begin_clients();
     simulation.drive(&Cell::new(0));
+    simulation.check_cached_maps();
     simulation.end();
     let mut world = simulation.world.borrow_mut();
     world.outcomes()
@@ -246,22 +263,9 @@ impl Simulation {
     fn step(self: &Rc<Self>, now: &Cell<u64>) -> bool {
         self.settle();
         let mut world = self.world.borrow_mut();
-        if world.done || world.broken() {
-            return false;
-        }
-        let Some(((at, _), todo)) = world.queue.pop_first() else {
-            return false;
-        };
-        assert!(at >= world.now, "invariant: time does not go back");
-        world.now = at;
-        now.set(at);
-        world.record.borrow_mut().now = at;
-        world.counts.events += 1;
-        if let Err(stuck) = world.instant.event(at) {
-            world.violation(stuck);
-        }
-        world.take(todo);
-        true
+        let goes_on = !world.done && !world.broken() && world.advance();
+        now.set(world.now);
+        goes_on
     }
 
     /// Runs tasks until none can continue.
@@ -331,7 +335,9 @@ impl Simulation {
                     self.tasks.spawn(Some(machine), Arc::clone(&shell.layer.lessors).run());
                     let shard_maps = Arc::clone(&shell.layer.shard_maps);
                     self.tasks.spawn(Some(machine), lifecycle::forget_groups(shard_maps));
-                    self.tasks.spawn(Some(machine), Arc::clone(&shell.scheduler).run());
+                    if self.world.borrow().schedules {
+                        self.tasks.spawn(Some(machine), Arc::clone(&shell.scheduler).run());
+                    }
                     let retention = self.world.borrow().shard_conditions.retention;
                     if let Some(kept) = retention.map(Retention::Time) {
                         self.tasks
@@ -399,6 +405,13 @@ impl World {
         let volumes = (0..conditions.members).map(|_| EngineCopies::default());
         let machines = Machine::draw_all(seed, conditions, volumes);
         Self {
+            machine_numbers: machines.iter().map(|machine| machine.member).zip(0..).collect(),
+            loses: None,
+            sent: many_groups::Sent::default(),
+            schedules: true,
+            tears_state: true,
+            recovered_commits: 0,
+            suspects: Vec::new(),
             net: Network::new(seed, &shard_conditions.conditions),
             rng: Rng::split(seed, "nemesis", 0),
             checker: Checker::default(),
@@ -492,6 +505,9 @@ impl World {
 
     /// The invariant checks of a group.
     fn invariants(&mut self, group: GroupId) -> &mut Invariants {
+        if self.suspects.last() != Some(&group) {
+            self.suspects.push(group);
+        }
         self.group_invariants
             .entry(group)
             .or_insert_with(|| Invariants::new(false))
@@ -501,12 +517,26 @@ impl World {
         self.violations.push(text);
     }
 
-    fn broken(&self) -> bool {
-        !self.violations.is_empty()
-            || self
-                .group_invariants
-                .values()
-                .any(|invariants| !invariants.violations().is_empty())
+    fn broken(&mut self) -> bool {
+        self.suspects
+            .retain(|group| !self.group_invariants[group].violations().is_empty());
+        !self.violations.is_empty() || !self.suspects.is_empty()
+    }
+
+    /// Takes the next event; `false` if there is none.
+    fn advance(&mut self) -> bool {
+        let Some(((at, _), todo)) = self.queue.pop_first() else {
+            return false;
+        };
+        assert!(at >= self.now, "invariant: time does not go back");
+        self.now = at;
+        self.record.borrow_mut().now = at;
+        self.counts.events += 1;
+        if let Err(stuck) = self.instant.event(at) {
+            self.violation(stuck);
+        }
+        self.take(todo);
+        true
     }
 
     fn outcomes(&mut self) -> Outcomes {
@@ -533,7 +563,7 @@ impl World {
     }
 
     fn machine_of(&self, member: MemberId) -> Option<usize> {
-        self.machines.iter().position(|machine| machine.member == member)
+        self.machine_numbers.get(&member).copied()
     }
 
     fn take(&mut self, todo: Todo) {

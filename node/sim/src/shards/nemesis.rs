@@ -1,6 +1,7 @@
 //! Connects the world of many shards to the nemesis.
 
-use super::machine::{EngineCopies, Process};
+use super::machine::{EngineCopies, Process, Said};
+use super::task::Promise;
 use super::{Errand, Todo, World};
 use crate::process_todo::ProcessTodo;
 use crate::testbed::Fault;
@@ -73,7 +74,7 @@ impl FaultTarget for World {
 
     fn transfer(&mut self, machine: usize, group: GroupId, to: Option<MemberId>) {
         self.counts.transfers += 1;
-        self.ask_multi_raft(machine, |request, deadline| Event::Transfer {
+        self.ask_multi_raft(machine, None, |request, deadline| Event::Transfer {
             request,
             group,
             to,
@@ -129,15 +130,19 @@ impl World {
         );
     }
 
-    /// Sends multi-Raft a request whose answer is ignored.
-    fn ask_multi_raft(&mut self, number: usize, event: impl FnOnce(RequestId, Now) -> Event) {
+    pub(super) fn ask_multi_raft(
+        &mut self,
+        number: usize,
+        answer: Option<Promise<Said>>,
+        event: impl FnOnce(RequestId, Now) -> Event,
+    ) {
         let (now, patience) = (self.now, self.shard_conditions.patience);
         let machine = &mut self.machines[number];
         let deadline = Now(machine.clock.local(now).0 + patience);
         let Some(process) = &mut machine.process else { return };
         process.next_request += 1;
         let request = RequestId(process.next_request);
-        process.open.insert(request, None);
+        process.open.insert(request, answer);
         let event = event(request, deadline);
         self.process_later(0, number, ProcessTodo::Tell(event));
     }

@@ -17,6 +17,7 @@ use althing_shard::meta::LARGE_CLUSTER_MIN;
 use althing_shard::multi_raft::GroupView;
 use althing_store::Mvcc;
 use althing_wal::GroupWrite;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Node {
@@ -37,16 +38,18 @@ impl Node {
 /// The machines of a large cluster are in so many zones, in turn.
 pub(super) const ZONES: usize = 3;
 
+pub(super) fn labels(number: usize, machines: usize) -> BTreeMap<String, String> {
+    let zone = (machines >= LARGE_CLUSTER_MIN).then(|| (ZONE_LABEL.to_owned(), (number % ZONES).to_string()));
+    zone.into_iter().collect()
+}
+
 impl Lifecycle for Node {
     fn about(&self) -> ViewDto {
         // Members find each other by id here.
-        let mut about = ViewDto::default();
-        if self.simulation.world.borrow().machines.len() >= LARGE_CLUSTER_MIN {
-            about
-                .labels
-                .insert(ZONE_LABEL.to_owned(), (self.number % ZONES).to_string());
+        ViewDto {
+            labels: labels(self.number, self.simulation.world.borrow().machines.len()),
+            ..ViewDto::default()
         }
-        about
     }
 
     async fn views(&self) -> Vec<(GroupId, GroupView)> {

@@ -150,6 +150,13 @@ impl<T> Drop for Promise<T> {
     }
 }
 
+impl<T> Answer<T> {
+    /// For callers that are no task.
+    pub(crate) fn try_take(&self) -> Option<T> {
+        self.0.borrow_mut().value.take()
+    }
+}
+
 impl<T> Future for Answer<T> {
     type Output = Option<T>;
 

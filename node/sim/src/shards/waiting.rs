@@ -20,7 +20,7 @@ const QUIET_MAX: u64 = 1_500 * MS;
 /// the election.
 const FIRST_ELECTION: u64 = 1_500 * MS;
 /// Longest time for everything else: fifteen clients that take turns with one pair need far less.
-const BUSY_MAX: u64 = 3_000 * MS;
+pub(super) const BUSY_MAX: u64 = 3_000 * MS;
 
 /// Error of a client whose command was forwarded while its leader handed over, as the scheduler makes leaders do now
 /// and then. Clients of etcd get the same.

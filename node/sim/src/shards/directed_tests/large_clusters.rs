@@ -5,9 +5,7 @@ use crate::history::Op;
 use crate::shards::checker::Ask;
 use crate::shards::conditions::ShardConditions;
 use crate::shards::replica_steps::ZONES;
-use crate::shards::{Simulation, Todo, World};
-use crate::stage::Cast;
-use crate::testbed::conditions::MS;
+use crate::shards::{Simulation, World};
 use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_shard::map::{KeyspaceId, MemberState};
@@ -16,38 +14,20 @@ use althing_shard::scheduler::META_VOTERS;
 use althing_store::ops::Partitioning;
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 
 const SETTLE_SECONDS_MAX: u32 = 600;
-const IDLE_SECONDS: u64 = 4;
-/// As a real member's readiness probe reads the meta group.
-const PROBE_INTERVAL: u64 = 500 * MS;
-
-/// Frames, calls and responses that a member receives in a second.
-#[derive(Debug)]
-struct IdleTraffic {
-    median: u64,
-    meta_leader: u64,
-}
 
 impl ScriptedCluster {
     /// With production's timers.
     fn of_size(members: usize, voters: usize) -> Self {
-        let mut staged = ShardConditions::staged(SEED, Cast { members, clients: 0 });
-        let conditions = &mut staged.conditions;
-        conditions.net_delay = (MS / 10, MS);
-        conditions.heartbeat_interval = Duration::from_millis(100);
-        conditions.election_timeout = Duration::from_secs(1);
-        conditions.hibernate_after = Some(Duration::from_secs(2));
-        conditions.checkpoint_every = 10 * SECOND;
-        conditions.segment_bytes = 512 << 10;
+        let staged = ShardConditions::scripted(SEED, members);
         let mut world = World::under(staged, Run::of(Profile::Shards, SEED));
         world.found_with(voters);
         Self::of(world)
     }
 
-    fn change_map(&self, change: impl Fn(&MetaState) -> MetaChange) {
+    pub(super) fn change_map(&self, change: impl Fn(&MetaState) -> MetaChange) {
         self.settle("the map changes", |map| {
             let (shell, change, version) = (self.shell(self.leader(GroupId::META)), change(map), map.version);
             self.join(&self.spawn(async move { shell.scheduler.change(change, version).await }))
@@ -92,9 +72,19 @@ impl ScriptedCluster {
         voters.iter().map(|voter| world.machine_of(*voter).unwrap()).collect()
     }
 
-    fn meta_voters_by_zone(&self) -> [usize; ZONES] {
+    pub(super) fn meta_voters_by_zone(&self) -> [usize; ZONES] {
         let voters = self.voters(GroupId::META);
         std::array::from_fn(|zone| voters.iter().filter(|voter| *voter % ZONES == zone).count())
+    }
+
+    pub(super) fn lose(&self, machines: &[usize]) {
+        for machine in machines {
+            let mut world = self.world();
+            world.crash(*machine);
+            // Otherwise its peers never count it as silent, and each call to it has an unknown outcome.
+            world.machines[*machine].vanished = true;
+            world.machines[*machine].silent_at = world.now + 2 * SECOND;
+        }
     }
 
     fn has_spread_voters(&self) -> bool {
@@ -117,43 +107,11 @@ impl ScriptedCluster {
             self.response(&request);
         }
     }
-
-    fn idle_traffic(&self) -> IdleTraffic {
-        self.pass(5 * SECOND);
-        let members = self.world().machines.len();
-        for machine in 0..members {
-            let (shell, simulation) = (self.shell(machine), Rc::clone(&self.simulation));
-            self.spawn(async move {
-                simulation
-                    .sleep(None, PROBE_INTERVAL * machine as u64 / members as u64)
-                    .await;
-                for _ in 0..IDLE_SECONDS * SECOND / PROBE_INTERVAL {
-                    shell.layer.shard_maps.fresh().await;
-                    simulation.sleep(None, PROBE_INTERVAL).await;
-                }
-            });
-        }
-        let now = Cell::new(self.world().now);
-        let (end, mut received) = (now.get() + IDLE_SECONDS * SECOND, vec![0; members]);
-        while now.get() < end {
-            self.simulation.settle();
-            if let Some(Todo::Arrive { to, .. } | Todo::Call { to, .. } | Todo::Reply { from: to, .. }) =
-                self.world().queue.values().next()
-            {
-                received[*to] += 1;
-            }
-            assert!(self.simulation.step(&now));
-        }
-        let meta_leader = received[self.leader(GroupId::META)] / IDLE_SECONDS;
-        received.sort_unstable();
-        IdleTraffic {
-            median: received[members / 2] / IDLE_SECONDS,
-            meta_leader,
-        }
-    }
 }
 
-fn idles_and_survives_the_loss_of_a_zone(members: usize, shards: u32) -> IdleTraffic {
+#[test]
+fn the_scheduler_spreads_shards_and_votes_so_that_a_zone_can_be_lost() {
+    let (members, shards) = (12, 4);
     let cluster = ScriptedCluster::of_size(members, META_VOTERS);
     cluster.split_into(shards);
     let groups = cluster.world().map().unwrap().shards;
@@ -162,19 +120,11 @@ fn idles_and_survives_the_loss_of_a_zone(members: usize, shards: u32) -> IdleTra
         let zones: BTreeSet<usize> = voters.iter().map(|voter| voter % ZONES).collect();
         assert_eq!((voters.len(), zones.len()), (3, 3), "group {group}");
     }
-    let traffic = cluster.idle_traffic();
-    println!("{members} members, {shards} shards: {traffic:?}");
 
     let zone = cluster.leader(GroupId::META) % ZONES;
     let (lost, left): (Vec<usize>, Vec<usize>) = (0..members).partition(|machine| machine % ZONES == zone);
     cluster.serve_at(&lost, "before");
-    for machine in &lost {
-        let mut world = cluster.world();
-        world.crash(*machine);
-        // Otherwise its peers never count it as silent, and each call to it has an unknown outcome.
-        world.machines[*machine].vanished = true;
-        world.machines[*machine].silent_at = world.now + 2 * SECOND;
-    }
+    cluster.lose(&lost);
     cluster.pass(5 * SECOND);
     assert!(groups.keys().all(|group| cluster.world().leader(*group).is_some()));
     cluster.serve_at(&left, "during");
@@ -190,26 +140,10 @@ fn idles_and_survives_the_loss_of_a_zone(members: usize, shards: u32) -> IdleTra
     cluster.settle("the zone votes again", |_| cluster.has_spread_voters());
     cluster.serve_at(&lost, "after");
     cluster.check();
-    traffic
 }
 
-#[test]
-fn a_zone_can_be_lost_and_the_idle_traffic_of_a_member_does_not_grow_with_the_cluster() {
-    let [small, large] =
-        [(12, 4), (36, 12)].map(|(members, shards)| idles_and_survives_the_loss_of_a_zone(members, shards));
-    assert!(large.median < small.median * 3 / 2, "{small:?}, {large:?}");
-    assert!(large.meta_leader < small.meta_leader * 4, "{small:?}, {large:?}");
-}
-
-fn setting(name: &str, default: u32) -> u32 {
+pub(super) fn setting(name: &str, default: u32) -> u32 {
     std::env::var(name).map_or(default, |text| text.parse().expect(name))
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn long_a_cluster_of_any_size_survives_the_loss_of_a_zone() {
-    let members = setting("ALTHING_MEMBERS", 100);
-    idles_and_survives_the_loss_of_a_zone(members as usize, setting("ALTHING_SHARDS", members));
 }
 
 #[test]

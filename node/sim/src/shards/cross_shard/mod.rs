@@ -1,30 +1,14 @@
-//! A model of one keyspace on several shards: it runs the decisions of `althing_shard::{route, txn, sequencer}` under
-//! faults.
+//! Workloads for a keyspace of four shards under faults: nested transactions, deletions of ranges, and the patterns
+//! that show known anomalies of sharded stores.
 //!
-//! Contract: the same seed gives the same run. Shards are real state machines behind the simplest log that can lose its
-//! leader: a leader's log is committed in order, until another leader takes over and keeps part of it. A replaced
-//! leader believes to lead for a while longer. Messages are late, lost and duplicated; a transaction's coordinator may
-//! crash between any two of its steps; the clocks of all clients run at different rates. Multi-Raft's part (commands
-//! that wait for revisions, reads that wait for commands) is a model here, see [`leader`]; `crate::world` runs whole
-//! clusters with real multi-Raft.
-//!
-//! A run is judged by a replay, see [`check`]: all writes that took effect, in the order of revisions, on one state
-//! machine with all the keys, must give the answers that clients had, in an order that agrees with real time.
+//! A run is judged by a replay: all writes, in the order of revisions, on one state machine with all the keys, must give
+//! the answers that clients had, in an order that agrees with real time.
 
-mod check;
-mod client;
-mod drive;
-mod event;
-mod group;
-mod lead;
-mod leader;
-mod queue;
-mod serve;
-mod workload;
-mod world;
+mod cluster;
+mod replay;
+mod requests;
 
 use crate::mutant::{Broken, Mutant};
-use crate::rng::Rng;
 use althing_raft::mutant::Mutant as CoreMutant;
 use std::fmt;
 
@@ -73,6 +57,25 @@ impl Rule {
         Self::StampAfterPrepare,
         Self::LocksGoInOrder,
     ];
+
+    /// The bug in production code that breaks it.
+    #[must_use]
+    pub fn mutant(self) -> Mutant {
+        Mutant::Core(match self {
+            Self::SequencerConfirms => CoreMutant::SequencerUnconfirmed,
+            Self::StartsAboveCeiling => CoreMutant::SequencerBelowCeiling,
+            Self::AckAfterDecision => CoreMutant::AckBeforeDecision,
+            Self::ReadsHeedLocks => CoreMutant::LockedKeysRead,
+            Self::ReadsWaitForTickets => CoreMutant::ResolveForgetsTickets,
+            Self::ReadsConfirm => CoreMutant::ResolveUnconfirmed,
+            Self::StampsDieWithLeadership => CoreMutant::StampsOutliveLeadership,
+            Self::RecoveryAsks => CoreMutant::RecoveryPresumesAbort,
+            Self::ForgetLast => CoreMutant::ForgetBeforeFinish,
+            Self::ForgetTheDead => CoreMutant::CleanUpTheLiving,
+            Self::StampAfterPrepare => CoreMutant::StampBeforePrepare,
+            Self::LocksGoInOrder => CoreMutant::LatestTakesTheLock,
+        })
+    }
 }
 
 /// The requests that clients make.
@@ -117,17 +120,17 @@ pub struct Counts {
     pub refused: u64,
     /// Requests with an unknown outcome.
     pub unknown: u64,
-    /// Writes over several shards that took effect.
+    /// Writes over several shards that were begun.
     pub spread: u64,
     /// Reads that were answered.
     pub reads: u64,
-    /// Reads that met a lock.
+    /// Requests that met a lock.
     pub blocked: u64,
     /// Recoveries of locks, and how many of them found a commit.
     pub recovered: (u64, u64),
     /// Elections, and how many of them were the sequencer's.
     pub elections: (u64, u64),
-    /// Clients that crashed.
+    /// Members that crashed.
     pub crashes: u64,
     /// Events.
     pub events: u64,
@@ -166,11 +169,8 @@ impl fmt::Display for Violation {
 /// # Errors
 /// The first violated guarantee.
 pub fn run(run: Run) -> Result<Counts, Violation> {
-    let unordered = run.broken == Some(Rule::LocksGoInOrder);
-    let _broken = Broken::by(unordered.then_some(Mutant::Core(CoreMutant::LatestTakesTheLock)));
-    let mut world = world::World::new(run, Rng::split(run.seed, "spread", 0));
-    world.chaos()?;
-    world.calm()?;
-    check::check(&world)?;
-    Ok(world.counts)
+    let _broken = Broken::by(run.broken.map(Rule::mutant));
+    crate::run::caught(|| cluster::run(run))
+        .and_then(|verdict| verdict)
+        .map_err(Violation)
 }

@@ -1,0 +1,231 @@
+//! The rules of transactions and ranges over several shards. Each group has machines of its own, so that a test can
+//! stop one step of the protocol by cutting links.
+
+use super::{ROUND_TRIPS, SECOND, SEED, ScriptedCluster, TaskResult, put};
+use crate::history::Reply;
+use crate::shards::checker::{Ask, End, Told};
+use crate::shards::conditions::ShardConditions;
+use crate::shards::layout::ShardLayout;
+use crate::shards::{Todo, World};
+use crate::testbed::Fault;
+use crate::testbed::nemesis::strike;
+use crate::{Profile, Run};
+use althing_raft::ids::GroupId;
+use althing_raft::mutant::Mutant;
+use althing_routing::platform::Replicas as _;
+use althing_store::ops::Partitioning;
+
+struct PlacedShard {
+    group: GroupId,
+    key: &'static str,
+    /// The leader first.
+    machines: [usize; 3],
+}
+
+const COORDINATOR: PlacedShard = PlacedShard {
+    group: GroupId(1),
+    key: "ka",
+    machines: [0, 1, 2],
+};
+const PARTICIPANT: PlacedShard = PlacedShard {
+    group: GroupId(2),
+    key: "kz",
+    machines: [3, 4, 5],
+};
+const SEQUENCER: [usize; 3] = [6, 7, 8];
+/// Runs the transaction, and has no shard.
+const DRIVER: usize = 9;
+
+impl ScriptedCluster {
+    fn with_separate_groups() -> Self {
+        let mut scripted = ShardConditions::scripted(SEED, DRIVER + 1);
+        scripted.conditions.hibernate_after = None;
+        let mut world = World::under(scripted, Run::of(Profile::Shards, SEED));
+        world.schedules = false;
+        let layout = ShardLayout {
+            partitioning: Partitioning::Range,
+            boundaries: vec!["km".into()],
+            replicas: [COORDINATOR.machines, PARTICIPANT.machines, SEQUENCER]
+                .map(Vec::from)
+                .into(),
+            meta_voters: DRIVER + 1,
+        };
+        let cluster = Self::with_layout(world, &layout);
+        cluster.pass(SECOND);
+        for shard in [COORDINATOR, PARTICIPANT] {
+            assert_eq!(cluster.leader(shard.group), shard.machines[0]);
+            cluster.response(&cluster.request(DRIVER, put(shard.key, shard.key)));
+        }
+        cluster
+    }
+
+    fn write_both(&self, machine: usize) -> TaskResult<End> {
+        let puts = [COORDINATOR.key, PARTICIPANT.key]
+            .map(|key| (key.to_owned(), format!("{key} by {machine}")))
+            .into();
+        self.request(machine, Ask::Txn { puts, expect: None })
+    }
+
+    /// Begins a transaction, of which this shard hears nothing after its prepare.
+    fn write_both_and_lose(&self, shard: &PlacedShard) {
+        self.write_both(DRIVER);
+        let from_driver =
+            |todo: &Todo| matches!(todo, Todo::Call { from: DRIVER, to, .. } if shard.machines.contains(to));
+        let store = self.shell(shard.machines[0]).node.store(shard.group).unwrap();
+        self.until("the prepare", || !store.prepared().is_empty());
+        assert!(!self.world().queue.values().any(from_driver));
+        for machine in shard.machines {
+            self.world().net.cut(DRIVER, machine);
+        }
+        self.pass(2 * ROUND_TRIPS);
+    }
+
+    /// Begins a put at the participant's leader, and holds its revision back.
+    fn put_without_revision(&self) -> (TaskResult<End>, Todo) {
+        let leader = PARTICIPANT.machines[0];
+        let write = self.request(leader, put(PARTICIPANT.key, "new"));
+        (
+            write,
+            self.intercept(|todo| matches!(todo, Todo::Reply { from, .. } if *from == leader)),
+        )
+    }
+
+    fn revision(&self, write: &TaskResult<End>) -> i64 {
+        let (Told::Done { revision } | Told::One(Reply::Put { revision })) = self.response(write) else {
+            panic!("no write")
+        };
+        revision
+    }
+
+    /// The header of a range, and the revisions of the two keys in it.
+    fn range_revisions(&self, range: &TaskResult<End>) -> (i64, [i64; 2]) {
+        let Told::Keys { revision, kvs } = self.response(range) else {
+            panic!("no range")
+        };
+        (
+            revision,
+            [COORDINATOR.key, PARTICIPANT.key].map(|key| kvs[key].mod_revision),
+        )
+    }
+
+    fn move_participant_leader(&self, to: usize) {
+        strike(
+            &mut *self.world(),
+            Fault::Transfer {
+                to: Some(to),
+                instead: to,
+                group: PARTICIPANT.group.0,
+            },
+        );
+        self.pass(ROUND_TRIPS);
+        assert_eq!(self.leader(PARTICIPANT.group), to);
+    }
+}
+
+#[test]
+fn a_transaction_is_acknowledged_only_after_its_decision() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    cluster.write_both_and_lose(&COORDINATOR);
+    cluster.world().crash(DRIVER);
+    cluster.response(&cluster.request(0, Ask::Range));
+    cluster.check();
+}
+
+#[test]
+fn a_commit_survives_the_member_that_ran_it() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    cluster.write_both_and_lose(&PARTICIPANT);
+    cluster.world().crash(DRIVER);
+    let (_, [first, second]) = cluster.range_revisions(&cluster.request(0, Ask::Range));
+    assert_eq!(first, second, "half a transaction is visible");
+    cluster.check();
+}
+
+#[test]
+fn a_transaction_comes_after_a_write_that_overtook_its_prepare() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let transaction = cluster.write_both(DRIVER);
+    let prepare = cluster
+        .intercept(|todo| matches!(todo, Todo::Call { from: DRIVER, to, .. } if PARTICIPANT.machines.contains(to)));
+    cluster.pass(ROUND_TRIPS);
+    let overtaking = cluster.revision(&cluster.request(0, put(PARTICIPANT.key, "new")));
+    cluster.world().later(0, prepare);
+    assert!(cluster.revision(&transaction) > overtaking);
+    cluster.check();
+}
+
+#[test]
+fn a_deposed_leader_answers_no_stale_range() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let [deposed, others @ ..] = PARTICIPANT.machines;
+    for other in others {
+        cluster.world().net.cut(other, deposed);
+    }
+    strike(
+        &mut *cluster.world(),
+        Fault::Pause {
+            machine: deposed,
+            for_ns: 6 * SECOND,
+            clock_stops: true,
+        },
+    );
+    cluster.pass(5 * SECOND);
+    let written = cluster.revision(&cluster.request(others[0], put(PARTICIPANT.key, "new")));
+    cluster.pass(SECOND);
+    let range = cluster.request(deposed, Ask::Range);
+    cluster.pass(2 * ROUND_TRIPS);
+    cluster.world().net.heal();
+    assert_eq!(cluster.range_revisions(&range).1[1], written);
+}
+
+#[test]
+fn a_range_includes_a_write_whose_revision_is_late() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let (write, stamp) = cluster.put_without_revision();
+    let range = cluster.request(0, Ask::Range);
+    cluster.pass(ROUND_TRIPS);
+    cluster.world().later(0, stamp);
+    assert_eq!(cluster.range_revisions(&range).1[1], cluster.revision(&write));
+}
+
+#[test]
+fn a_revision_is_not_used_after_a_change_of_leaders() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let (write, stamp) = cluster.put_without_revision();
+    cluster.move_participant_leader(PARTICIPANT.machines[1]);
+    let (header, [_, seen]) = cluster.range_revisions(&cluster.request(0, Ask::Range));
+    cluster.move_participant_leader(PARTICIPANT.machines[0]);
+    cluster.world().later(0, stamp);
+    let written = cluster.revision(&write);
+    assert!(
+        written == seen || written > header,
+        "the range missed a write before its revision"
+    );
+}
+
+#[test]
+fn transactions_get_a_lock_in_the_order_in_which_they_came() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    cluster.write_both_and_lose(&COORDINATOR);
+    let waiting = SEQUENCER.map(|machine| {
+        let transaction = cluster.write_both(machine);
+        cluster.pass(ROUND_TRIPS);
+        transaction
+    });
+    cluster.world().net.heal();
+    let revisions = waiting.map(|transaction| cluster.revision(&transaction));
+    assert!(revisions.is_sorted(), "{revisions:?}");
+}
+
+#[test]
+fn broken_rules_are_noticed() {
+    assert!(Mutant::AckBeforeDecision.fails(a_transaction_is_acknowledged_only_after_its_decision));
+    assert!(Mutant::LockedKeysRead.fails(a_commit_survives_the_member_that_ran_it));
+    assert!(Mutant::RecoveryPresumesAbort.fails(a_commit_survives_the_member_that_ran_it));
+    assert!(Mutant::ForgetBeforeFinish.fails(a_commit_survives_the_member_that_ran_it));
+    assert!(Mutant::StampBeforePrepare.fails(a_transaction_comes_after_a_write_that_overtook_its_prepare));
+    assert!(Mutant::ResolveUnconfirmed.fails(a_deposed_leader_answers_no_stale_range));
+    assert!(Mutant::StampsOutliveLeadership.fails(a_revision_is_not_used_after_a_change_of_leaders));
+    assert!(Mutant::ResolveForgetsTickets.fails(a_range_includes_a_write_whose_revision_is_late));
+    assert!(Mutant::LatestTakesTheLock.fails(transactions_get_a_lock_in_the_order_in_which_they_came));
+}
