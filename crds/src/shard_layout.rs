@@ -32,16 +32,30 @@ use crate::status::ShardLayoutStatus;
     printcolumn(name = "Current", type_ = "integer", json_path = ".status.currentShards"),
     printcolumn(name = "Ready", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].status"),
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.conditions[?(@.type=='Ready')].reason"),
+    printcolumn(name = "Min", type_ = "integer", json_path = ".spec.minShards", priority = 1),
+    printcolumn(name = "Max", type_ = "integer", json_path = ".spec.maxShards", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must be at most 40 characters"),
     cel
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!has(self.partitioning) || !has(self.partitioning.range) || size(self.partitioning.range.splitKeys) < self.shards")
+    validation = Rule::new("has(self.minShards) || !has(self.partitioning) || !has(self.partitioning.range) || size(self.partitioning.range.splitKeys) < self.shards")
         .message("spec.partitioning.range.splitKeys: n keys cut the keyspace into n + 1 ranges, which is more than spec.shards; name fewer keys or ask for more shards (with one shard, leave splitKeys empty)"),
     validation = Rule::new("!has(self.partitioning) || !has(self.partitioning.hash) || self.shards <= self.partitioning.hash.slots")
         .message("spec.shards is more than spec.partitioning.hash.slots: every shard needs a slot; ask for fewer shards (slots cannot change)"),
+    validation = Rule::new("!has(self.minShards) || has(self.maxShards)")
+        .message("spec.minShards needs spec.maxShards; for a fixed number, write spec.shards"),
+    validation = Rule::new("!has(self.minShards) || !has(self.maxShards) || self.minShards <= self.maxShards")
+        .message("spec.minShards is more than spec.maxShards; lower the first or raise the second"),
+    validation = Rule::new("has(self.minShards) || !has(self.maxShards) || self.shards <= self.maxShards")
+        .message("spec.shards is more than spec.maxShards; raise spec.maxShards, or write a lower spec.minShards"),
+    validation = Rule::new("!has(self.minShards) || !has(oldSelf.minShards) || self.shards == oldSelf.shards || self.shards == 1 || self.shards == self.minShards")
+        .message("spec.shards has no effect beside spec.minShards; change spec.minShards and spec.maxShards, or remove them"),
+    validation = Rule::new("!has(self.minShards) || !has(self.partitioning) || !has(self.partitioning.range) || size(self.partitioning.range.splitKeys) < self.minShards")
+        .message("spec.partitioning.range.splitKeys: n keys cut the keyspace into n + 1 ranges, which is more than spec.minShards; name fewer keys or raise spec.minShards"),
+    validation = Rule::new("!has(self.maxShards) || !has(self.partitioning) || !has(self.partitioning.hash) || self.maxShards <= self.partitioning.hash.slots")
+        .message("spec.maxShards is more than spec.partitioning.hash.slots: every shard needs a slot; lower spec.maxShards (slots cannot change)"),
     validation = Rule::new("(has(self.partitioning) && has(self.partitioning.hash)) == (has(oldSelf.partitioning) && has(oldSelf.partitioning.hash))")
         .message("spec.partitioning cannot change between range (also: not given) and hash: it says where every key lives; make another ShardLayout with another keyspace and copy the data"),
     validation = Rule::new("!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || self.keyspace != 'default'")
@@ -71,6 +85,16 @@ pub struct ShardLayoutSpec {
     #[schemars(range(min = 1, max = 1024))]
     #[x_kube(validation = Rule::new("self >= 1 && self <= 1024").message("spec.shards must be from 1 to 1024"))]
     pub shards: i32,
+    /// The fewest shards, in place of `shards`. It needs maxShards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1024))]
+    #[x_kube(validation = Rule::new("self >= 1 && self <= 1024").message("spec.minShards must be from 1 to 1024"))]
+    pub min_shards: Option<i32>,
+    /// The most shards. With it, hot or large shards are split and cold ones merged, down to minShards, or else to `shards`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1024))]
+    #[x_kube(validation = Rule::new("self >= 1 && self <= 1024").message("spec.maxShards must be from 1 to 1024"))]
+    pub max_shards: Option<i32>,
     /// Replicas of each shard: an odd number. Not given: every member holds one, up to 7; above nine members, 3.
     /// More than the cluster has members means every member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,6 +145,15 @@ pub struct ShardLayoutSpec {
     /// already serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<crate::RestoreSource>,
+}
+
+impl ShardLayoutSpec {
+    /// The fewest and the most shards. They are equal if the number is fixed.
+    #[must_use]
+    pub fn shard_bounds(&self) -> (i32, i32) {
+        let min = self.min_shards.unwrap_or(self.shards);
+        (min, self.max_shards.unwrap_or(min))
+    }
 }
 
 fn default_keyspace() -> String {

@@ -212,7 +212,7 @@ pub struct ShardLayoutStatus {
     #[schemars(length(max = 16))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["id"]))]
     pub operations: Vec<LayoutOperation>,
-    /// Keys at which busy shards could be split. No shard is split by itself.
+    /// Keys at which busy shards could be split. Empty with spec.maxShards, which splits them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["key"]))]

@@ -332,8 +332,10 @@ pub struct ValidatedLayout {
     pub cluster: String,
     /// The keyspace's name.
     pub keyspace: String,
-    /// The declared number of shards.
+    /// The declared number of shards; with `max_shards`, the least.
     pub shards: u32,
+    /// The most shards, which is more than `shards`; `None` if their number is fixed.
+    pub max_shards: Option<u32>,
     /// Replicas of each shard; `None` if every member has one.
     pub replicas: Option<u32>,
     /// How keys are assigned.
@@ -359,7 +361,8 @@ impl TryFrom<&ShardLayout> for ValidatedLayout {
         let name = raw.name_any();
         let mut problems = rules::broken(&rules::LAYOUT, raw);
         let spec = &raw.spec;
-        let shards = u32::try_from(spec.shards).ok();
+        let (min_shards, max_shards) = spec.shard_bounds();
+        let shards = u32::try_from(min_shards).ok();
         let replicas = spec.replicas.map(u32::try_from).transpose().ok();
         let port = spec.port.map(u16::try_from).transpose().ok();
         let quota = spec.quota.as_deref().map(str::parse::<Bytes>).transpose();
@@ -380,6 +383,7 @@ impl TryFrom<&ShardLayout> for ValidatedLayout {
                     cluster: spec.cluster_ref.name.clone(),
                     keyspace: spec.keyspace.clone(),
                     shards,
+                    max_shards: u32::try_from(max_shards).ok().filter(|max| *max > shards),
                     replicas,
                     partitioning,
                     port,

@@ -694,6 +694,44 @@ fn split_keys_ascend_as_bytes_and_may_be_any_bytes() {
 }
 
 #[test]
+fn bounds_of_shards_fit_each_other_and_the_partitioning() {
+    let validated = |mut spec: Value| {
+        spec["clusterRef"] = json!({"name": "orders"});
+        ValidatedLayout::try_from(&layout(|raw| raw["spec"] = spec))
+    };
+    let (named, hashed) = (json!({"range": {"splitKeys": ["/m"]}}), json!({"hash": {"slots": 4}}));
+    for (spec, bounds) in [
+        (json!({"shards": 3, "maxShards": 8}), (3, Some(8))),
+        (json!({"shards": 9, "minShards": 2, "maxShards": 8}), (2, Some(8))),
+        (
+            json!({"minShards": 2, "maxShards": 2, "partitioning": named}),
+            (2, None),
+        ),
+    ] {
+        let valid = validated(spec).expect("valid");
+        assert_eq!((valid.shards, valid.max_shards), bounds);
+    }
+    for (spec, says) in [
+        (json!({"minShards": 2}), "needs spec.maxShards"),
+        (json!({"minShards": 0, "maxShards": 2}), "minShards must be from 1"),
+        (json!({"maxShards": 1025}), "maxShards must be from 1 to 1024"),
+        (json!({"minShards": 3, "maxShards": 2}), "spec.minShards is more than"),
+        (json!({"shards": 3, "maxShards": 2}), "spec.shards is more than"),
+        (json!({"maxShards": 5, "partitioning": hashed}), "lower spec.maxShards"),
+        (
+            json!({"minShards": 1, "maxShards": 4, "partitioning": named}),
+            "raise spec.minShards",
+        ),
+    ] {
+        let error = validated(spec).expect_err(says).to_string();
+        assert!(error.contains(says), "{error}");
+    }
+    let scaled = |shards: i32| json!({"shards": shards, "minShards": 2, "maxShards": 8});
+    change_refused(scaled(1), scaled(4), "spec.shards has no effect");
+    change_accepted(scaled(4), scaled(1));
+}
+
+#[test]
 fn every_shard_has_a_slot() {
     let with = |shards: i32, slots: i32| {
         layout(|raw| {

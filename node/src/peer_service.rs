@@ -4,6 +4,7 @@ use crate::integrity::{IntegrityRequest, IntegrityService};
 use crate::routing::descriptions::{Describer, Question};
 use crate::routing::member::{LocalService, Member};
 use crate::routing::{RequestLayer, member_call};
+use crate::setup::Setup;
 use crate::transport::rpc::ANSWER_BYTES_MAX;
 use crate::transport::rpc::{RpcClient, RpcHandler};
 use althing_api::keyspace::KeyspaceError;
@@ -86,9 +87,9 @@ impl PeerService {
     /// Answers the requests that come in by `rpc`, and those of this member, for as long as the result is kept. What may wait for the disk
     /// or read much is done on the runtime that calls this.
     #[must_use]
-    pub(crate) fn start(layer: &Arc<RequestLayer>, rpc: &RpcClient) -> Arc<Self> {
+    pub(crate) fn start(setup: &Setup, layer: &Arc<RequestLayer>, rpc: &RpcClient) -> Arc<Self> {
         let service = Arc::new(Self {
-            replicas: Arc::new(ReplicaService::new(Arc::clone(layer))),
+            replicas: Arc::new(ReplicaService::new(Arc::clone(layer)).with_load(Arc::clone(&setup.requests))),
             layer: Arc::clone(layer),
             describer: OnceLock::new(),
             integrity: OnceLock::new(),

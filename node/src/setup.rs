@@ -6,7 +6,8 @@ use crate::config::memory::Budgets;
 use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::telemetry::metrics::Metrics;
-use std::sync::Arc;
+use althing_shard::load::RequestReservoir;
+use std::sync::{Arc, Mutex};
 
 /// Settings, time, metrics, and which member this is. Constructors take it, and each part keeps only what it needs, so that its fields say
 /// what it uses.
@@ -17,6 +18,8 @@ pub(crate) struct Setup {
     pub(crate) clock: Clock,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) node: Arc<NodeInfo>,
+    /// A sample of what clients ask for, for the scheduler.
+    pub(crate) requests: Arc<Mutex<RequestReservoir>>,
 }
 
 impl Setup {
@@ -30,6 +33,7 @@ impl Setup {
             clock,
             metrics: Arc::new(Metrics::new(node.me.to_string())),
             node: Arc::new(node),
+            requests: Arc::default(),
         }
     }
 }

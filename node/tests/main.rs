@@ -17,6 +17,7 @@ mod damage;
 mod disk_full;
 mod etcd;
 mod healing;
+mod hot_prefix;
 mod identity;
 mod inspect;
 mod keyspaces;

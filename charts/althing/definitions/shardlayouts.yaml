@@ -34,6 +34,14 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].reason
       name: Reason
       type: string
+    - jsonPath: .spec.minShards
+      name: Min
+      priority: 1
+      type: integer
+    - jsonPath: .spec.maxShards
+      name: Max
+      priority: 1
+      type: integer
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -145,6 +153,28 @@ spec:
                     - message: spec.limits.weight must be from 1 to 1000; 100 is the usual one
                       rule: self >= 1 && self <= 1000
                 type: object
+              maxShards:
+                description: >-
+                  The most shards. With it, hot or large shards are split and cold ones merged,
+                  down to minShards, or else to `shards`.
+                format: int32
+                maximum: 1024.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: spec.maxShards must be from 1 to 1024
+                  rule: self >= 1 && self <= 1024
+              minShards:
+                description: The fewest shards, in place of `shards`. It needs maxShards.
+                format: int32
+                maximum: 1024.0
+                minimum: 1.0
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: spec.minShards must be from 1 to 1024
+                  rule: self >= 1 && self <= 1024
               partitioning:
                 description: How keys are assigned to shards; by range if not given.
                 nullable: true
@@ -747,9 +777,27 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: "spec.partitioning.range.splitKeys: n keys cut the keyspace into n + 1 ranges, which is more than spec.shards; name fewer keys or ask for more shards (with one shard, leave splitKeys empty)"
-              rule: "!has(self.partitioning) || !has(self.partitioning.range) || size(self.partitioning.range.splitKeys) < self.shards"
+              rule: >-
+                has(self.minShards) || !has(self.partitioning) || !has(self.partitioning.range)
+                || size(self.partitioning.range.splitKeys) < self.shards
             - message: "spec.shards is more than spec.partitioning.hash.slots: every shard needs a slot; ask for fewer shards (slots cannot change)"
               rule: "!has(self.partitioning) || !has(self.partitioning.hash) || self.shards <= self.partitioning.hash.slots"
+            - message: spec.minShards needs spec.maxShards; for a fixed number, write spec.shards
+              rule: "!has(self.minShards) || has(self.maxShards)"
+            - message: spec.minShards is more than spec.maxShards; lower the first or raise the second
+              rule: "!has(self.minShards) || !has(self.maxShards) || self.minShards <= self.maxShards"
+            - message: >-
+                spec.shards is more than spec.maxShards; raise spec.maxShards, or write a lower
+                spec.minShards
+              rule: has(self.minShards) || !has(self.maxShards) || self.shards <= self.maxShards
+            - message: >-
+                spec.shards has no effect beside spec.minShards; change spec.minShards and
+                spec.maxShards, or remove them
+              rule: "!has(self.minShards) || !has(oldSelf.minShards) || self.shards == oldSelf.shards || self.shards == 1 || self.shards == self.minShards"
+            - message: "spec.partitioning.range.splitKeys: n keys cut the keyspace into n + 1 ranges, which is more than spec.minShards; name fewer keys or raise spec.minShards"
+              rule: "!has(self.minShards) || !has(self.partitioning) || !has(self.partitioning.range) || size(self.partitioning.range.splitKeys) < self.minShards"
+            - message: "spec.maxShards is more than spec.partitioning.hash.slots: every shard needs a slot; lower spec.maxShards (slots cannot change)"
+              rule: "!has(self.maxShards) || !has(self.partitioning) || !has(self.partitioning.hash) || self.maxShards <= self.partitioning.hash.slots"
             - message: "spec.partitioning cannot change between range (also: not given) and hash: it says where every key lives; make another ShardLayout with another keyspace and copy the data"
               rule: >-
                 (has(self.partitioning) && has(self.partitioning.hash)) ==
@@ -941,7 +989,9 @@ spec:
                 format: int32
                 type: integer
               suggestedSplits:
-                description: Keys at which busy shards could be split. No shard is split by itself.
+                description: >-
+                  Keys at which busy shards could be split. Empty with spec.maxShards, which
+                  splits them.
                 items:
                   description: A key at which a busy shard could be split.
                   properties:

@@ -28,7 +28,7 @@ pub struct LayoutStatus {
     pub keyspaces: Vec<KeyspaceStatus>,
     /// Operations under way, oldest first.
     pub operations: Vec<OperationStatus>,
-    /// Keys at which busy shards could be split. No shard is split by itself. Only the meta group's leader tells them, and only to
+    /// Keys at which busy shards could be split where their number is fixed. Only the meta group's leader tells them, and only to
     /// callers that may see keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suggested_splits: Vec<SuggestedSplit>,
@@ -100,6 +100,9 @@ pub struct KeyspaceList {
 pub struct KeyspaceRequest {
     /// Number of shards, 1 to [`MAX_SHARDS`].
     pub shards: u32,
+    /// The number of shards follows load and size, from `shards` up to this; absent: it is fixed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_shards: Option<u32>,
     /// Replicas of each shard; absent: one on every member. If it exceeds the number of members, every member holds
     /// one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -211,8 +214,11 @@ pub struct KeyspaceStatus {
     pub state: KeyspaceState,
     /// What assigns its revisions.
     pub source: RevisionSource,
-    /// Number of shards that it should have.
+    /// Number of shards that it should have at least.
     pub desired_shards: u32,
+    /// Number of shards that it should have at most; absent: the member's release knows only fixed numbers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_shards: Option<u32>,
     /// Number of shards that it has.
     pub current_shards: u32,
     /// Replicas of each shard; absent: one on every member.
@@ -252,6 +258,14 @@ pub struct KeyspaceStatus {
     /// Why it is not as declared, for a person; empty if it is.
     #[serde(default)]
     pub message: String,
+}
+
+impl KeyspaceStatus {
+    /// The most shards, if their number follows load and size.
+    #[must_use]
+    pub fn autoscales_to(&self) -> Option<u32> {
+        self.max_shards.filter(|max| *max > self.desired_shards)
+    }
 }
 
 /// Life cycle of a keyspace.
@@ -410,6 +424,7 @@ mod tests {
             loading: false,
             client_authorities: Some("PEM".into()),
             retention_seconds: Some(7200),
+            max_shards: None,
         };
         let json = json!({
             "shards": 4, "replicas": 3, "partitioning": {"hash": {"slots": 16384, "prefixSegments": 2}},

@@ -124,6 +124,7 @@ fn is_settled(keyspace: &KeyspaceStatus) -> bool {
         && keyspace.state == KeyspaceState::Active
         && !keyspace.loading
         && shards == keyspace.desired_shards
+        && keyspace.autoscales_to().is_none()
         && shards < MAX_SHARDS
 }
 
@@ -177,6 +178,7 @@ mod tests {
                 state: KeyspaceState::Active,
                 source: RevisionSource::Dense,
                 desired_shards: count,
+                max_shards: None,
                 current_shards: count,
                 replicas: None,
                 port: None,
@@ -324,6 +326,7 @@ mod tests {
         assert_eq!(changed(|_| {}).len(), 1);
         assert!(changed(hashed).is_empty());
         assert!(changed(|keyspace| keyspace.desired_shards = 2).is_empty());
+        assert!(changed(|keyspace| keyspace.max_shards = Some(8)).is_empty());
         assert!(changed(|keyspace| keyspace.loading = true).is_empty());
     }
 }

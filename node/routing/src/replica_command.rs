@@ -12,6 +12,7 @@ use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::Role;
 use althing_raft::roster::ReadSpec;
 use althing_raft::spec_codec::{decode_spec, encode_spec};
+use althing_shard::load::LoadSample;
 use althing_shard::scheduler::{Action, CloseGuard, GroupReport, PeerReport};
 use althing_store::ops::Revision;
 use althing_store::partition::{Partitioning, RevisionSource, ShardRange, Span};
@@ -200,6 +201,9 @@ pub struct ViewDto {
     /// Whether its release can be a non-voter of a large cluster.
     #[serde(default)]
     pub serves_without_vote: bool,
+    /// What its clients have asked for; `None`: its release does not measure that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<LoadSample>,
     /// All its groups, each with a number that changes whenever what is told of it does.
     pub groups: BTreeMap<u64, u64>,
     /// Those that the caller does not know as they are.

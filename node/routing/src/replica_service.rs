@@ -10,6 +10,7 @@ use crate::request_layer::RequestLayer;
 use crate::scheduler::LOOK_TIMEOUT;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId};
 use althing_shard::Event;
+use althing_shard::load::RequestReservoir;
 use althing_store::ops::{Revision, TxnId};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -25,6 +26,7 @@ pub struct ReplicaService<P> {
     layer: Arc<RequestLayer<P>>,
     reporter: Reporter<P>,
     busy: BusyReplicas,
+    requests: Option<Arc<Mutex<RequestReservoir>>>,
 }
 
 /// Groups whose replica comes, goes or is made durable here.
@@ -73,7 +75,15 @@ impl<P: Platform> ReplicaService<P> {
             reporter: Reporter::new(layer.platform.clone()),
             layer,
             busy: BusyReplicas::default(),
+            requests: None,
         }
+    }
+
+    /// Reports the load too, from the requests that are offered to this reservoir.
+    #[must_use]
+    pub fn with_load(mut self, requests: Arc<Mutex<RequestReservoir>>) -> Self {
+        self.requests = Some(requests);
+        self
     }
 
     /// Carries out a command in its JSON form. Returns the report in the same form.
@@ -95,7 +105,12 @@ impl<P: Platform> ReplicaService<P> {
             ReplicaCommand::Observe { known } => {
                 // The scheduler waits no longer, and asks for another report soon.
                 let view = within(self.reporter.view(&known), platform.sleep(LOOK_TIMEOUT)).await;
-                let view = view.ok_or_else(|| "this member takes too long to look at its groups".to_owned())?;
+                let mut view = view.ok_or_else(|| "this member takes too long to look at its groups".to_owned())?;
+                view.load = self.requests.as_ref().map(|requests| {
+                    let map = self.layer.shard_maps.current();
+                    let mut requests = requests.lock().unwrap_or_else(PoisonError::into_inner);
+                    requests.take(&map.state, platform.now())
+                });
                 return Ok(ReplicaReport::View(Box::new(view)));
             }
             ReplicaCommand::Open { group } => {

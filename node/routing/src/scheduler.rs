@@ -20,6 +20,7 @@ use althing_raft::entry::ConfigStep;
 use althing_raft::ids::{GroupId, MemberId, Now, Term};
 use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
+use althing_shard::load::LoadHistory;
 use althing_shard::map::MemberRecord;
 use althing_shard::meta::{MetaChange, MetaState};
 use althing_shard::scheduler::{
@@ -80,6 +81,7 @@ struct Memory {
     /// The number of each group as last told (see `ReplicaCommand::Observe`).
     numbers: BTreeMap<MemberId, BTreeMap<u64, u64>>,
     failed_merges: FailedMerges,
+    load: LoadHistory,
     /// Members that have not answered yet. Of each there is one look at a time, so that none is overtaken by an older
     /// one.
     looks: RunningTasks<MemberId, Looked>,
@@ -226,7 +228,7 @@ impl<P: Platform> Scheduler<P> {
         }
         self.platform.note(PlatformEvent::Scheduling(Some(&state)));
         memory.failed_merges.learn(&state, self.platform.now(), &self.limits);
-        let seen = Arc::new(self.look(memory).await);
+        let seen = Arc::new(self.look(memory, &state).await);
         // What comes before the plan may take seconds, and no member was silent meanwhile.
         let now = self.platform.now();
         self.set_seen(Arc::clone(&seen));
@@ -277,7 +279,7 @@ impl<P: Platform> Scheduler<P> {
 
     /// Asks every member how its groups are, all at the same time. A member that does not answer soon is as it was, and
     /// its answer counts when it comes.
-    async fn look(&self, memory: &mut Memory) -> Observed {
+    async fn look(&self, memory: &mut Memory, state: &MetaState) -> Observed {
         // The members before the configuration: a learner that is added in between must not pass for a voter.
         let (mut table, config) = self
             .local
@@ -318,11 +320,13 @@ impl<P: Platform> Scheduler<P> {
         memory.hear(&self.platform, patience).await;
         let now = self.platform.now();
         memory.looked = Some(now);
+        memory.load.advance(state, now);
         Observed {
             since: *memory.since.get_or_insert(now),
             wall_seconds: self.platform.wall_seconds(),
             members: memory.members.clone(),
             failed_merges: memory.failed_merges.clone(),
+            load: memory.load.clone(),
         }
     }
 
@@ -460,6 +464,7 @@ impl Memory {
             return;
         }
         self.infos.insert(member, form.info, now);
+        self.load.record(member, form.load, now);
         view.name = form.name;
         view.labels = form.labels;
         view.is_crowded = form.is_crowded;

@@ -20,6 +20,7 @@ pub mod frame;
 pub mod fuzz;
 mod heartbeat_frame;
 pub mod lessor;
+pub mod load;
 pub mod log_truncation;
 pub mod map;
 mod message_frame;

@@ -160,6 +160,17 @@ fn spec(request: KeyspaceRequest) -> Result<KeyspaceSpec, ApiError> {
             format!("shards: {} must be from 1 to {MAX_SHARDS}", request.shards),
         ));
     }
+    if let Some(max) = request.max_shards
+        && !(request.shards..=MAX_SHARDS).contains(&max)
+    {
+        return Err(refuse(
+            ProblemReason::Invalid,
+            format!(
+                "maxShards: {max} must be from {} (shards) to {MAX_SHARDS}",
+                request.shards
+            ),
+        ));
+    }
     let (partitioning, split_keys) = match request.partitioning {
         None => (None, Vec::new()),
         Some(Partitioning::Range { split_keys }) => {
@@ -179,6 +190,7 @@ fn spec(request: KeyspaceRequest) -> Result<KeyspaceSpec, ApiError> {
     }
     Ok(KeyspaceSpec {
         shards: request.shards,
+        max_shards: request.max_shards,
         replicas: request.replicas,
         partitioning,
         split_keys,

@@ -145,7 +145,7 @@ impl LocalMember {
             scraper: Arc::new(scraper),
             memory,
             recorder,
-            activity: Activity::new(setup.clock),
+            activity: Activity::new(setup.clock, Arc::clone(&setup.requests)),
             scratch_places: ScratchPlaces::default(),
             self_managed: setup.config.self_managed,
             progress_interval: setup.config.watch_progress_notify_interval,

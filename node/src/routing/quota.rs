@@ -55,7 +55,8 @@ fn change(state: &MetaState, quota_bytes: u64) -> Option<MetaChange> {
 /// The spec that leaves a keyspace as it is.
 pub(crate) fn spec_of(record: &KeyspaceRecord) -> KeyspaceSpec {
     KeyspaceSpec {
-        shards: record.shards,
+        shards: record.declared_shards().min,
+        max_shards: record.shard_bounds.map(|bounds| bounds.max),
         replicas: record.replicas,
         partitioning: Some(record.partitioning),
         split_keys: record.split_keys.clone(),

@@ -24,6 +24,7 @@ pub(crate) fn keyspace(name: &str) -> KeyspaceStatus {
         state: KeyspaceState::Active,
         source: RevisionSource::Dense,
         desired_shards: 2,
+        max_shards: None,
         current_shards: 2,
         replicas: Some(3),
         port: Some(2479),

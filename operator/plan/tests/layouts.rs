@@ -58,6 +58,7 @@ fn keyspace(desired: u32, shards: Vec<ShardInfo>) -> KeyspaceStatus {
     KeyspaceStatus {
         source: RevisionSource::Sequenced,
         desired_shards: desired,
+        max_shards: Some(desired),
         current_shards: u32::try_from(shards.len()).expect("few"),
         replicas: None,
         port: None,
@@ -703,4 +704,39 @@ fn a_layout_without_the_keyspace_shows_nothing_of_it() {
     observed.claims.truncate(1);
     let unseen = assess(&desired, &observed, &plan(&desired, &observed), None);
     assert_eq!(unseen.table, None, "what was known stays");
+}
+
+/// Two shards, of which at least one is wanted.
+fn floating(max_shards: Option<u32>, operations: Vec<OperationStatus>) -> LayoutObserved {
+    let present = KeyspaceStatus {
+        max_shards,
+        ..keyspace(1, vec![shard(3, "", "/m"), shard(4, "/m", "")])
+    };
+    seen(vec![present], operations)
+}
+
+#[test]
+fn a_layout_is_ready_while_its_shards_change_between_their_bounds() {
+    for operations in [vec![], vec![split()]] {
+        let observed = floating(Some(8), operations);
+        for (min, ready) in [(1, true), (3, false)] {
+            let desired = layout(json!({"minShards": min, "maxShards": 8}));
+            let planned = plan(&desired, &observed);
+            assert_eq!(planned.steps.is_empty(), ready);
+            assert_eq!(assess(&desired, &observed, &planned, None).is_ready(), ready);
+        }
+    }
+}
+
+#[test]
+fn bounds_are_set_and_removed_but_never_sent_to_a_leader_that_would_ignore_them() {
+    for (spec, present, says) in [
+        (json!({"maxShards": 8}), Some(1), "asks for 1 to 8 shards"),
+        (json!({}), Some(8), "fixes the number of shards at 1"),
+        (json!({"maxShards": 8}), None, "version without spec.maxShards"),
+    ] {
+        let planned = plan(&layout(spec), &floating(present, vec![]));
+        assert_eq!(planned.steps.is_empty(), present.is_none());
+        assert!(format!("{planned:?}").contains(says), "{planned:?}");
+    }
 }

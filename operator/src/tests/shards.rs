@@ -253,6 +253,7 @@ impl Group {
                 RevisionSource::Dense
             },
             desired_shards: keyspace.request.shards,
+            max_shards: keyspace.request.max_shards.or(Some(keyspace.request.shards)),
             current_shards: u32::try_from(last).expect("few"),
             replicas: keyspace.request.replicas,
             port: keyspace.request.port,

@@ -51,6 +51,7 @@ fn keys(status: &KeyspaceStatus) -> u64 {
 pub fn settings(status: KeyspaceStatus) -> KeyspaceRequest {
     KeyspaceRequest {
         shards: status.desired_shards,
+        max_shards: status.autoscales_to(),
         replicas: status.replicas,
         partitioning: Some(status.partitioning),
         port: status.port,

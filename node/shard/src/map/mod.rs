@@ -15,7 +15,7 @@ mod route;
 pub use operation::{MergePhase, Operation, SequencePhase, Work};
 pub use records::{
     KeyspaceId, KeyspaceRecord, KeyspaceState, Lineage, MemberRecord, MemberState, NODE_LABEL, OperationId,
-    ShardRecord, ZONE_LABEL,
+    ShardBounds, ShardRecord, ZONE_LABEL,
 };
 pub use retained::{Mark, RetainedHistory};
 pub use route::{Route, RouteTable, Sequencer};

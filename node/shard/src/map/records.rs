@@ -81,8 +81,12 @@ pub struct KeyspaceRecord {
     /// The group that gives out revisions. It is set before `source` is `Sequenced`, while the group is being created.
     #[serde(default, with = "rows::optional_group")]
     pub sequencer: Option<GroupId>,
-    /// Number of shards wanted.
+    /// Number of shards wanted. With `shard_bounds` the scheduler sets it, so that the scheduler of a release without
+    /// bounds keeps the shards that it finds.
     pub shards: u32,
+    /// Between these the number of shards follows load and size; `None`: it is fixed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shard_bounds: Option<ShardBounds>,
     /// Number of replicas wanted for each shard; `None`: one on every member, up to
     /// [`REPLICAS_MAX`](crate::meta::REPLICAS_MAX).
     #[serde(default)]
@@ -117,6 +121,26 @@ pub struct KeyspaceRecord {
     pub retained: Option<RetainedHistory>,
     /// Whether it serves.
     pub state: KeyspaceState,
+}
+
+impl KeyspaceRecord {
+    /// The declared number of shards. Both bounds are equal if it is fixed.
+    #[must_use]
+    pub fn declared_shards(&self) -> ShardBounds {
+        self.shard_bounds.unwrap_or(ShardBounds {
+            min: self.shards,
+            max: self.shards,
+        })
+    }
+}
+
+/// Bounds of a keyspace's number of shards.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ShardBounds {
+    /// The fewest.
+    pub min: u32,
+    /// The most.
+    pub max: u32,
 }
 
 /// Whether a keyspace serves.

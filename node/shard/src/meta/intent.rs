@@ -3,7 +3,7 @@
 
 use crate::map::{
     KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, MemberState, MergePhase, Operation, OperationId,
-    RetainedHistory, SequencePhase, ShardRecord, Work,
+    RetainedHistory, SequencePhase, ShardBounds, ShardRecord, Work,
 };
 use crate::meta::{Counters, MetaChange, MetaError, MetaState};
 use crate::tenancy::KeyspaceLimits;
@@ -47,6 +47,8 @@ const LABEL_BYTES_MAX: usize = 256;
 pub struct KeyspaceSpec {
     /// Number of shards, at least one.
     pub shards: u32,
+    /// The number of shards follows load and size, from `shards` up to this; `None`: it is fixed.
+    pub max_shards: Option<u32>,
     /// Replicas of each shard; `None`: one on every member, up to [`REPLICAS_MAX`], or [`LARGE_CLUSTER_REPLICAS`].
     pub replicas: Option<u32>,
     /// How keys become partition keys; `None`: unchanged, or by range for a new keyspace.
@@ -151,6 +153,14 @@ fn check_spec(spec: &KeyspaceSpec, partitioning: Partitioning) -> Result<(), Met
             format!("{} must be from 1 to {shards_most}", spec.shards),
         ));
     }
+    if let Some(max) = spec.max_shards
+        && !(spec.shards..=shards_most).contains(&max)
+    {
+        return Err(invalid(
+            "maxShards",
+            format!("{max} must be from {} (shards) to {shards_most}", spec.shards),
+        ));
+    }
     if let Some(replicas) = spec.replicas
         && (replicas == 0 || replicas > REPLICAS_MAX)
     {
@@ -233,6 +243,7 @@ impl MetaState {
             source: RevisionSource::Dense,
             sequencer: None,
             shards: 1,
+            shard_bounds: None,
             replicas: None,
             split_keys: Vec::new(),
             port: None,
@@ -294,12 +305,14 @@ impl MetaState {
         let mut split_keys = spec.split_keys.clone();
         split_keys.sort();
         split_keys.dedup();
+        let (min, max) = (spec.shards, spec.max_shards.unwrap_or(spec.shards));
         let wanted = KeyspaceRecord {
             name: name.to_owned(),
             partitioning,
             source: present.map_or(RevisionSource::Dense, |(_, record)| record.source),
             sequencer: present.and_then(|(_, record)| record.sequencer),
-            shards: spec.shards,
+            shards: present.map_or(min, |(_, record)| record.shards.clamp(min, max)),
+            shard_bounds: (min < max).then_some(ShardBounds { min, max }),
             replicas: spec.replicas,
             split_keys,
             port: spec.port,

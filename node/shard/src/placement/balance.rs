@@ -41,7 +41,18 @@ impl Placement {
         &self,
         movable: &BTreeMap<GroupId, BTreeSet<MemberId>>,
         most: usize,
+        may_get: impl FnMut(MemberId, usize) -> bool,
+    ) -> Vec<Relief> {
+        self.relief_where(movable, most, may_get, |_, _, _| true)
+    }
+
+    /// As [`Placement::relief`], with only the moves that `allows(group, from, to)` accepts.
+    pub(crate) fn relief_where(
+        &self,
+        movable: &BTreeMap<GroupId, BTreeSet<MemberId>>,
+        most: usize,
         mut may_get: impl FnMut(MemberId, usize) -> bool,
+        allows: impl Fn(GroupId, MemberId, MemberId) -> bool,
     ) -> Vec<Relief> {
         let mut loads: BTreeMap<MemberId, usize> = self
             .sites
@@ -81,7 +92,9 @@ impl Placement {
             for (_, from) in givers {
                 let groups = held.get(&from).map_or(&[][..], Vec::as_slice);
                 looks = looks.saturating_sub(groups.len());
-                let fits = |group: &&GroupId| !moved.contains(*group) && self.not_worse(&movable[*group], from, to);
+                let fits = |group: &&GroupId| {
+                    !moved.contains(*group) && self.not_worse(&movable[*group], from, to) && allows(**group, from, to)
+                };
                 let best = groups.iter().filter(fits).max_by_key(|group| score(**group, to));
                 if let Some(group) = best.copied() {
                     moved.insert(group);
@@ -100,7 +113,8 @@ impl Placement {
         found
     }
 
-    fn not_worse(&self, members: &BTreeSet<MemberId>, from: MemberId, to: MemberId) -> bool {
+    /// Whether a replica can move without more of them failing together.
+    pub(crate) fn not_worse(&self, members: &BTreeSet<MemberId>, from: MemberId, to: MemberId) -> bool {
         if members.contains(&to) {
             return false;
         }

@@ -40,7 +40,9 @@ impl<'a> PlanBuilder<'a> {
                 KeyspaceState::Creating | KeyspaceState::Dropping => settled = false,
             }
         }
-        if healthy && settled {
+        if self.view.load().is_reported() {
+            self.balance(healthy, settled);
+        } else if healthy && settled {
             self.even_out();
         }
     }
@@ -69,7 +71,7 @@ impl<'a> PlanBuilder<'a> {
 
     /// The leader of a shard, if an operation may begin on the shard: a majority of its replicas is caught up, and it
     /// is as the map says.
-    fn fit(&self, group: GroupId, record: &ShardRecord) -> Option<Leader<'a>> {
+    pub(super) fn fit(&self, group: GroupId, record: &ShardRecord) -> Option<Leader<'a>> {
         let leader = self.view.leader(group)?;
         let config = &leader.seen.config;
         let settled = !config.is_joint() && config.learners.is_empty() && config.voters.iter().eq(&record.replicas);
@@ -198,13 +200,18 @@ impl<'a> PlanBuilder<'a> {
             }
             quiet = false;
         }
-        let wanted = usize::try_from(keyspace.shards).unwrap_or(usize::MAX);
+        let declared = keyspace.declared_shards();
+        let wanted = planned.min(declared.max as usize).max(declared.min as usize);
+        self.record_shard_count(id, keyspace, wanted);
+        let operations_left = self.operations_left();
         if planned < wanted {
             self.split_some(id, keyspace, wanted - planned);
         } else if planned > wanted {
             self.merge_some(id, keyspace, planned - wanted);
+        } else {
+            self.autoscale(id, keyspace, quiet);
         }
-        quiet && planned == wanted
+        quiet && planned == wanted && self.operations_left() == operations_left
     }
 
     fn split_some(&mut self, id: KeyspaceId, keyspace: &KeyspaceRecord, count: usize) {
@@ -368,7 +375,7 @@ impl<'a> PlanBuilder<'a> {
     }
 
     /// Why two healthy shards cannot be merged now: every replica has to take part in a merge.
-    fn obstacle(&self, pair: &[(GroupId, Leader<'_>)]) -> Option<String> {
+    pub(super) fn obstacle(&self, pair: &[(GroupId, Leader<'_>)]) -> Option<String> {
         if let Some(member) = pair.iter().find_map(|(group, _)| self.silent_member(*group)) {
             return Some(format!("member {member} does not answer"));
         }

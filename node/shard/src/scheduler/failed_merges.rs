@@ -78,6 +78,9 @@ impl FailedMerges {
 /// Whether a keyspace should still get fewer shards. If not, its merges end because the specification was changed back.
 fn is_wanted(state: &MetaState, keyspace: KeyspaceId) -> bool {
     let shards = state.shards_of(keyspace).len();
-    let wanted = state.keyspaces.get(&keyspace).map(|keyspace| keyspace.shards);
+    let wanted = state
+        .keyspaces
+        .get(&keyspace)
+        .map(|keyspace| keyspace.declared_shards().min);
     wanted.is_some_and(|wanted| usize::try_from(wanted).is_ok_and(|wanted| wanted < shards))
 }

@@ -6,15 +6,20 @@
 //! continue at any step, and an action may be lost, repeated or late. The I/O layer need not wait for an action either:
 //! [`to_begin`] selects the steps of a plan that should start beside those under way. The I/O layer keeps
 //! [`FailedMerges`] for the next plan, which then does not retry at once what has just failed. [`stoppable`] says
-//! whether a member may stop.
+//! whether a member may stop. Members are balanced by load and bytes while all of them report their load
+//! ([`crate::load::LoadHistory`]), and otherwise by counts alone.
 //!
 //! What it is not: it does no IO (the I/O layer gathers [`Observed`] and performs [`Action`]s), and it neither adds nor
 //! removes members. [`meta_voters`] only chooses which of them vote.
 
 mod action;
 mod admission;
+mod autoscale;
+mod balance;
 mod begin;
+mod cluster_usage;
 mod create;
+mod even_counts;
 mod failed_merges;
 mod limits;
 mod meta_voters;
@@ -56,7 +61,9 @@ pub fn schedule(state: &MetaState, seen: &Observed, now: Now, limits: &Limits) -
     builder.choose();
     builder.tend_groups();
     builder.tend_leftovers();
-    builder.tend_leaders();
+    if !seen.load.is_reported() {
+        builder.tend_leaders();
+    }
     builder.tend_quotas();
     builder.tend_retention();
     builder.finish()

@@ -1,5 +1,6 @@
 //! What members report of themselves and their groups, gathered by the scheduler.
 
+use crate::load::LoadHistory;
 use crate::scheduler::FailedMerges;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now, Term};
@@ -24,6 +25,8 @@ pub struct Observed {
     pub members: BTreeMap<MemberId, MemberView>,
     /// Merges that failed under this scheduler.
     pub failed_merges: FailedMerges,
+    /// The load that members have reported to this scheduler.
+    pub load: LoadHistory,
 }
 
 impl Observed {

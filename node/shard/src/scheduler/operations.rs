@@ -13,6 +13,10 @@ use althing_store::partition::{ShardRange, Span};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+/// Age up to which an automatic split waits for the new shard's leader. A shard in the map without one makes its layout
+/// not ready, although nobody has changed it.
+const ELECTION_SECONDS: u64 = 3;
+
 impl<'a> PlanBuilder<'a> {
     pub(super) fn drive_split(&mut self, id: OperationId, operation: &Operation) {
         let Work::Split {
@@ -69,6 +73,10 @@ impl<'a> PlanBuilder<'a> {
             ..record.clone()
         };
         if seen.span.end.as_ref() == Some(at) {
+            let is_electing = self.view.leader(*child).is_none() && self.age(operation) < ELECTION_SECONDS;
+            if is_electing && keyspace.shard_bounds.is_some() {
+                return self.wait(Subject::Operation(id), format!("shard {child} elects its first leader"));
+            }
             let born = ShardRecord {
                 span: Span {
                     start: at.clone(),
@@ -503,7 +511,7 @@ impl<'a> PlanBuilder<'a> {
     /// Why a merge should not continue, while it can still be given up.
     fn objection(&self, merge: &Merge<'_>) -> Option<String> {
         let shards = self.shards_of(merge.operation.keyspace).len();
-        if usize::try_from(merge.keyspace.shards).unwrap_or(usize::MAX) >= shards {
+        if usize::try_from(merge.keyspace.declared_shards().min).unwrap_or(usize::MAX) >= shards {
             return Some("fewer shards are not wanted any more".to_owned());
         }
         let silent = self

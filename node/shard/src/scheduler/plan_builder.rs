@@ -19,6 +19,8 @@ pub(super) struct PlanBuilder<'a> {
     pub(super) view: View<'a>,
     pub(super) limits: &'a Limits,
     pub(super) placement: Placement,
+    /// The members that operations take groups to.
+    pub(super) targets: BTreeMap<GroupId, BTreeSet<MemberId>>,
     /// The shards of each keyspace, without sequencers, ordered by span.
     shards: BTreeMap<KeyspaceId, Vec<(GroupId, &'a ShardRecord)>>,
     plan: Plan,
@@ -66,6 +68,7 @@ impl<'a> PlanBuilder<'a> {
             limits,
             placement: Placement::new(sites)
                 .with_default_replicas(seen.has_non_voters().then_some(LARGE_CLUSTER_REPLICAS)),
+            targets: BTreeMap::new(),
             plan: Plan::default(),
             change: MetaChange::default(),
             change_reasons: Vec::new(),
@@ -234,6 +237,7 @@ impl<'a> PlanBuilder<'a> {
         let to: BTreeSet<MemberId> = to.iter().copied().collect();
         self.placement.shift(&from, &to);
         let newcomers: Vec<MemberId> = to.difference(&from).copied().collect();
+        self.targets.insert(group, to);
         if newcomers.is_empty() {
             return;
         }

@@ -1,5 +1,6 @@
 //! The members' reports, by group.
 
+use crate::load::LoadHistory;
 use crate::scheduler::{GroupReport, Limits, MemberView, Observed};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, MemberId, Now};
@@ -43,6 +44,10 @@ impl<'a> View<'a> {
 
     pub(super) fn members(&self) -> &'a BTreeMap<MemberId, MemberView> {
         &self.seen.members
+    }
+
+    pub(super) fn load(&self) -> &'a LoadHistory {
+        &self.seen.load
     }
 
     pub(super) fn wall_seconds(&self) -> u64 {

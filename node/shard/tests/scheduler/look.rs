@@ -35,9 +35,11 @@ impl World {
                     (*group, self.seen(id, replica, truth, *group))
                 });
                 view.groups = seen.collect();
+                self.report_load(id);
             }
             self.observed.members.insert(id, view);
         }
+        self.observed.load.advance(&self.meta, self.now);
     }
 
     fn seen(&self, member: MemberId, replica: &Replica, group: &Group, id: althing_raft::ids::GroupId) -> GroupReport {
@@ -78,7 +80,7 @@ impl World {
             prepared_for: self.transactions.filter(|_| is_shard && state.drained.is_none()),
             decided_for: None,
             ceiling: state.ceiling,
-            bytes: 100 * state.data.len() as u64,
+            bytes: self.key_bytes * state.data.len() as u64,
             retained_bytes: 0,
             retained: state.retained,
             keys: state.data.len() as u64,

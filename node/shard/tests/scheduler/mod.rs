@@ -3,9 +3,11 @@
 
 mod effects;
 mod group;
+mod load;
 mod look;
 mod rules;
 mod scale;
 mod steps;
 mod stories;
+mod traffic;
 mod world;

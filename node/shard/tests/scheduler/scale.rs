@@ -5,6 +5,7 @@ use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now, Term};
 use althing_raft::io::Role;
 use althing_raft::roster::ReadSpec;
+use althing_shard::load::LoadSample;
 use althing_shard::map::{KeyspaceId, KeyspaceRecord, MemberRecord, MemberState, ShardRecord};
 use althing_shard::meta::MetaState;
 use althing_shard::placement::{Placement, Site};
@@ -313,7 +314,26 @@ impl Cluster {
 
 #[test]
 fn many_members_with_thousands_of_shards_converge_and_move_the_least() {
+    converges(false);
+}
+
+#[test]
+fn many_members_that_report_their_load_move_no_more() {
+    converges(true);
+}
+
+fn converges(reports_load: bool) {
     let (mut cluster, time) = Cluster::new();
+    if reports_load {
+        let idle = LoadSample {
+            millis: 1_000,
+            ..LoadSample::default()
+        };
+        for member in cluster.state.members.keys() {
+            cluster.seen.load.record(*member, Some(idle.clone()), Now(0));
+        }
+        cluster.seen.load.advance(&cluster.state, cluster.now);
+    }
     let (fewest, most) = cluster.loads();
     println!(
         "placing {} shards of {REPLICAS} replicas on {} members from scratch: {time:?}, loads {fewest} to {most}",

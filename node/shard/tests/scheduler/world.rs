@@ -1,6 +1,7 @@
 //! A simulated cluster: members, groups, time and chance.
 
 use super::group::{Does, Group, Replica, State};
+use super::traffic::Traffic;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::{KeyspaceId, MemberRecord, RouteTable, Work};
@@ -66,6 +67,10 @@ pub(crate) struct World {
     lives: u64,
     /// Whether clients write.
     pub(crate) clients: bool,
+    /// `None`: members report no load.
+    pub(crate) traffic: Option<Traffic>,
+    /// Size of each key with its value.
+    pub(crate) key_bytes: u64,
     /// Age of the oldest transaction over several shards, in every shard that is not drained. `None`: there are no such
     /// transactions.
     pub(crate) transactions: Option<Duration>,
@@ -143,6 +148,8 @@ impl World {
             queue: Vec::new(),
             lives: 0,
             clients: true,
+            traffic: None,
+            key_bytes: 100,
             transactions: None,
             acknowledged: BTreeMap::new(),
             newest: BTreeMap::new(),

@@ -159,6 +159,7 @@ fn draw_spec(rng: &mut Rng, members: usize, shards_max: u64, hashed: bool, state
         loading: false,
         client_authorities: None,
         retention_seconds: None,
+        max_shards: None,
     }
 }
 

@@ -1,4 +1,5 @@
-//! What the clients of this member ask for, for people: the load of key ranges over time, and slow requests.
+//! What the clients of this member ask for: the load of key ranges over time and slow requests for people, and a sample for
+//! the scheduler.
 //!
 //! Every request for keys pays for it: some looks at a coarse clock, one more reference to its first key, and some bytes of the thread's own
 //! memory at each step. By estimate that is below 100 nanoseconds, where a read takes 12 microseconds. The locks are for requests that were
@@ -17,6 +18,7 @@ use althing_admin::activity::{Heat, HeatRange, RequestKind, RequestOutcome, Slow
 use althing_admin::text::write_key;
 use althing_api::keyspace::KeyspaceError;
 use althing_raft::ids::MemberId;
+use althing_shard::load::RequestReservoir;
 use althing_shard::map::KeyspaceId;
 use althing_store::ops::{Command, KeyRange, Op, Put, Txn};
 use bytes::Bytes;
@@ -25,7 +27,7 @@ use slow::{Slow, SlowRequests, shorten};
 use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use waits::Waits;
 
 /// From here on a request is slow: etcd logs those that take as long.
@@ -38,6 +40,8 @@ pub(crate) struct Activity {
     /// [`HeatMap::share`], for all threads.
     share: AtomicU32,
     slow: Mutex<SlowRequests>,
+    /// A sample of the requests that the heat map counts.
+    requests: Arc<Mutex<RequestReservoir>>,
 }
 
 /// A request under way. It is noted when this is dropped, also if its client has gone.
@@ -116,12 +120,13 @@ fn bytes_of_txn(txn: &Txn) -> usize {
 impl Activity {
     /// Nothing yet.
     #[must_use]
-    pub(crate) fn new(clock: Clock) -> Self {
+    pub(crate) fn new(clock: Clock, requests: Arc<Mutex<RequestReservoir>>) -> Self {
         Self {
             clock,
             heat: Mutex::default(),
             share: AtomicU32::new(0),
             slow: Mutex::default(),
+            requests,
         }
     }
 
@@ -190,6 +195,9 @@ impl Activity {
         let requests = asked.stands_for;
         let (reads, writes) = if asked.reads { (requests, 0) } else { (0, requests) };
         let bytes = requests * asked.bytes as u64;
+        let weight = requests * (1 + asked.bytes as u64 / BYTES_PER_REQUEST);
+        let weight = u32::try_from(weight).unwrap_or(u32::MAX);
+        lock(&self.requests).offer(asked.keyspace, key, !asked.reads, weight, roll());
         let column = self.column();
         let mut heat = lock(&self.heat);
         heat.count(column, asked.keyspace.0, key, Load { reads, writes, bytes });

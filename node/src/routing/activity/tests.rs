@@ -18,7 +18,7 @@ fn put(key: &'static [u8], value: &'static [u8]) -> Put {
 
 #[test]
 fn requests_count_where_their_first_key_is_with_the_bytes_that_they_read_and_write() {
-    let activity = Activity::new(Clock::start());
+    let activity = Activity::new(Clock::start(), Arc::default());
     drop(activity.command(KEYSPACE, &Command::Put(put(b"k", b"value"))));
     let mut asked = activity.range(KEYSPACE, &KeyRange::From(Bytes::from_static(b"a")));
     asked.end(&Ok(()), |()| 100);
@@ -39,7 +39,7 @@ fn requests_count_where_their_first_key_is_with_the_bytes_that_they_read_and_wri
 
 #[test]
 fn a_slow_request_is_shown_with_its_key_and_what_it_still_waited_for_when_its_client_gave_up() {
-    let activity = Activity::new(Clock::start());
+    let activity = Activity::new(Clock::start(), Arc::default());
     let keys = KeyRange::Between(Bytes::from_static(b"/pods/"), Bytes::from_static(b"/pods0"));
     let mut asked = activity.range(KEYSPACE, &keys);
     asked.since = asked.since.saturating_sub(SLOW_MILLIS);

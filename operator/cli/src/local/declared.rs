@@ -11,6 +11,7 @@ use kube::{Resource, ResourceExt};
 
 use super::layout::ClusterKey;
 use crate::manifest::{self, Object};
+use crate::view::shards::declared_shards;
 
 /// A cluster and its layouts.
 #[derive(Clone, PartialEq, Debug)]
@@ -153,7 +154,7 @@ fn apply_layout(all: &mut All, new: ShardLayout, now: &Time) -> Result<(ClusterK
         }
         Some(old) => {
             let changed = old.spec != new.spec;
-            let verb = match (changed, old.spec.shards, new.spec.shards) {
+            let verb = match (changed, declared_shards(old), declared_shards(&new)) {
                 (false, _, _) => "unchanged".to_owned(),
                 (true, before, after) if before != after => format!("configured (shards {before} -> {after})"),
                 (true, _, _) => "configured".to_owned(),

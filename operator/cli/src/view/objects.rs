@@ -164,7 +164,7 @@ fn layout_table(paint: Paint, layouts: &[ShardLayout], namespaces: bool, wide: b
             let mut row = names(&layout.metadata, namespaces);
             row.push(plain(&layout.spec.cluster_ref.name));
             row.push(plain(&layout.spec.keyspace));
-            row.push(plain(layout.spec.shards));
+            row.push(plain(super::shards::declared_shards(layout)));
             row.push(plain(
                 status
                     .map(|status| status.current_shards.to_string())

@@ -112,7 +112,7 @@ fn keyspace_value(layout: &ShardLayout) -> Value {
         "cluster": layout.spec.cluster_ref.name,
         "name": layout.spec.keyspace,
         "layout": layout.metadata.name,
-        "desiredShards": layout.spec.shards,
+        "desiredShards": layout.spec.shard_bounds().0,
         "currentShards": status.current_shards,
         "revisions": status.revisions,
         "bytes": status.bytes,
@@ -122,6 +122,14 @@ fn keyspace_value(layout: &ShardLayout) -> Value {
     })
 }
 
+/// The declared number of shards, as `4` or `2-16`.
+pub(crate) fn declared_shards(layout: &ShardLayout) -> String {
+    match layout.spec.shard_bounds() {
+        (min, max) if min == max => min.to_string(),
+        (min, max) => format!("{min}-{max}"),
+    }
+}
+
 fn keyspace_list(paint: Paint, layouts: &[ShardLayout], namespaces: bool, wide: bool) -> String {
     let rows = layouts
         .iter()
@@ -129,11 +137,11 @@ fn keyspace_list(paint: Paint, layouts: &[ShardLayout], namespaces: bool, wide: 
             let status = status_of(layout);
             let mut row = place(layout, namespaces);
             row.push(plain(layout.metadata.name.as_deref().unwrap_or("<none>")));
-            let (now, wanted) = (status.current_shards, layout.spec.shards);
-            row.push(if now == wanted {
+            let (now, (min, max)) = (status.current_shards, layout.spec.shard_bounds());
+            row.push(if (min..=max).contains(&now) {
                 plain(now)
             } else {
-                cell(Tone::Warn, format!("{now} of {wanted}"))
+                cell(Tone::Warn, format!("{now} of {}", declared_shards(layout)))
             });
             row.push(plain(status.revisions.as_deref().unwrap_or_default()));
             row.push(plain(status.bytes.map(size).unwrap_or_default()));
@@ -244,7 +252,7 @@ pub(crate) fn section(paint: Paint, layouts: &[ShardLayout], wide: bool) -> Stri
             paint.text(Tone::Strong, &head),
             readiness(paint, layout, &status),
             status.current_shards,
-            layout.spec.shards,
+            declared_shards(layout),
             status.bytes.map_or_else(|| "-".to_owned(), size),
             status.endpoint.as_deref().unwrap_or("-"),
         ));

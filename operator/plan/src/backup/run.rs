@@ -575,6 +575,7 @@ fn clean(wanted: &Wanted, observed: &RunObserved, end: RunPlan) -> RunPlan {
 fn closed(present: &KeyspaceStatus) -> KeyspaceRequest {
     KeyspaceRequest {
         shards: present.desired_shards,
+        max_shards: present.autoscales_to(),
         replicas: present.replicas,
         partitioning: Some(present.partitioning.clone()),
         port: present.port,

@@ -156,7 +156,15 @@ fn judged(
         shards(present.current_shards),
         full_in.unwrap_or_default()
     );
-    let reshaping = operations.iter().find(|operation| reshapes(operation.kind));
+    let wanted = present
+        .current_shards
+        .min(desired.max_shards.unwrap_or(desired.shards))
+        .max(desired.shards);
+    // Between its bounds, a keyspace is as declared while the scheduler splits and merges.
+    let autoscales = desired.max_shards.is_some() && present.current_shards == wanted;
+    let reshaping = operations
+        .iter()
+        .find(|operation| reshapes(operation.kind) && !autoscales);
     let too_few_members = too_few_members(desired, layout);
     let ready = match (present.state, leaderless, reshaping) {
         (KeyspaceState::Dropping, _, _) => (
@@ -186,20 +194,15 @@ fn judged(
         (KeyspaceState::Active, None, Some(operation)) => (
             False,
             doing(operation.kind),
-            format!("{} of {}; {under_way}", present.current_shards, shards(desired.shards)),
+            format!("{} of {}; {under_way}", present.current_shards, shards(wanted)),
         ),
-        (KeyspaceState::Active, None, None) if present.current_shards != desired.shards => (
+        (KeyspaceState::Active, None, None) if present.current_shards != wanted => (
             False,
             Reason::Resharding,
             if present.message.is_empty() {
-                format!("{} of {}", present.current_shards, shards(desired.shards))
+                format!("{} of {}", present.current_shards, shards(wanted))
             } else {
-                format!(
-                    "{} of {}: {}",
-                    present.current_shards,
-                    shards(desired.shards),
-                    present.message
-                )
+                format!("{} of {}: {}", present.current_shards, shards(wanted), present.message)
             },
         ),
         (KeyspaceState::Active, None, None) => match too_few_members {

@@ -294,6 +294,14 @@ fn wanted(
     if let Some(why) = request::unchangeable(&request, present) {
         return LayoutPlan::obstacle(Reason::PartitioningDiffers, why, true);
     }
+    if request.max_shards.is_some() && present.max_shards.is_none() {
+        // Such a leader would take the least number for the only one, and merge busy shards.
+        let message = format!(
+            "the leader of RaftCluster {} is of a version without spec.maxShards; raise its spec.version, or remove minShards and maxShards",
+            desired.cluster
+        );
+        return LayoutPlan::obstacle(Reason::NotSupported, message, true);
+    }
     match request::difference(&request, present) {
         Some(difference) => LayoutPlan::step(LayoutStep::Put(Box::new(request)), difference),
         None => LayoutPlan::default(),

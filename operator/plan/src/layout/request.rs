@@ -11,6 +11,7 @@ const LEASE_MILLIS: u64 = 1000;
 pub fn request(desired: &ValidatedLayout) -> KeyspaceRequest {
     KeyspaceRequest {
         shards: desired.shards,
+        max_shards: desired.max_shards,
         replicas: desired.replicas,
         partitioning: Some(match &desired.partitioning {
             Partitioned::Range { split_keys } => Partitioning::Range {
@@ -107,7 +108,13 @@ fn same_reads(asked: &ReadsRequest, present: Option<&ReadsRequest>) -> bool {
 /// The differences between the present keyspace and the request, as a reason.
 pub(super) fn difference(request: &KeyspaceRequest, present: &KeyspaceStatus) -> Option<String> {
     let mut found = Vec::new();
-    if request.shards != present.desired_shards {
+    if let Some(max) = request.max_shards {
+        if (request.shards, Some(max)) != (present.desired_shards, present.max_shards) {
+            found.push(format!("the spec asks for {} to {max} shards", request.shards));
+        }
+    } else if present.autoscales_to().is_some() {
+        found.push(format!("the spec fixes the number of shards at {}", request.shards));
+    } else if request.shards != present.desired_shards {
         found.push(format!(
             "spec.shards is {}, not {}",
             request.shards, present.desired_shards

@@ -1,0 +1,137 @@
+//! The load of all keys during some seconds.
+
+use crate::load::LoadSample;
+use crate::map::KeyspaceId;
+use althing_store::partition::Span;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The load of one small read a second.
+pub(crate) const LOAD_UNIT: u64 = 1_000;
+/// Most that one sampled request counts for, so that no sum overflows.
+const RATE_MAX: u64 = 10_000_000 * LOAD_UNIT;
+/// Load below which no shard is hot, whatever the others have: 200 reads or 50 writes a second.
+const HOT_MIN: u64 = 200 * LOAD_UNIT;
+/// A hot shard has more than this percentage of a member's even share. Above 100, so that one equal shard for each
+/// member is enough.
+const HOT_PERCENT: u64 = 125;
+/// A cold shard has less than one part in so many of a hot one's load. The gap keeps a merge from undoing a split.
+const COLD_PARTS: u64 = 3;
+/// Each side of a split gets at least one part in so many of the load. So a single hot key ends the splits.
+const SIDE_PARTS: u64 = 5;
+
+/// Requests a second, in [`LOAD_UNIT`]s.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct RequestRate {
+    pub(crate) reads: u64,
+    pub(crate) writes: u64,
+}
+
+impl RequestRate {
+    /// The load on three replicas together: a write counts once at each follower, and twice at the leader.
+    pub(crate) fn load(self) -> u64 {
+        self.reads + 4 * self.writes
+    }
+}
+
+/// The request rates of partition keys.
+#[derive(PartialEq, Eq, Debug, Default)]
+pub(crate) struct LoadWindow {
+    /// In order, each with the sum of the rates up to it.
+    keys: Vec<((KeyspaceId, Bytes), RequestRate)>,
+    /// Number of members that have reported.
+    members: u64,
+}
+
+impl LoadWindow {
+    /// Adds up the samples of each member. A lost sample lowers no rate, because its time does not count either.
+    pub(super) fn of(members: impl ExactSizeIterator<Item = Vec<LoadSample>>) -> Self {
+        let count = members.len() as u64;
+        let mut rates = BTreeMap::<(KeyspaceId, Bytes), RequestRate>::new();
+        for samples in members {
+            let millis: u128 = samples.iter().map(|sample| u128::from(sample.millis)).sum();
+            for sample in samples {
+                let divisor = millis.max(1) * sample.requests.len() as u128;
+                for request in sample.requests {
+                    let requests = u128::from(request.weight) * u128::from(sample.population);
+                    let rate = requests * 1_000 * u128::from(LOAD_UNIT) / divisor;
+                    let sum = rates.entry((request.keyspace, request.key)).or_default();
+                    let sum = if request.writes {
+                        &mut sum.writes
+                    } else {
+                        &mut sum.reads
+                    };
+                    *sum += u64::try_from(rate).unwrap_or(RATE_MAX).min(RATE_MAX);
+                }
+            }
+        }
+        let keys = rates.into_iter().scan(RequestRate::default(), |sum, (key, rate)| {
+            sum.reads += rate.reads;
+            sum.writes += rate.writes;
+            Some((key, *sum))
+        });
+        Self {
+            keys: keys.collect(),
+            members: count,
+        }
+    }
+
+    /// The place of the first key at or after a bound; `None` is the end of the keyspace.
+    fn place(&self, keyspace: KeyspaceId, bound: Option<&Bytes>) -> usize {
+        self.keys.partition_point(|((id, key), _)| {
+            *id < keyspace || *id == keyspace && bound.is_none_or(|bound| key < bound)
+        })
+    }
+
+    fn places(&self, keyspace: KeyspaceId, span: &Span) -> (usize, usize) {
+        let first = self.place(keyspace, Some(&span.start));
+        (first, self.place(keyspace, span.end.as_ref()).max(first))
+    }
+
+    fn between(&self, first: usize, end: usize) -> RequestRate {
+        let before = |place: usize| self.keys[..place].last().map(|(_, sum)| *sum).unwrap_or_default();
+        RequestRate {
+            reads: before(end).reads - before(first).reads,
+            writes: before(end).writes - before(first).writes,
+        }
+    }
+
+    pub(crate) fn rate(&self, keyspace: KeyspaceId, span: &Span) -> RequestRate {
+        let (first, end) = self.places(keyspace, span);
+        self.between(first, end)
+    }
+
+    fn total(&self) -> u64 {
+        self.between(0, self.keys.len()).load()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.total() < HOT_MIN
+    }
+
+    /// The load above which a shard is hot.
+    pub(crate) fn hot(&self) -> u64 {
+        (self.total() / self.members.max(1) / 100 * HOT_PERCENT).max(HOT_MIN)
+    }
+
+    /// The load below which a shard is cold.
+    pub(crate) fn cold(&self) -> u64 {
+        self.hot() / COLD_PARTS
+    }
+
+    /// The key that comes closest to halving a span's load; `None` if fewer than two keys have any.
+    pub(crate) fn median(&self, keyspace: KeyspaceId, span: &Span) -> Option<&Bytes> {
+        let (first, end) = self.places(keyspace, span);
+        let half = self.between(first, end).load() / 2;
+        let place = (first + 1..end).min_by_key(|place| self.between(first, *place).load().abs_diff(half))?;
+        let ((_, key), _) = &self.keys[place];
+        Some(key)
+    }
+
+    /// Whether a key inside a span leaves a good part of its load on each side.
+    pub(crate) fn divides(&self, keyspace: KeyspaceId, span: &Span, at: &Bytes) -> bool {
+        let ((first, end), cut) = (self.places(keyspace, span), self.place(keyspace, Some(at)));
+        let (left, right) = (self.between(first, cut).load(), self.between(cut, end).load());
+        left.min(right) > (left + right) / SIDE_PARTS
+    }
+}
