@@ -120,7 +120,8 @@ fn moves(keyspace: &str, before: &ShardLayoutStatus, now: &ShardLayoutStatus, to
         };
         // A move has ended, or began and ended between the two reconciliations.
         let ended = moving(before, shard.id) || known.voters != shard.voters;
-        if ended && !moving(now, shard.id) && !known.voters.is_empty() {
+        // A new meta leader has not heard of all voters yet.
+        if ended && !moving(now, shard.id) && !known.voters.is_empty() && !shard.voters.is_empty() {
             told.push(LayoutEvent {
                 reason: "ShardMoved",
                 subject: format!("shard {}", shard.id),
@@ -192,6 +193,8 @@ mod tests {
             ]
         );
         assert_eq!(notes(&three, &three), Vec::<String>::new());
+        let unheard = status(vec![shard(1, "[.., ..)", &[])]);
+        assert_eq!(notes(&one, &unheard), Vec::<String>::new());
         assert_eq!(
             notes(&status(vec![]), &one),
             Vec::<String>::new(),
