@@ -153,6 +153,15 @@ async fn long_the_busiest_member_is_near_the_mean_two_minutes_after_a_hot_prefix
             before = after;
         }
     }
+    for node in &nodes {
+        let log = std::fs::read_to_string(node.log_path()).unwrap();
+        let mut changes = log.lines().filter(|line| line.contains("readiness changed"));
+        assert_eq!(
+            changes.find(|line| line.contains("waits for") && line.contains("shard")),
+            None,
+            "a move takes no member out of service"
+        );
+    }
     let moves = &mut results[1..];
     moves.sort_by(f64::total_cmp);
     println!("two minutes after each move: {moves:.2?}");

@@ -146,8 +146,9 @@ impl ReadinessProbe {
 
     /// The groups that this member must serve. In a large cluster it forwards most requests anyway, so it does not wait for
     /// replicas on their way. Nor does it after that cluster has shrunk, when all members get new replicas at once.
+    /// Nor does a member that serves already: replicas move whenever the load does.
     fn groups(&self, shard_map: &ShardMap) -> BTreeSet<GroupId> {
-        if self.was_large {
+        if self.was_large || self.health.readiness().ready {
             shard_map.settled_groups_for(self.node.me)
         } else {
             shard_map.groups_for(self.node.me)
@@ -240,9 +241,17 @@ impl ReadinessProbe {
             {
                 self.was_large = self.stores.any_was_promoted(&meta.config.learners);
             }
-            let readiness = match self.obstacle().or_else(|| self.unserved(&shard_map)) {
-                Some(reason) => Readiness { ready: false, reason },
-                None => match self.probe(&shard_map, &mut caught_up).await {
+            let readiness = match (self.obstacle(), self.unserved(&shard_map)) {
+                (Some(reason), _) => Readiness { ready: false, reason },
+                // The map may show a split or a move a moment before this member has applied it.
+                (None, Some(reason)) => {
+                    failures += 1;
+                    Readiness {
+                        ready: self.health.readiness().ready && failures < FAILURES_MAX,
+                        reason,
+                    }
+                }
+                (None, None) => match self.probe(&shard_map, &mut caught_up).await {
                     Ok(()) => {
                         // What is not set by then is wished again.
                         let _ = tokio::time::timeout(EVENT_LOOP_TIMEOUT, self.wish_reads(&shard_map)).await;
