@@ -328,7 +328,7 @@ impl Node {
             tracer.clone(),
         );
         let layer = RequestLayer::new(platform.clone(), boot);
-        let peer_service = PeerService::start(&setup, &layer, &transport.rpc);
+        let peer_service = PeerService::start(&layer, &transport.rpc, Arc::clone(&setup.requests));
         let scheduler = Scheduler::new(&layer, Limits::PRODUCTION);
 
         // The threads before the replicas: to open a replica, its first record must be written.

@@ -4,7 +4,6 @@ use crate::integrity::{IntegrityRequest, IntegrityService};
 use crate::routing::descriptions::{Describer, Question};
 use crate::routing::member::{LocalService, Member};
 use crate::routing::{RequestLayer, member_call};
-use crate::setup::Setup;
 use crate::transport::rpc::ANSWER_BYTES_MAX;
 use crate::transport::rpc::{RpcClient, RpcHandler};
 use althing_api::keyspace::KeyspaceError;
@@ -14,10 +13,11 @@ use althing_routing::platform::Replicas;
 use althing_routing::replica_service::ReplicaService;
 use althing_routing::tenants::Share;
 use althing_routing::tenants::memory::{MemoryAccount, MemoryUse, result_bytes};
+use althing_shard::load::RequestReservoir;
 use althing_store::CommandResult;
 use async_trait::async_trait;
 use bytes::Bytes;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
@@ -87,9 +87,13 @@ impl PeerService {
     /// Answers the requests that come in by `rpc`, and those of this member, for as long as the result is kept. What may wait for the disk
     /// or read much is done on the runtime that calls this.
     #[must_use]
-    pub(crate) fn start(setup: &Setup, layer: &Arc<RequestLayer>, rpc: &RpcClient) -> Arc<Self> {
+    pub(crate) fn start(
+        layer: &Arc<RequestLayer>,
+        rpc: &RpcClient,
+        requests: Arc<Mutex<RequestReservoir>>,
+    ) -> Arc<Self> {
         let service = Arc::new(Self {
-            replicas: Arc::new(ReplicaService::new(Arc::clone(layer)).with_load(Arc::clone(&setup.requests))),
+            replicas: Arc::new(ReplicaService::new(Arc::clone(layer)).with_load(requests)),
             layer: Arc::clone(layer),
             describer: OnceLock::new(),
             integrity: OnceLock::new(),
