@@ -17,6 +17,8 @@ use tonic::{Code, Status};
 
 /// Keys begin with each byte from 0x80 on, as those of `benchmark` do, so the same split keys spread them.
 const KEYS: usize = 128;
+/// One in so many mixed requests is a put.
+const MIXED_PUT_EVERY: usize = 20;
 /// A member that hangs ends the run.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -26,6 +28,8 @@ enum RequestKind {
     Put,
     /// Linearizable reads of all keys.
     Get,
+    /// Such reads, with puts among them.
+    Mixed,
     /// Transactions that put the first key and the last. Those that are refused as too many are repeated.
     Contended,
 }
@@ -58,7 +62,8 @@ async fn send(kv: &mut KvClient<Channel>, kind: RequestKind, number: usize, valu
     };
     match kind {
         RequestKind::Put => kv.put(put(number)).await.map(|_| true),
-        RequestKind::Get => {
+        RequestKind::Mixed if number.is_multiple_of(MIXED_PUT_EVERY) => kv.put(put(number)).await.map(|_| true),
+        RequestKind::Get | RequestKind::Mixed => {
             let range = RangeRequest {
                 key: key(number),
                 ..RangeRequest::default()
@@ -95,7 +100,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.timeout(REQUEST_TIMEOUT);
         connections.push(KvClient::new(endpoint.connect().await?));
     }
-    if flags.kind == RequestKind::Get {
+    if matches!(flags.kind, RequestKind::Get | RequestKind::Mixed) {
         let fill = async |number: usize| send(&mut connections[0].clone(), RequestKind::Put, number, &value).await;
         try_join_all((0..KEYS).map(&fill)).await?;
     }

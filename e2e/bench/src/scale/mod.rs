@@ -103,7 +103,9 @@ impl MeasuredCluster<'_> {
         let generator = match workload {
             Workload::Put => Binaries::build_family(BENCHMARK)?.path(BENCHMARK),
             Workload::Kubernetes => options.generators.join("bench-streams"),
-            Workload::Get | Workload::Contended | Workload::Tenants => options.generators.join("bench-load"),
+            Workload::Get | Workload::Mixed | Workload::Contended | Workload::Tenants => {
+                options.generators.join("bench-load")
+            }
         };
         let endpoints = match self.shape.system {
             System::Etcd => self.cluster.endpoints(),
@@ -118,7 +120,9 @@ impl MeasuredCluster<'_> {
         let sample =
             |requests: u64| self.sample(&generator, &workload.arguments(&endpoints, clients, requests), requests);
         let fewest = clients as u64 * REQUESTS_PER_CLIENT_MIN;
-        let requests = fewest.max((sample(fewest)?.run.rate * options.seconds) as u64);
+        // The first trial is too short for a steady rate.
+        let trial = fewest.max((sample(fewest)?.run.rate * options.seconds / 2.0) as u64);
+        let requests = fewest.max((sample(trial)?.run.rate * options.seconds) as u64);
         let samples: Vec<ScaleSample> = (0..options.rounds).map(|_| sample(requests)).collect::<Result<_>>()?;
         Ok(ScaleLine::new(workload, self.shape, &samples))
     }
@@ -135,7 +139,7 @@ impl MeasuredCluster<'_> {
             Ok(port.map_or_else(|| cluster.endpoints(), |port| cluster.endpoints_at(port)))
         };
         let endpoints = match workload {
-            Workload::Put | Workload::Get | Workload::Contended => {
+            Workload::Put | Workload::Get | Workload::Mixed | Workload::Contended => {
                 declare("default", crate::plan::split_keys(shards), None)?
             }
             Workload::Kubernetes => {

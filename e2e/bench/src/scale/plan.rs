@@ -60,6 +60,8 @@ pub enum Workload {
     Kubernetes,
     /// Puts to as many keyspaces as the cluster has shards, with one shard each.
     Tenants,
+    /// Linearizable reads, with 5 % of puts.
+    Mixed,
 }
 
 impl Workload {
@@ -71,7 +73,7 @@ impl Workload {
     /// Requests under way at once.
     pub(super) fn clients(self, members: usize, per_member: usize) -> usize {
         match self {
-            Self::Put | Self::Get | Self::Tenants => members * per_member,
+            Self::Put | Self::Get | Self::Mixed | Self::Tenants => members * per_member,
             // A request of theirs costs many puts.
             Self::Contended | Self::Kubernetes => (members * per_member).div_ceil(10),
         }
@@ -82,6 +84,7 @@ impl Workload {
         let command = match self {
             Self::Put => "put --precise --sequential-keys --key-size=8 --key-space-size=100000",
             Self::Get => "get",
+            Self::Mixed => "mixed",
             Self::Contended => "contended",
             Self::Kubernetes => "kubernetes",
             Self::Tenants => "put",
