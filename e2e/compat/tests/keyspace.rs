@@ -20,6 +20,7 @@ pub(crate) const SPLIT_KEY: &str = "m";
 const LARGE_VALUE_BYTES: usize = 20_000;
 /// Enough rows in one transaction for the store to pack them.
 const TXN_KEYS_PER_PREFIX: usize = 12;
+const CONTENDING_CLIENTS: usize = 12;
 const LEASE_SECONDS: i64 = 100_000;
 
 pub(crate) struct KeyspaceClient {
@@ -129,6 +130,30 @@ impl KeyspaceClient {
         }
         let response = self.kv().txn(self.request(txn)).await.unwrap();
         revisions.push(response.into_inner().header.unwrap().revision);
+        revisions
+    }
+
+    /// Concurrent transactions on the same keys of both shards, which are committed in batches. Returns their sorted revisions.
+    pub(crate) async fn write_contended(&self) -> Vec<i64> {
+        let write = async |client: usize| {
+            let puts = PREFIXES.map(|prefix| put_request(&format!("{prefix}/contended"), &client.to_string()));
+            let success = puts
+                .map(|put| pb::RequestOp {
+                    request: Some(request_op::Request::RequestPut(put)),
+                })
+                .into();
+            let response = self
+                .kv()
+                .txn(self.request(pb::TxnRequest {
+                    success,
+                    ..Default::default()
+                }))
+                .await;
+            response.unwrap().into_inner().header.unwrap().revision
+        };
+        let mut revisions = futures::future::join_all((0..CONTENDING_CLIENTS).map(&write)).await;
+        revisions.sort_unstable();
+        assert!(revisions.is_sorted_by(|a, b| a < b), "{revisions:?}");
         revisions
     }
 

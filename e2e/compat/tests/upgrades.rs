@@ -19,6 +19,7 @@ const SHARDS: u32 = 4;
 const WRITES_PER_STEP: usize = 200;
 /// A keyspace with authentication, beside the one under load.
 const TENANT: &str = "tenant";
+const CONTENDED: &str = "contended";
 /// That of `LATEST_RELEASE`, which does not report it.
 const RELEASED_STORE_FORMAT: u32 = 4;
 const RELEASE_WITHOUT_SHARD_MAP: &str = "90c2a615";
@@ -52,8 +53,10 @@ async fn long_a_released_cluster_is_upgraded_member_by_member_under_load() {
     // Not while the clients run: this may build it.
     Build::Current.binary(NODE);
     let mut cluster = Cluster::bootstrap(&release);
-    cluster.put_keyspace(TENANT, &json!({"shards": 1}));
-    cluster.split(TENANT, &[SPLIT_KEY]);
+    for keyspace in [TENANT, CONTENDED] {
+        cluster.put_keyspace(keyspace, &json!({"shards": 1}));
+        cluster.split(keyspace, &[SPLIT_KEY]);
+    }
     cluster.split(DEFAULT, &plan(&cluster).split_keys(SHARDS));
     let tenant = cluster.client(0, TENANT);
     tenant.write_round(1).await;
@@ -80,6 +83,8 @@ async fn long_a_released_cluster_is_upgraded_member_by_member_under_load() {
     load();
     for member in 0..MEMBERS {
         replace(&mut cluster, member, &Build::Current);
+        // A batch would stop the members that are not upgraded yet.
+        cluster.client(0, CONTENDED).write_contended().await;
     }
     let current = formats(&cluster, 0);
     if current.parts["store"] == RELEASED_STORE_FORMAT {

@@ -57,6 +57,7 @@ impl VolumeRecord {
                 client.write_lease(round).await;
             }
             revisions.extend(client.write_round(round).await);
+            revisions.extend(client.write_contended().await);
         }
     }
 

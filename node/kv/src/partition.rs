@@ -87,6 +87,13 @@ pub enum Decision {
     },
     /// It has no effect.
     Abort,
+    /// Each transaction in its success branch takes effect at a revision of its own.
+    CommitBatch {
+        /// The revision of the first one. The others follow without gaps.
+        revision: Revision,
+        /// The branch (`true`: success) that each one takes. None has nested transactions.
+        branches: Vec<bool>,
+    },
 }
 
 fn slot(key: &[u8], slots: u32, segments: Option<u8>) -> u32 {

@@ -14,6 +14,7 @@ pub(crate) struct Batches<T> {
     waiting: VecDeque<T>,
     /// Tasks that make the calls. Each ends when nothing waits.
     under_way: usize,
+    under_way_max: usize,
     /// The group's replicas, as of the last request. Under load a task runs for hours, and the group may move meanwhile.
     replicas: Vec<MemberId>,
 }
@@ -23,6 +24,7 @@ impl<T> Default for Batches<T> {
         Self {
             waiting: VecDeque::new(),
             under_way: 0,
+            under_way_max: UNDER_WAY_MAX,
             replicas: Vec::new(),
         }
     }
@@ -40,9 +42,14 @@ impl<T> Batches<T> {
             return Err(KeyspaceError::TooManyRequests);
         }
         self.waiting.push_back(request);
-        let begins = self.under_way < UNDER_WAY_MAX;
+        let begins = self.under_way < self.under_way_max;
         self.under_way += usize::from(begins);
         Ok(begins)
+    }
+
+    /// A busy member makes one call at a time.
+    pub(crate) fn set_busy(&mut self, is_busy: bool) {
+        self.under_way_max = if is_busy { 1 } else { UNDER_WAY_MAX };
     }
 
     /// Whether no task makes calls. Then no request waits either.
@@ -66,7 +73,7 @@ impl<T> Batches<T> {
 
     /// The requests for the next call, at most `max`, and the replicas to ask. `None`: the task must end.
     pub(crate) fn take(&mut self, max: usize) -> Option<(Vec<T>, Vec<MemberId>)> {
-        if self.waiting.is_empty() {
+        if self.waiting.is_empty() || self.under_way > self.under_way_max {
             self.under_way -= 1;
             return None;
         }
@@ -100,6 +107,19 @@ mod tests {
         assert_eq!((batches.take(9), batches.take(9)), (None, None));
         assert!(batches.is_idle());
         assert_eq!(batches.add("e", &NEW, 9), Ok(true), "both tasks have ended");
+    }
+
+    #[test]
+    fn a_member_that_gets_busy_keeps_one_task() {
+        let mut batches = Batches::default();
+        assert_eq!(
+            [1, 2].map(|request| batches.add(request, &OLD, 9)),
+            [Ok(true), Ok(true)]
+        );
+        batches.set_busy(true);
+        assert_eq!(batches.take(9), None);
+        assert_eq!(batches.add(3, &OLD, 9), Ok(false));
+        assert_eq!(batches.take(9), Some((vec![1, 2, 3], OLD.to_vec())));
     }
 
     #[test]

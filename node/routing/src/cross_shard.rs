@@ -158,6 +158,7 @@ impl<P: Platform> CrossShard<P> {
             | ShardResponse::Newest(..)
             | ShardResponse::Lease(_)
             | ShardResponse::Watch(_)
+            | ShardResponse::Batch(_)
             | ShardResponse::Hash(_) => Err(KeyspaceError::Timeout),
         }
     }
@@ -193,6 +194,7 @@ impl<P: Platform> CrossShard<P> {
     ) {
         let id = self.next_id();
         self.alive().insert(id);
+        let count = parts.revision_count();
         let (mut txn, mut out) = Transaction::new(id, parts, order);
         let inputs = Arc::new(Queue::default());
         let (mut told, refusal) = (Some(told), SizeRefusal::default());
@@ -210,6 +212,7 @@ impl<P: Platform> CrossShard<P> {
                         refusal: refusal.clone(),
                     })),
                     Output::Stamp => self.platform.spawn(Task(Work::Stamp {
+                        count,
                         cross_shard,
                         table,
                         inputs,
@@ -276,6 +279,7 @@ impl<P: Platform> CrossShard<P> {
                 | ShardResponse::Newest(..)
                 | ShardResponse::Lease(_)
                 | ShardResponse::Watch(_)
+                | ShardResponse::Batch(_)
                 | ShardResponse::Hash(_),
             ) => Answer::Unknown,
             // The replica says that it never put the command into the log.

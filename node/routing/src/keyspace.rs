@@ -5,7 +5,7 @@
 //! they are copied several times.
 
 mod auth;
-mod contention;
+pub(crate) mod contention;
 mod hash;
 mod headers;
 mod leases;
@@ -15,9 +15,11 @@ pub(crate) mod quota;
 
 use crate::cross_shard::CrossShard;
 use crate::encoding::encoded;
+use crate::forwarding::RequestForwarder;
+use crate::forwarding::message::BatchKind;
 use crate::leases::renewals::Renewals;
 use crate::local::LocalReplicas;
-use crate::message::{ReadTerms, ShardRequest, ShardResponse};
+use crate::message::{ReadTerms, ShardRequest};
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
 use crate::retry::RetryState;
@@ -34,10 +36,11 @@ use althing_shard::map::{KeyspaceId, Route, RouteTable};
 use althing_shard::route::{
     Compaction, Mismatch, Parts, Plan, ReadConsistency, ReadPlan, Request, RouteError, look, plan,
 };
-use althing_shard::txn::{Failure, Order};
+use althing_shard::txn::Failure;
 use althing_store::load::LoadBatch;
 use althing_store::ops::{
-    Command, LeaseOp, Op, OpError, OpResult, Put, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn,
+    Command, KeyRange, LeaseOp, Op, OpError, OpResult, Put, Range, RangeResult, Revision, RevisionSource, ShardCommand,
+    Txn,
 };
 use althing_store::{CommandResult, KeyspaceError, Weighing};
 use bytes::Bytes;
@@ -61,13 +64,14 @@ pub struct KeyspaceRouter<P> {
     shard_client: Arc<ShardClient<P>>,
     cross_shard: Arc<CrossShard<P>>,
     settled_reads: Arc<SettledReads<P>>,
+    forwarder: Arc<RequestForwarder<P>>,
     renewals: Arc<Renewals<P>>,
     watches: Arc<Watches<P>>,
     tenant: Arc<Tenant>,
     auth: auth::AuthCache,
     answered: headers::Answered,
     quota: quota::QuotaMeter,
-    contended: contention::ContendedKeys,
+    contended: Arc<contention::ContendedKeys<P>>,
 }
 
 /// The key by which kube-apiservers agree on a compaction. They compact only after they have put a revision there.
@@ -122,13 +126,14 @@ impl<P: Platform> KeyspaceRouter<P> {
             shard_client: Arc::clone(&layer.shard_client),
             cross_shard: Arc::clone(&layer.cross_shard),
             settled_reads: Arc::clone(&layer.settled_reads),
+            forwarder: Arc::clone(&layer.forwarder),
             renewals: Arc::clone(&layer.renewals),
             watches: Arc::clone(&layer.watches),
             tenant: layer.platform.tenants().get(id),
             auth: auth::AuthCache::default(),
             answered: headers::Answered::default(),
             quota: quota::QuotaMeter::default(),
-            contended: contention::ContendedKeys::default(),
+            contended: Arc::new(contention::ContendedKeys::new(layer)),
         }
     }
 
@@ -318,6 +323,14 @@ impl<P: Platform> KeyspaceRouter<P> {
             self.platform.trace(&timeline);
             return Ok(answer);
         }
+        if let (None, Command::Put(Put { prev_kv: false, .. })) = (wait, command)
+            && let Some(answer) = self
+                .forwarder
+                .forward(route, BatchKind::Writes, &bytes, retry.end())
+                .await
+        {
+            return answer;
+        }
         let wait = wait.or_else(|| {
             self.shard_client
                 .leader_check_is_due(route.group)
@@ -358,16 +371,7 @@ impl<P: Platform> KeyspaceRouter<P> {
     ) -> Result<CommandResult, KeyspaceError> {
         let left = retry.left(self.platform.now());
         let answer = Box::pin(self.shard_client.ask(route.group, &route.replicas, ask, left)).await;
-        match answer? {
-            ShardResponse::Answer(answer) => Ok(answer),
-            ShardResponse::Failure(failure) => Err(failure),
-            ShardResponse::Stamp(_)
-            | ShardResponse::Control(_)
-            | ShardResponse::Newest(..)
-            | ShardResponse::Lease(_)
-            | ShardResponse::Watch(_)
-            | ShardResponse::Hash(_) => Err(KeyspaceError::Timeout),
-        }
+        answer?.into_answer()
     }
 
     /// A range of one shard, and the shard's revision.
@@ -400,6 +404,14 @@ impl<P: Platform> KeyspaceRouter<P> {
         }
     }
 
+    /// A replica that has just left, or has no vote yet, says nothing about this member: the request tries again.
+    fn unless_moved(&self, group: GroupId, failure: KeyspaceError) -> KeyspaceError {
+        if matches!(failure, KeyspaceError::Stopped | KeyspaceError::Learner) && !self.platform.is_voter(group) {
+            return KeyspaceError::NoLeader;
+        }
+        failure
+    }
+
     fn retry_state(&self) -> RetryState {
         RetryState::until(self.platform.deadline())
     }
@@ -430,9 +442,13 @@ impl<P: Platform> KeyspaceRouter<P> {
         match look(table, Request::Range(range), consistency, own_keys).map_err(|error| unroutable(&error))? {
             ReadPlan::One(group) => {
                 let terms = terms(table, consistency);
-                self.range_in(route_of(table, group), terms, range, retry).await
+                self.range_in(route_of(table, group), terms, range, retry)
+                    .await
+                    .map_err(|failure| self.unless_moved(group, failure))
             }
-            ReadPlan::Latest(group) => Box::pin(self.latest_range(table, group, range, retry)).await,
+            ReadPlan::Latest(group) => Box::pin(self.latest_range(table, group, range, retry))
+                .await
+                .map_err(|failure| self.unless_moved(group, failure)),
             ReadPlan::Each(parts) => Box::pin(self.range_of_each(table, &parts, retry)).await,
             ReadPlan::Snapshot(parts) => {
                 let (revision, result) = self.snapshot(table, parts, retry).await?;
@@ -455,14 +471,20 @@ impl<P: Platform> KeyspaceRouter<P> {
             ..ReadTerms::default()
         };
         let here = if self.platform.is_voter(group) {
-            self.settled_reads.upto(route).await?
+            self.settled_reads.upto(group, &route.replicas).await?
+        } else if let KeyRange::Single(key) = &range.keys
+            && *range == Range::of(range.keys.clone())
+            && let Some(answer) = self.forwarder.forward(route, BatchKind::Reads, key, retry.end()).await
+        {
+            let answer = answer?;
+            return Ok((answer.revision, ranged(answer.result?)));
         } else {
             None
         };
         let (upto, (revision, found)) = match here {
             Some(upto) => (upto, self.local.range_applied(group, terms, range).await??),
             None => {
-                let read = self.range_in(route, terms, range, retry);
+                let read = Box::pin(self.range_in(route, terms, range, retry));
                 Box::pin(self.cross_shard.newest.before(table.sequencer.as_ref(), read)).await?
             }
         };
@@ -482,7 +504,8 @@ impl<P: Platform> KeyspaceRouter<P> {
             let terms = terms(table, ReadConsistency::Serializable);
             let answer = self
                 .read_in(route_of(table, *group), terms, part.clone(), retry)
-                .await?;
+                .await
+                .map_err(|failure| self.unless_moved(*group, failure))?;
             oldest = oldest.min(answer.revision);
             results.insert(*group, answer.result?);
         }
@@ -501,7 +524,10 @@ impl<P: Platform> KeyspaceRouter<P> {
         match look(table, Request::ReadTxn(txn), consistency, own_keys).map_err(|error| unroutable(&error))? {
             ReadPlan::One(group) => {
                 let (route, terms) = (route_of(table, group), terms(table, consistency));
-                let answer = self.read_in(route, terms, txn.clone(), retry).await?;
+                let answer = self
+                    .read_in(route, terms, txn.clone(), retry)
+                    .await
+                    .map_err(|failure| self.unless_moved(group, failure))?;
                 Ok((answer.revision, answer.result?))
             }
             ReadPlan::Snapshot(parts) => self.snapshot(table, parts, retry).await,
@@ -520,7 +546,10 @@ impl<P: Platform> KeyspaceRouter<P> {
         let plan = plan(table, Request::Command(command)).map_err(|error| unroutable(&error))?;
         match plan {
             Plan::One(group) => {
-                let answer = self.execute_in(route_of(table, group), command, bytes, retry).await?;
+                let answer = self
+                    .execute_in(route_of(table, group), command, bytes, retry)
+                    .await
+                    .map_err(|failure| self.unless_moved(group, failure))?;
                 Ok((answer.revision, answer.result?))
             }
             Plan::Snapshot(_) => unreachable!("invariant: what writes is no read"),
@@ -534,12 +563,10 @@ impl<P: Platform> KeyspaceRouter<P> {
                 }
                 let account = MemoryAccount(self.id, MemoryUse::Response);
                 let memory = tenants.memory().reserve(&self.platform, account, bytes).await?;
-                let queued = self.contended.join(parts.whole(), retry.order())?;
-                let write = |order| self.cross_shard.write(Arc::clone(table), parts, order, retry.end());
-                let (revision, mut result) = match queued {
-                    Some(queued) => Box::pin(queued.run(&self.platform, retry.end(), write(Order::InTurn))).await?,
-                    None => write(retry.order()).await?,
-                };
+                let write = self
+                    .contended
+                    .write(Arc::clone(table), parts, retry.order(), retry.end());
+                let (revision, mut result) = Box::pin(write).await?;
                 memory.attach_to_result(&mut result);
                 Ok((revision, result))
             }
@@ -547,7 +574,8 @@ impl<P: Platform> KeyspaceRouter<P> {
                 for group in groups {
                     let answer = self
                         .execute_in(route_of(table, group), command, bytes.clone(), retry)
-                        .await?;
+                        .await
+                        .map_err(|failure| self.unless_moved(group, failure))?;
                     compaction.answered(answer)?;
                 }
                 Ok(compaction.end()?)

@@ -21,6 +21,7 @@
 //! | `settled_reads` | reads of one shard among several, from this member's own replica |
 //! | `encoding` | commands as bytes for the log |
 //! | `batches` | requests that go to a group together |
+//! | `forwarding`, `shared_allocations` | what a busy member sends in batches |
 //! | [`leases`] | leases: granted, renewed and revoked where their home is led |
 //! | [`auto_compaction`] | compacts keyspaces whose clients do not |
 //! | [`scheduler`], [`replica_service`] | the scheduler's loop, and what a member does on its behalf |
@@ -39,6 +40,7 @@ mod batches;
 pub mod cross_shard;
 pub mod effects;
 mod encoding;
+mod forwarding;
 pub mod group_status;
 pub mod keyspace;
 pub mod leases;
@@ -64,6 +66,7 @@ mod sequencers;
 mod settled_reads;
 pub mod shard_client;
 pub mod shard_map;
+mod shared_allocations;
 mod shared_resolves;
 pub mod snapshot_imports;
 #[cfg(test)]

@@ -10,6 +10,7 @@
 //!          Lease (10)  : group u64 | request to a lessor (`crate::leases::message`)
 //!          Watch (9)   : a request of `crate::watch`
 //!          Hash (11)   : group u64 | from i64 | upto i64; 0: the present revision
+//!          Batch (12: writes, 13: reads) : group u64 | (length u32 | command or key) ...
 //! reply := Answer (1)  : answer of the state machine (`althing_store::answer`)
 //!          Failure (2) : kind u8; at the memory limit also: needed MiB u32 | budget MiB u32
 //!          Stamp (3)   : first revision i64
@@ -18,11 +19,14 @@
 //!          Lease (10)  : answer of a lessor
 //!          Watch (9)   : a response of `crate::watch`
 //!          Hash (11)   : sum u64 | from i64 | upto i64
+//!          Batch (12)  : (length u32 | Answer or Failure) ...
 //! ```
 //!
 //! Little-endian. Commands are as in the log. A witness is `member u64 | term u64`: the member that asks, and the latest
 //! term of the group that it knows.
 
+pub use crate::forwarding::message::RequestBatch;
+use crate::forwarding::message::{BatchKind, decode_responses, encode_responses};
 use crate::leases::message::{LeaseRequest, LeaseResponse};
 use crate::watch::{WatchRequest, WatchResponse};
 use althing_raft::ids::{GroupId, MemberId, Term};
@@ -119,6 +123,13 @@ pub enum ShardRequest {
         /// Which history.
         query: HashQuery,
     },
+    /// Several requests, which only the shard's leader takes.
+    Batch {
+        /// The shard.
+        group: GroupId,
+        /// The requests.
+        batch: RequestBatch,
+    },
 }
 
 impl ShardRequest {
@@ -132,9 +143,12 @@ impl ShardRequest {
             ),
             Self::Watch(request) => matches!(request, WatchRequest::Changes(_)),
             // Ranges are read, and history is hashed, on threads of their own.
-            Self::Execute { .. } | Self::Read { .. } | Self::Stamp { .. } | Self::Newest { .. } | Self::Hash { .. } => {
-                false
-            }
+            Self::Execute { .. }
+            | Self::Read { .. }
+            | Self::Stamp { .. }
+            | Self::Newest { .. }
+            | Self::Hash { .. }
+            | Self::Batch { .. } => false,
             Self::Control(_) => true,
         }
     }
@@ -176,6 +190,8 @@ pub enum ShardResponse {
     Watch(WatchResponse),
     /// The hash of a shard's history.
     Hash(HistoryHash),
+    /// An answer or a failure for each request of a batch.
+    Batch(Vec<ShardResponse>),
 }
 
 /// Why bytes are no request or response.
@@ -271,6 +287,11 @@ impl ShardRequest {
                 out.put_u8(9);
                 request.encode(&mut out);
             }
+            Self::Batch { group, batch } => {
+                out.put_u8(if batch.kind == BatchKind::Writes { 12 } else { 13 });
+                out.put_u64_le(group.0);
+                batch.encode(&mut out);
+            }
             Self::Hash { group, query } => {
                 out.put_u8(11);
                 out.put_u64_le(group.0);
@@ -334,6 +355,10 @@ impl ShardRequest {
                 request: LeaseRequest::decode(bytes)?,
             }),
             9 => Ok(Self::Watch(WatchRequest::decode(bytes)?)),
+            tag @ (12 | 13) => Ok(Self::Batch {
+                group: GroupId(bytes.try_get_u64_le().map_err(|_| short)?),
+                batch: RequestBatch::decode(if tag == 12 { BatchKind::Writes } else { BatchKind::Reads }, bytes)?,
+            }),
             11 => Ok(Self::Hash {
                 group: GroupId(bytes.try_get_u64_le().map_err(|_| short.clone())?),
                 query: HashQuery {
@@ -363,6 +388,21 @@ const FAILURES: [KeyspaceError; 9] = [
 ];
 
 impl ShardResponse {
+    /// The state machine's answer to a command or a read.
+    pub(crate) fn into_answer(self) -> Result<CommandResult, KeyspaceError> {
+        match self {
+            Self::Answer(answer) => Ok(answer),
+            Self::Failure(failure) => Err(failure),
+            Self::Stamp(_)
+            | Self::Control(_)
+            | Self::Newest(..)
+            | Self::Lease(_)
+            | Self::Watch(_)
+            | Self::Batch(_)
+            | Self::Hash(_) => Err(KeyspaceError::Timeout),
+        }
+    }
+
     /// As bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
@@ -406,6 +446,10 @@ impl ShardResponse {
                 out.put_u8(9);
                 response.encode(&mut out);
             }
+            Self::Batch(responses) => {
+                out.put_u8(12);
+                encode_responses(responses, &mut out);
+            }
             Self::Hash(HistoryHash { sum, from, upto }) => {
                 out.put_u8(11);
                 out.put_u64_le(*sum);
@@ -447,6 +491,7 @@ impl ShardResponse {
             })),
             10 => Ok(Self::Lease(LeaseResponse::decode(bytes)?)),
             9 => Ok(Self::Watch(WatchResponse::decode(bytes)?)),
+            12 => Ok(Self::Batch(decode_responses(bytes)?)),
             11 => Ok(Self::Hash(HistoryHash {
                 sum: bytes.try_get_u64_le().map_err(|_| short.clone())?,
                 from: Revision(bytes.try_get_i64_le().map_err(|_| short.clone())?),

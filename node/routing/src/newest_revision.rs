@@ -142,6 +142,7 @@ impl<P: Platform> NewestRevisions<P> {
         let begins = {
             let mut queues = self.queues();
             let queue = queues.entry(question).or_default();
+            queue.waiting.set_busy(self.platform.is_busy());
             queue.waiting.add(told, replicas, WAITING_MAX)?
         };
         if begins {
@@ -185,6 +186,7 @@ impl<P: Platform> NewestRevisions<P> {
                     | ShardResponse::Control(_)
                     | ShardResponse::Lease(_)
                     | ShardResponse::Watch(_)
+                    | ShardResponse::Batch(_)
                     | ShardResponse::Hash(_),
                 )
                 | Err(_) => Err(KeyspaceError::NoLeader),

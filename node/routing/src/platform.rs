@@ -384,6 +384,10 @@ pub enum PlatformEvent<'a> {
         /// Whether the shard map has done with the group.
         for_good: bool,
     },
+    /// So many cross-shard transactions were committed together.
+    Batched(usize),
+    /// A request waits to be forwarded together with others.
+    Forwarded,
 }
 
 /// Everything together. Clones are handles of the same member.
@@ -391,6 +395,11 @@ pub trait Platform: Env + Rpc + Replicas + Lifecycle + Clone + 'static {
     /// Runs a task beside the request that begins it: where nothing else waits for its thread, if it is a long one
     /// ([`Task::is_long`]).
     fn spawn(&self, task: Task<Self>);
+
+    /// Whether this member is short of CPU. Its requests then wait for each other, and share messages.
+    fn is_busy(&self) -> bool {
+        false
+    }
 
     /// Whether this member's volume has no room, not even for deletions. What is committed would wait for some here, and
     /// linearizable reads behind it.

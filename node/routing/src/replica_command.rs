@@ -13,6 +13,7 @@ use althing_raft::io::Role;
 use althing_raft::roster::ReadSpec;
 use althing_raft::spec_codec::{decode_spec, encode_spec};
 use althing_shard::load::LoadSample;
+use althing_shard::map::FeatureLevel;
 use althing_shard::scheduler::{Action, CloseGuard, GroupReport, PeerReport};
 use althing_store::ops::Revision;
 use althing_store::partition::{Partitioning, RevisionSource, ShardRange, Span};
@@ -201,6 +202,9 @@ pub struct ViewDto {
     /// Whether its release can be a non-voter of a large cluster.
     #[serde(default)]
     pub serves_without_vote: bool,
+    /// What its release understands.
+    #[serde(default)]
+    pub features: FeatureLevel,
     /// What its clients have asked for; `None`: its release does not measure that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load: Option<LoadSample>,
@@ -573,6 +577,7 @@ pub async fn send_command(
         | ShardResponse::Newest(..)
         | ShardResponse::Lease(_)
         | ShardResponse::Watch(_)
+        | ShardResponse::Batch(_)
         | ShardResponse::Hash(_) => Err("an answer to something else".to_owned()),
     }
 }

@@ -5,6 +5,7 @@ use crate::replica_command::{GroupDto, ViewDto};
 use crate::sequencers;
 use althing_raft::ids::{GroupId, Index, Now};
 use althing_raft::io::Role;
+use althing_shard::map::FeatureLevel;
 use althing_shard::multi_raft::GroupView;
 use althing_shard::scheduler::{GroupReport, PeerReport};
 use bytes::Bytes;
@@ -46,6 +47,7 @@ impl<P: Platform> Reporter<P> {
     pub(crate) async fn view(&self, known: &BTreeMap<u64, u64>) -> ViewDto {
         let mut view = self.platform.about();
         view.serves_without_vote = true;
+        view.features = FeatureLevel::CURRENT;
         let views = self.platform.views().await;
         let mut tracked = self.tracked.lock().await;
         tracked.retain(|group, _| self.platform.store(*group).is_some());

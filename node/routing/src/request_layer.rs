@@ -1,6 +1,7 @@
 //! Everything that a member routes requests with.
 
 use crate::cross_shard::CrossShard;
+use crate::forwarding::RequestForwarder;
 use crate::keyspace::needs_memory;
 use crate::leases::lessors::Lessors;
 use crate::leases::renewals::Renewals;
@@ -11,6 +12,7 @@ use crate::sequencers::Sequencers;
 use crate::settled_reads::SettledReads;
 use crate::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
+use crate::shared_allocations::SharedAllocations;
 use crate::tenants::memory::Reservation;
 use crate::watch::Watches;
 use althing_raft::ids::GroupId;
@@ -21,10 +23,6 @@ use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// Longest time that a sequencer may take for the revisions of a shard. The event loop asks again, and clients have a
-/// deadline of their own.
-const STAMP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of one member's request layer.
 pub struct RequestLayer<P> {
@@ -48,6 +46,8 @@ pub struct RequestLayer<P> {
     pub(crate) watches: Arc<Watches<P>>,
     /// Reads that its own replicas answer in keyspaces of several shards.
     pub(crate) settled_reads: Arc<SettledReads<P>>,
+    pub(crate) forwarder: Arc<RequestForwarder<P>>,
+    allocations: Arc<SharedAllocations<P>>,
 }
 
 impl<P: Platform> RequestLayer<P> {
@@ -84,6 +84,12 @@ impl<P: Platform> RequestLayer<P> {
             Arc::clone(&watches),
         );
         Arc::new(Self {
+            forwarder: Arc::new(RequestForwarder::new(
+                platform.clone(),
+                Arc::clone(&shard_maps),
+                Arc::clone(&shard_client),
+            )),
+            allocations: Arc::new(SharedAllocations::new(platform.clone(), Arc::clone(&shard_client))),
             lessors: Arc::new(lessors),
             renewals: Arc::new(Renewals::new(platform.clone(), Arc::clone(&shard_client))),
             sequencers: Arc::new(Sequencers::new(platform.clone(), local.clone())),
@@ -118,18 +124,22 @@ impl<P: Platform> RequestLayer<P> {
                 Ok(newest) => ShardResponse::Newest(newest),
                 Err(failure) => ShardResponse::Failure(failure),
             },
-            ShardRequest::Lease { group, request } => self.lessors.answer(group, request).await,
-            ShardRequest::Watch(request) => self.watches.answer(request).await,
+            ShardRequest::Lease { group, request } => Box::pin(self.lessors.answer(group, request)).await,
+            ShardRequest::Watch(request) => Box::pin(self.watches.answer(request)).await,
             ShardRequest::Hash { group, query } => match self.local.hash(group, query).await {
                 Ok(hash) => ShardResponse::Hash(hash),
                 Err(KeyspaceError::Op(error)) => ShardResponse::Answer(refused(error)),
                 Err(failure) => ShardResponse::Failure(failure),
             },
+            ShardRequest::Batch { group, batch } => self
+                .answer_batch(group, batch)
+                .await
+                .map_or_else(ShardResponse::Failure, ShardResponse::Batch),
             ShardRequest::Control(_) => ShardResponse::Failure(KeyspaceError::Stopped),
         }
     }
 
-    async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
+    pub(crate) async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
         let decoded = decode_command(command.clone()).ok();
         // The member that sends it may have no replica of the shard, and room in its own memory.
         if self.platform.short_of_memory() && decoded.as_ref().is_some_and(needs_memory) {
@@ -146,7 +156,7 @@ impl<P: Platform> RequestLayer<P> {
         let mut answer = if wait.is_zero() {
             self.local.execute(group, command).await.map(|(answer, _)| answer)
         } else {
-            self.local.execute_in_turn(group, command, wait).await
+            Box::pin(self.local.execute_in_turn(group, command, wait)).await
         };
         if let Ok(CommandResult { result: Ok(result), .. }) = &mut answer {
             memory.attach_to_result(result);
@@ -169,26 +179,6 @@ impl<P: Platform> RequestLayer<P> {
     async fn ask_sequencer(&self, group: GroupId, count: u32) -> Option<Revision> {
         let shard_map = self.shard_maps.current();
         let (sequencer, replicas) = shard_map.sequencer_of(group)?;
-        let ask = ShardRequest::Stamp {
-            group: sequencer,
-            count,
-            witness: self.platform.witness(sequencer),
-        };
-        match self.shard_client.ask(sequencer, replicas, &ask, STAMP_TIMEOUT).await {
-            Ok(ShardResponse::Stamp(first)) => Some(first),
-            Ok(
-                ShardResponse::Answer(_)
-                | ShardResponse::Failure(_)
-                | ShardResponse::Control(_)
-                | ShardResponse::Newest(..)
-                | ShardResponse::Lease(_)
-                | ShardResponse::Watch(_)
-                | ShardResponse::Hash(_),
-            ) => None,
-            Err(error) => {
-                tracing::debug!(%group, %sequencer, %error, "the sequencer allocates no revisions now");
-                None
-            }
-        }
+        self.allocations.allocate(sequencer, replicas, count).await
     }
 }

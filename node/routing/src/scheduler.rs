@@ -469,6 +469,7 @@ impl Memory {
         view.labels = form.labels;
         view.is_crowded = form.is_crowded;
         view.needs_vote = !form.serves_without_vote;
+        view.features = Some(form.features);
         view.heard = Some(now);
         view.groups.retain(|group, _| form.groups.contains_key(&group.0));
         for group in form.changed {

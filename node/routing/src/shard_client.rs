@@ -1,5 +1,6 @@
 //! Sends a request to the replicas of a shard, the likely leader first.
 
+use crate::forwarding::message::BatchKind;
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{CallError, Platform};
 use althing_raft::ids::{GroupId, MemberId};
@@ -45,8 +46,12 @@ impl<P: Platform> ShardClient<P> {
         let leader = self.platform.soft(group).and_then(|soft| soft.leader);
         let votes = || self.platform.is_voter(group);
         let leader = leader.filter(|leader| replicas.contains(leader) || votes());
-        let guide = self.guides().get(&group).map(|guide| guide.member);
-        order(leader, guide, replicas)
+        order(leader, self.preferred(group), replicas)
+    }
+
+    /// The member that last answered for a group.
+    pub(crate) fn preferred(&self, group: GroupId) -> Option<MemberId> {
+        self.guides().get(&group).map(|guide| guide.member)
     }
 
     /// Counts a command that is forwarded. Returns whether it should look for the leader.
@@ -130,12 +135,14 @@ fn judge(ask: &ShardRequest, answer: Result<ShardResponse, CallError>) -> Verdic
     // A command that may have been executed is never sent again.
     let unknown: fn(KeyspaceError) -> Verdict = match ask {
         ShardRequest::Execute { .. } => Verdict::Ended,
+        ShardRequest::Batch { batch, .. } if batch.kind == BatchKind::Writes => Verdict::Ended,
         ShardRequest::Lease { request, .. } if !request.may_repeat() => Verdict::Ended,
         ShardRequest::Read { .. }
         | ShardRequest::Stamp { .. }
         | ShardRequest::Newest { .. }
         | ShardRequest::Lease { .. }
         | ShardRequest::Watch(_)
+        | ShardRequest::Batch { .. }
         | ShardRequest::Hash { .. }
         | ShardRequest::Control(_) => Verdict::AskNext,
     };

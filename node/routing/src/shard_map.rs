@@ -5,7 +5,7 @@
 use crate::platform::{Platform, PlatformEvent};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
-use althing_shard::map::{KeyspaceId, KeyspaceState, MemberRecord, MemberState, RouteTable};
+use althing_shard::map::{FeatureLevel, KeyspaceId, KeyspaceState, MemberRecord, MemberState, RouteTable};
 use althing_shard::meta::{MapIncrement, MetaError, MetaState, REPLICAS_MAX, VERSION_KEY, map_rows};
 use althing_store::ops::{KeyRange, Range, Revision};
 use althing_store::{ChangeQuery, KeyspaceError, Mvcc, StateStore};
@@ -67,6 +67,14 @@ impl ShardMap {
     #[must_use]
     pub fn table(&self, keyspace: KeyspaceId) -> Option<&Arc<RouteTable>> {
         self.tables.get(&keyspace)
+    }
+
+    /// Whether the releases of all these members understand batches.
+    pub(crate) fn take_batches<'a>(&self, members: impl IntoIterator<Item = &'a MemberId>) -> bool {
+        let level = |member| self.state.members.get(member).map(|record| record.features);
+        members
+            .into_iter()
+            .all(|member| level(member) >= Some(FeatureLevel::BATCHES))
     }
 
     /// All keyspaces that serve.

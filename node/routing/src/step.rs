@@ -56,6 +56,7 @@ async fn propose(
             | ShardResponse::Newest(..)
             | ShardResponse::Lease(_)
             | ShardResponse::Watch(_)
+            | ShardResponse::Batch(_)
             | ShardResponse::Hash(_),
         ) => Err("an answer to something else".to_owned()),
         Err(error) => Err(error.to_string()),

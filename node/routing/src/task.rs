@@ -4,6 +4,8 @@
 //! (see [`crate::platform`]).
 
 use crate::cross_shard::{CrossShard, SizeRefusal, WriteAnswer};
+use crate::forwarding::{PendingCall, RequestForwarder};
+use crate::keyspace::contention::ContendedKeys;
 use crate::leases::LeaseWork;
 use crate::lifecycle::campaign;
 use crate::newest_revision::{NewestRevisions, Question};
@@ -13,6 +15,7 @@ use crate::running_tasks::ResultSender;
 use crate::scheduler::{Looked, Told, look_at, take_step};
 use crate::sequencers::{SequencerRequest, Sequencers};
 use crate::settled_reads::SettledReads;
+use crate::shared_allocations::SharedAllocations;
 use crate::shared_resolves::SharedResolves;
 use crate::watch::Job;
 use althing_raft::ids::{GroupId, MemberId, Now};
@@ -21,6 +24,7 @@ use althing_shard::route::Parts;
 use althing_shard::scheduler::Action;
 use althing_shard::txn::{Input, Order, Propose, ReadInput};
 use althing_store::ops::{Range, TxnId};
+use bytes::Bytes;
 use futures::channel::oneshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +43,8 @@ pub(crate) enum Work<P: Platform> {
         end: Now,
         answer: oneshot::Sender<WriteAnswer>,
     },
+    /// Commits the transactions that wait for a contended key.
+    Contended { keys: Arc<ContendedKeys<P>>, key: Bytes },
     /// Proposes a command of a transaction to a shard.
     Propose {
         cross_shard: Arc<CrossShard<P>>,
@@ -50,6 +56,7 @@ pub(crate) enum Work<P: Platform> {
     },
     /// Asks the sequencer for a transaction's revision.
     Stamp {
+        count: u32,
         cross_shard: Arc<CrossShard<P>>,
         table: Arc<RouteTable>,
         inputs: Arc<Queue<Input>>,
@@ -113,6 +120,21 @@ pub(crate) enum Work<P: Platform> {
         group: GroupId,
         asks: Arc<Queue<SequencerRequest>>,
     },
+    /// Asks a sequencer for the revisions of several shards.
+    Allocate {
+        allocations: Arc<SharedAllocations<P>>,
+        sequencer: GroupId,
+    },
+    /// Begins rounds of forwarded requests to a peer.
+    ForwardRounds {
+        forwarder: Arc<RequestForwarder<P>>,
+        peer: MemberId,
+    },
+    /// Makes one call of such a round.
+    ForwardCall {
+        forwarder: Arc<RequestForwarder<P>>,
+        call: PendingCall,
+    },
     /// Work on leases.
     Lease(LeaseWork<P>),
     /// Campaigns for a shard that was split off one which this member leads.
@@ -137,7 +159,7 @@ impl<P: Platform> Task<P> {
         )
     }
 
-    /// Does the work.
+    /// Does the work. Rare kinds are boxed, so that the frequent ones have small futures.
     pub async fn run(self) {
         match self.0 {
             Work::Transaction {
@@ -148,6 +170,7 @@ impl<P: Platform> Task<P> {
                 end,
                 answer,
             } => cross_shard.drive(table, parts, order, end, answer).await,
+            Work::Contended { keys, key } => Box::pin(keys.serve(key)).await,
             Work::Propose {
                 cross_shard,
                 table,
@@ -161,10 +184,11 @@ impl<P: Platform> Task<P> {
                 inputs.push(Input::Answered { group, asked, answer });
             }
             Work::Stamp {
+                count,
                 cross_shard,
                 table,
                 inputs,
-            } => inputs.push(Input::Stamped(cross_shard.stamp(&table, 1).await.ok())),
+            } => inputs.push(Input::Stamped(cross_shard.stamp(&table, count).await.ok())),
             Work::Newest {
                 cross_shard,
                 table,
@@ -190,7 +214,7 @@ impl<P: Platform> Task<P> {
                 txn,
                 coordinator,
                 met_at,
-            } => cross_shard.recover(txn, coordinator, met_at).await,
+            } => Box::pin(cross_shard.recover(txn, coordinator, met_at)).await,
             Work::Question { newest, question } => newest.ask_until_answered(question).await,
             Work::Settle { reads, group } => reads.settle_until_answered(group).await,
             Work::Resolve {
@@ -203,25 +227,28 @@ impl<P: Platform> Task<P> {
                 member,
                 known,
                 result,
-            } => result.run(look_at(&platform, member, known)).await,
+            } => Box::pin(result.run(look_at(&platform, member, known))).await,
             Work::Step {
                 platform,
                 action,
                 reason,
                 result,
-            } => result.run(take_step(&platform, action, reason)).await,
+            } => Box::pin(result.run(take_step(&platform, action, reason))).await,
             Work::Sequencer {
                 sequencers,
                 group,
                 asks,
-            } => sequencers.serve(group, &asks).await,
-            Work::Lease(work) => work.run().await,
+            } => Box::pin(sequencers.serve(group, &asks)).await,
+            Work::Allocate { allocations, sequencer } => allocations.run(sequencer).await,
+            Work::ForwardRounds { forwarder, peer } => forwarder.run_rounds(peer).await,
+            Work::ForwardCall { forwarder, call } => forwarder.call(call).await,
+            Work::Lease(work) => Box::pin(work.run()).await,
             Work::Campaign {
                 platform,
                 parent,
                 child,
             } => campaign(&platform, parent, child).await,
-            Work::Watch(job) => job.run().await,
+            Work::Watch(job) => Box::pin(job.run()).await,
         }
     }
 }

@@ -56,6 +56,9 @@ impl PeerAddresses {
                 known.is_none() || known == table.get(member)
             });
         }
+        if table.is_empty() {
+            self.tables.remove(&group);
+        }
         self.forget_strangers(&before);
     }
 

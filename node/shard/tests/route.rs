@@ -306,12 +306,95 @@ fn at(range: &Range, newest: Revision) -> Range {
     }
 }
 
+/// Transactions on both sides of the key `b`.
+fn contending() -> impl Strategy<Value = Txn> {
+    use proptest::sample::select;
+    let value = || select(vec!["1", "2"]).prop_map(text);
+    let op = move |key| {
+        let keys = KeyRange::Single(text(key));
+        prop_oneof![
+            value().prop_map(move |value| Op::Put(Put {
+                key: text(key),
+                value: Some(value),
+                lease: Some(0),
+                prev_kv: true
+            })),
+            Just(Op::Range(Range::of(keys.clone()))),
+            Just(Op::Delete(Delete { keys, prev_kv: true })),
+        ]
+    };
+    let target = prop_oneof![
+        (0..3i64).prop_map(CompareTarget::Version),
+        (0..4i64).prop_map(CompareTarget::Create),
+        (0..9i64).prop_map(CompareTarget::Mod),
+        Just(CompareTarget::Lease(0)),
+        value().prop_map(CompareTarget::Value),
+    ];
+    let ops = vec![
+        CompareOp::Equal,
+        CompareOp::Greater,
+        CompareOp::Less,
+        CompareOp::NotEqual,
+    ];
+    let compare = (select(vec!["a", "c", "d"]), select(ops), target).prop_map(|(key, op, target)| Compare {
+        keys: KeyRange::Single(text(key)),
+        op,
+        target,
+    });
+    (
+        proptest::collection::vec(compare, 0..3),
+        vec![op("a"), op("c")],
+        vec![op("d")],
+    )
+        .prop_map(|(compares, success, failure)| Txn {
+            compares,
+            success,
+            failure,
+        })
+}
+
+fn check_batches(txns: Vec<Txn>) {
+    let table = table(Partitioning::Range, &[text("b")]);
+    let (flat, mut keyspace) = (flat(&table), Keyspace::new(table.clone()));
+    let (mut planned, mut expected, mut found) = (Vec::new(), Vec::new(), Vec::new());
+    for (command, revision) in txns.into_iter().map(Command::Txn).zip(2..) {
+        let Ok(Plan::TwoPhase(parts)) = plan(&table, Request::Command(&command)) else {
+            panic!("{command:?}")
+        };
+        planned.push(parts);
+        let (header, result) = flat.apply(command, Some(Revision(revision)));
+        expected.push((header, result.unwrap()));
+    }
+    for batch in planned.chunk_by(|one, next| one.batch_weight().and(next.batch_weight()).is_some()) {
+        let first = Revision(2 + found.len() as i64);
+        if let [alone] = batch {
+            found.push(keyspace.spread(alone.clone(), first).unwrap());
+        } else if let Ok((_, OpResult::Txn { results, .. })) = keyspace.spread(Parts::batch(&table, batch), first) {
+            found.extend(results);
+        }
+    }
+    assert_eq!(found, expected);
+    let all = Range::of(everything());
+    for revision in (2..).take(found.len()).map(Revision) {
+        let (_, expected) = flat.0.range(&at(&all, revision)).unwrap().unwrap();
+        assert_eq!(
+            keyspace.read(Request::Range(&all), revision).unwrap().1,
+            OpResult::Range(expected)
+        );
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 1500, max_shrink_iters: 20000, ..ProptestConfig::default() })]
 
     #[test]
     fn shards_by_range_answer_as_one(table in by_range(), steps in steps()) {
         check(table, steps)?;
+    }
+
+    #[test]
+    fn a_batch_answers_as_its_transactions_one_by_one(txns in proptest::collection::vec(contending(), 2..10)) {
+        check_batches(txns);
     }
 
     #[test]

@@ -72,6 +72,7 @@ fn no_request_waits_for_long_where_nothing_fails_however_many_want_the_same_keys
     let counts = all_pass(Profile::HotKeys, seeds(BASE, count));
     println!("{counts:?}");
     assert!(counts.queued > 50 * count && counts.births > count && counts.snapshots > 2 * count);
+    assert!(counts.batched > 50 * count);
     all_pass(Profile::HotKeys, seeds(second_base(), amount(1, 12)));
 }
 

@@ -16,13 +16,14 @@ pub(crate) async fn encode(response: ShardResponse) -> Bytes {
         | ShardResponse::Stamp(_)
         | ShardResponse::Newest(..)
         | ShardResponse::Lease(_)
+        | ShardResponse::Batch(_)
         | ShardResponse::Hash(_)
         | ShardResponse::Control(_) => false,
     };
     if large {
-        // Without an answer the caller tries elsewhere.
+        // A command may have been applied, so the caller must not repeat it.
         let encoded = tokio::task::spawn_blocking(move || response.encode()).await;
-        return encoded.unwrap_or_else(|_| ShardResponse::Failure(KeyspaceError::Stopped).encode());
+        return encoded.unwrap_or_else(|_| ShardResponse::Failure(KeyspaceError::Timeout).encode());
     }
     response.encode()
 }

@@ -96,11 +96,13 @@ fn removal_bytes(length: StepLength) -> usize {
 const MARKER: &str = "FORMAT";
 /// Content of the marker for a store in [`SLED_DIR`]; the name of a directory that a defragmentation created follows
 /// it. Version 2: rows may be packed. Version 3: there is a value log. Version 4: a build that deletes rows must keep
-/// the saved index right. Version 5: there is a ledger of all rows.
-const MARKER_TEXT: &str = "althing-store 5";
+/// the saved index right. Version 5: there is a ledger of all rows. Version 6: a decision, here or in the log, may be
+/// of a batch.
+const MARKER_TEXT: &str = "althing-store 6";
 /// This build reads the earlier versions too, and replaces their marker before it writes.
-const MARKER_TEXTS: [&str; 5] = [
+const MARKER_TEXTS: [&str; 6] = [
     MARKER_TEXT,
+    "althing-store 5",
     "althing-store 4",
     "althing-store 3",
     "althing-store 2",

@@ -286,12 +286,20 @@ pub fn decode_txn_id(reader: &mut Reader) -> Result<TxnId, CodecError> {
     })
 }
 
-/// `0` for an abort, or `1 | revision | branches u32 | branch bool ...`.
+/// `0` for an abort, or `1 | revision | branches u32 | branch bool ...`. A batch begins with `2`.
 pub fn encode_decision(decision: &Decision, out: &mut impl BufMut) {
     match decision {
         Decision::Abort => out.put_u8(0),
-        Decision::Commit { revision, path } => {
-            out.put_u8(1);
+        Decision::Commit { revision, path }
+        | Decision::CommitBatch {
+            revision,
+            branches: path,
+        } => {
+            out.put_u8(if matches!(decision, Decision::Commit { .. }) {
+                1
+            } else {
+                2
+            });
             out.put_i64_le(revision.0);
             put_len(path.len(), out);
             path.iter().for_each(|branch| out.put_u8(u8::from(*branch)));
@@ -302,13 +310,19 @@ pub fn encode_decision(decision: &Decision, out: &mut impl BufMut) {
 pub fn decode_decision(reader: &mut Reader) -> Result<Decision, CodecError> {
     Ok(match reader.u8("decision")? {
         0 => Decision::Abort,
-        1 => {
+        tag @ (1 | 2) => {
             let revision = Revision(reader.i64("revision")?);
             let mut path = Vec::new();
             for _ in 0..reader.u32("branches")? {
                 path.push(reader.bool("branch")?);
             }
-            Decision::Commit { revision, path }
+            match tag {
+                1 => Decision::Commit { revision, path },
+                _ => Decision::CommitBatch {
+                    revision,
+                    branches: path,
+                },
+            }
         }
         tag => {
             return Err(CodecError::Tag { what: "decision", tag });

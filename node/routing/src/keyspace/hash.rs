@@ -89,6 +89,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             | ShardResponse::Control(_)
             | ShardResponse::Newest(..)
             | ShardResponse::Lease(_)
+            | ShardResponse::Batch(_)
             | ShardResponse::Watch(_) => Err(KeyspaceError::Timeout),
         }
     }

@@ -148,6 +148,7 @@ impl<P: Platform> Lessors<P> {
             | ShardResponse::Newest(..)
             | ShardResponse::Lease(_)
             | ShardResponse::Watch(_)
+            | ShardResponse::Batch(_)
             | ShardResponse::Hash(_) => Err(KeyspaceError::NoLeader),
         }
     }

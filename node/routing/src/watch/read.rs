@@ -168,6 +168,7 @@ impl<P: Platform> Watches<P> {
             | ShardResponse::Control(_)
             | ShardResponse::Lease(_)
             | ShardResponse::Newest(..)
+            | ShardResponse::Batch(_)
             | ShardResponse::Hash(_) => Err(unexpected(group)),
         }
     }

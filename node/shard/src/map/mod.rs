@@ -14,8 +14,8 @@ mod route;
 
 pub use operation::{MergePhase, Operation, SequencePhase, Work};
 pub use records::{
-    KeyspaceId, KeyspaceRecord, KeyspaceState, Lineage, MemberRecord, MemberState, NODE_LABEL, OperationId,
-    ShardBounds, ShardRecord, ZONE_LABEL,
+    FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, Lineage, MemberRecord, MemberState, NODE_LABEL,
+    OperationId, ShardBounds, ShardRecord, ZONE_LABEL,
 };
 pub use retained::{Mark, RetainedHistory};
 pub use route::{Route, RouteTable, Sequencer};

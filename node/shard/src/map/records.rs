@@ -54,6 +54,24 @@ pub struct MemberRecord {
     pub labels: BTreeMap<String, String>,
     /// Whether it may hold replicas.
     pub state: MemberState,
+    /// What its release understands.
+    #[serde(default, skip_serializing_if = "FeatureLevel::is_first")]
+    pub features: FeatureLevel,
+}
+
+/// The log entries and calls that a release understands. Each level includes the lower ones.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct FeatureLevel(u32);
+
+impl FeatureLevel {
+    /// Batches of cross-shard transactions and of forwarded requests.
+    pub const BATCHES: Self = Self(1);
+    /// That of this release.
+    pub const CURRENT: Self = Self::BATCHES;
+
+    fn is_first(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// Whether a member may hold replicas.

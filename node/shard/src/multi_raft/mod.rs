@@ -161,6 +161,8 @@ pub struct MultiRaft {
     log_stands: bool,
     /// See [`MultiRaft::serving_without_vote`].
     serves_without_vote: bool,
+    /// See [`MultiRaft::set_busy`].
+    is_busy: bool,
     turn: Turn,
 }
 
@@ -184,6 +186,7 @@ impl MultiRaft {
             store_stands: false,
             log_stands: false,
             serves_without_vote: false,
+            is_busy: false,
         }
     }
 
@@ -192,6 +195,11 @@ impl MultiRaft {
     pub fn serving_without_vote(mut self) -> Self {
         self.serves_without_vote = true;
         self
+    }
+
+    /// Says whether this member is short of CPU. Its sequenced shards then make fewer and larger batches.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.is_busy = is_busy;
     }
 
     /// Starts a group; the next `poll` returns its first effects.

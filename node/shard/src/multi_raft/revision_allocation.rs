@@ -9,7 +9,7 @@
 //! Revisions that were requested and not used are gaps for ever, above all those under way when a leadership ends. The
 //! next leader requests later, so its revisions are above all that this one may have put into a log.
 
-use super::{GROUP_TURN_BYTES_MAX, HELD_BYTES_MAX, MultiRaft, REQUESTS_MAX};
+use super::{GROUP_TURN_BYTES_MAX, HELD_BYTES_MAX, MultiRaft, PROPOSE_BYTES_MAX, REQUESTS_MAX};
 use crate::effect::{AllocationId, Done, Effect, Refusal};
 use crate::envelope::Envelope;
 use crate::pending::Stage;
@@ -31,6 +31,8 @@ pub const ALLOCATIONS_MAX: usize = 4;
 /// its commands also enter the log, go to the followers and are acknowledged apart from others. Between sites this time
 /// is little beside a round trip.
 const GATHER_TIME: Duration = Duration::from_millis(5);
+/// On a busy member commands gather until the batch before them is applied, but no longer than this.
+const BUSY_GATHER_TIME_MAX: Duration = Duration::from_millis(50);
 /// Most revisions that one allocation requests: one for each request of a whole node.
 pub const REVISIONS_PER_ALLOCATION_MAX: u32 = 16_384;
 /// Most commands of one group that wait for revisions: all that this node's clients may have under way, and as many
@@ -82,6 +84,8 @@ pub(super) struct RevisionAllocation {
     ask_at: Now,
     /// Time of the last request.
     asked_at: Now,
+    /// See [`BUSY_GATHER_TIME_MAX`].
+    awaits_batch: bool,
     resolves: Vec<Resolve>,
 }
 
@@ -145,7 +149,9 @@ impl RevisionAllocation {
     /// When to request revisions for commands that wait.
     pub(super) fn ask_deadline(&self) -> Option<Now> {
         let may_ask = self.allocations.len() < ALLOCATIONS_MAX && self.uncovered() > 0;
-        let gathered = if self.allocations.is_empty() {
+        let gathered = if self.awaits_batch {
+            self.asked_at.after(BUSY_GATHER_TIME_MAX)
+        } else if self.allocations.is_empty() {
             Now::default()
         } else {
             self.asked_at.after(GATHER_TIME)
@@ -300,6 +306,10 @@ impl MultiRaft {
             }
         }
         let Some(group) = self.groups.get_mut(&id) else { return };
+        let is_under_way =
+            !group.revision_allocation.allocations.is_empty() || group.raft.last().index > group.applied.index;
+        group.revision_allocation.awaits_batch =
+            self.is_busy && is_under_way && group.revision_allocation.bytes < PROPOSE_BYTES_MAX;
         if let Some((allocation, count)) = group.revision_allocation.ask(now, &mut self.allocation) {
             self.turn.effects.push(Effect::Stamp {
                 group: id,

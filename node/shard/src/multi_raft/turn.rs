@@ -106,7 +106,7 @@ impl MultiRaft {
     }
 
     /// The groups of a node share one log: if one of them has lost entries, the others may have too.
-    pub(super) fn volume_lost_entries(&mut self, now: Now) {
+    pub fn volume_lost_entries(&mut self, now: Now) {
         if !std::mem::replace(&mut self.lost_entries, true) {
             self.tell_all(now, &Input::VolumeLostEntries);
         }

@@ -8,6 +8,7 @@
 //!
 //! What it is not: it runs nothing; `crate::txn` does.
 
+mod batch;
 mod compaction;
 mod leases;
 mod merge;
@@ -15,6 +16,7 @@ mod pages;
 mod parts;
 mod read_plan;
 
+pub use batch::BATCH_WEIGHT_MAX;
 pub use compaction::Compaction;
 pub use leases::{Attachment, home_of_leases, lease_txn, leases_elsewhere, revocation, shards_with_lease};
 pub use pages::Page;
@@ -94,6 +96,8 @@ enum Shape {
     Txn,
     /// One operation, which is now the only one of a transaction.
     Single,
+    /// Several transactions, which are now nested in one.
+    Batch,
 }
 
 /// A request, divided into one part for each shard.
@@ -244,6 +248,9 @@ impl Parts {
     ) -> Result<(Revision, OpResult), Mismatch> {
         let mut merged = merge::merge(&self.whole, results.values().collect())?;
         let unchanged = !merge::changed(&merged, Revision(revision));
+        if self.shape == Shape::Batch {
+            batch::set_headers(&mut merged, revision);
+        }
         if self.shape == Shape::Single
             && let OpResult::Txn { results, .. } = &mut merged
             && let Some((_, only)) = results.pop()

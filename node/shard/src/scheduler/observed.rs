@@ -1,6 +1,7 @@
 //! What members report of themselves and their groups, gathered by the scheduler.
 
 use crate::load::LoadHistory;
+use crate::map::FeatureLevel;
 use crate::scheduler::FailedMerges;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now, Term};
@@ -68,6 +69,8 @@ pub struct MemberView {
     pub is_non_voter: bool,
     /// Whether it runs a release that serves only with a vote in the meta group.
     pub needs_vote: bool,
+    /// What its release understands; `None` until it has answered.
+    pub features: Option<FeatureLevel>,
     /// Whether its volume or its memory has no room for what it can do without, such as retained history.
     pub is_crowded: bool,
     /// When it last answered, by the scheduler's clock.

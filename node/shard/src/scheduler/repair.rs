@@ -27,9 +27,10 @@ impl<'a> PlanBuilder<'a> {
             }
             let labels = view.labels.iter().map(|(name, value)| (name.clone(), value.clone()));
             record.labels.extend(labels);
+            record.features = view.features.unwrap_or(record.features);
             if present != Some(&record) {
                 let verb = if present.is_some() {
-                    "has a new name or new labels"
+                    "has a new name, release or labels"
                 } else {
                     "joins"
                 };

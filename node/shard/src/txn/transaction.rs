@@ -45,7 +45,7 @@ pub enum Input {
 pub enum Output {
     /// Propose a command in a shard.
     Propose(Propose),
-    /// Request one revision from the sequencer, now.
+    /// Request [`Parts::revision_count`] revisions from the sequencer, now.
     Stamp,
     /// Answer the client. Only once. The revision is for the answer's header.
     Answer(Result<(Revision, OpResult), Failure>),
@@ -274,12 +274,12 @@ impl Transaction {
             self.phase = Phase::Stamping { asked: false };
             return;
         };
-        match self.parts.choose(&self.prepared, revision) {
+        match self.parts.commit(&self.prepared, revision) {
             Err(mismatch) => self.abort(mismatch.into(), out),
             Ok(Err(error)) => self.abort(Failure::Refused(error), out),
-            Ok(Ok(path)) => {
+            Ok(Ok(decision)) => {
                 self.phase = Phase::Deciding {
-                    decision: Decision::Commit { revision, path },
+                    decision,
                     asked: false,
                     unsure: false,
                 };
@@ -357,7 +357,7 @@ impl Transaction {
         if !self.holding.is_empty() {
             return;
         }
-        if let Decision::Commit { revision, .. } = decision {
+        if let Decision::Commit { revision, .. } | Decision::CommitBatch { revision, .. } = decision {
             let answer = self.merged(revision);
             self.answer(answer, out);
         }
@@ -444,7 +444,9 @@ impl Transaction {
             Phase::Deciding { .. } => self.answer(Err(Failure::Unknown), out),
             Phase::Finishing { decision } => {
                 let failure = match decision {
-                    Decision::Commit { revision, .. } => Failure::Lost { revision: *revision },
+                    Decision::Commit { revision, .. } | Decision::CommitBatch { revision, .. } => {
+                        Failure::Lost { revision: *revision }
+                    }
                     Decision::Abort => Failure::TimedOut,
                 };
                 self.answer(Err(failure), out);

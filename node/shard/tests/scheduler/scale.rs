@@ -55,6 +55,7 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 
 fn record(id: u64) -> MemberRecord {
     MemberRecord {
+        features: Default::default(),
         name: format!("m-{id}"),
         labels: BTreeMap::from([("zone".to_owned(), format!("z{}", id % ZONES))]),
         state: MemberState::Active,

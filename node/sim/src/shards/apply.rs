@@ -204,6 +204,9 @@ impl World {
         before: Option<&Keys>,
     ) {
         let now = self.moment();
+        if let Some(text) = self.checker.batch_applied(group, stores[0], item, result, now) {
+            self.violation(text);
+        }
         if group != GroupId::META
             && let Some(revision) = checker::written(item, result)
             && let Some(text) = self.checker.applied(group, stores, revision, before, now)

@@ -9,6 +9,7 @@
 //! `watched` compares the same truth with what watches got, and `leased` with what leases promise.
 
 mod answers;
+mod batches;
 mod headers;
 mod leased;
 mod watched;
@@ -111,6 +112,7 @@ pub(crate) struct Checker {
     truth: BTreeMap<i64, Effects>,
     looked_at: BTreeSet<(GroupId, i64)>,
     newest: i64,
+    batches: batches::PreparedBatches,
     /// By the numbers that clients know.
     watches: Vec<Watched>,
     pub(crate) leases: Leases,

@@ -65,6 +65,9 @@ async fn draw_operations(client: &mut Client, simulation: &Rc<Simulation>) {
             world.shard_conditions.conditions.think_max,
         )
     };
+    while simulation.world.borrow().awaits_split() {
+        simulation.sleep(None, RETRY).await;
+    }
     let mut calm = false;
     while left > 0 {
         if !calm && simulation.world.borrow().calm_at.is_some() {
@@ -181,6 +184,15 @@ impl Client {
             )
         };
         let key = self.key(keys);
+        if simulation.world.borrow().shard_conditions.contended && self.rng.chance(600) {
+            let pair = [0, keys - 1].map(|number| format!("k{number:02}"));
+            let compared = if pair.contains(&key) { key } else { pair[0].clone() };
+            let expect = self.rng.chance(500).then(|| (compared.clone(), self.expect(&compared)));
+            return Ask::Txn {
+                puts: pair.map(|key| (key, self.value())).into(),
+                expect,
+            };
+        }
         match self.rng.below(24) {
             0..6 => Ask::One(Op::Put {
                 value: self.value(),
@@ -283,6 +295,13 @@ fn refused(told: Result<Option<Told>, KeyspaceError>) -> Result<Option<Told>, Ke
 }
 
 impl World {
+    /// Clients that are to contend across shards would be done before there are two.
+    fn awaits_split(&self) -> bool {
+        (self.shard_conditions.hot || self.shard_conditions.contended)
+            && self.counts.births == 0
+            && self.calm_at.is_none()
+    }
+
     /// The machines whose processes run.
     pub(super) fn running(&self) -> Vec<usize> {
         let all = 0..self.machines.len();

@@ -33,6 +33,10 @@ pub(crate) struct ShardConditions {
     pub(crate) transactions: bool,
     /// Nothing fails, and clients want the same keys: no request may wait for long.
     pub(crate) hot: bool,
+    /// Whether many clients run transactions on the same keys during the faults.
+    pub(crate) contended: bool,
+    /// Whether members are short of CPU for most of the time.
+    busy: bool,
     /// Whether every group stays on every machine, so that a minority of machines is one of each group too.
     pub(crate) everywhere: bool,
     /// Whether some keys must always be writable while a majority of the machines works.
@@ -106,6 +110,7 @@ impl ShardConditions {
         let drawn = match profile {
             Profile::HotKeys => shard_conditions.hot(&mut Rng::split(seed, "hot keys", 0)),
             Profile::ShardStalls => shard_conditions.stalls(&mut Rng::split(seed, "shard stalls", 0), chaos_time),
+            Profile::Shards if Rng::split(seed, "contended", 0).chance(150) => shard_conditions.contended(),
             Profile::Calm | Profile::Swarm | Profile::LeaseHeavy | Profile::WildClocks | Profile::Shards => {
                 shard_conditions
             }
@@ -121,10 +126,24 @@ impl ShardConditions {
         let user_admins = usize::from(!drawn.hot && !drawn.watched && users.chance(300));
         Self {
             user_admins,
+            busy: Rng::split(seed, "busy", 0).chance(400),
             watchers: usize::try_from(watchers).expect("invariant: small"),
             lease_holders: usize::try_from(lease_holders).expect("invariant: small"),
             ..drawn
         }
+    }
+
+    fn contended(mut self) -> Self {
+        self.contended = true;
+        self.conditions.clients = 9;
+        self.conditions.operations = 40;
+        self.conditions.think_max = 10 * MS;
+        self
+    }
+
+    /// Each machine has a second of rest in four.
+    pub(crate) fn is_busy(&self, machine: usize, now: u64) -> bool {
+        self.busy && !(machine as u64 + now / (1000 * MS)).is_multiple_of(4)
     }
 
     /// The same with a good network, few clients, and faults of a minority that last.
@@ -215,6 +234,8 @@ impl ShardConditions {
             serve_max: MS,
             transactions: true,
             hot: true,
+            contended: false,
+            busy: false,
             everywhere: true,
             watched: false,
             watchers: 0,
@@ -352,6 +373,8 @@ impl ShardConditions {
             serve_max: rng.pick(&[1, 1, 20]).expect("invariant: not empty") * MS,
             transactions: rng.chance(800),
             hot: false,
+            contended: false,
+            busy: false,
             everywhere: false,
             watched: false,
             watchers: 0,

@@ -7,7 +7,7 @@ use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Start;
 use althing_routing::member_info::MemberInfo;
 use althing_routing::recover::first_write;
-use althing_shard::map::{KeyspaceId, MemberRecord, ShardRecord};
+use althing_shard::map::{FeatureLevel, KeyspaceId, MemberRecord, ShardRecord};
 use althing_shard::meta::{MetaChange, MetaState};
 use althing_shard::{Event, sequencer};
 use althing_store::ops::{Command, Revision, ShardCommand};
@@ -133,6 +133,7 @@ impl ShardLayout {
     fn map_without_shards(&self, members: &[MemberId]) -> MetaChange {
         let record = |number| MemberRecord {
             labels: labels(number, members.len()),
+            features: FeatureLevel::CURRENT,
             ..MemberRecord::default()
         };
         let records = members.iter().copied().zip((0..).map(record)).collect();

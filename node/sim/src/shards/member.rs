@@ -86,6 +86,7 @@ impl Shell {
             | ShardRequest::Newest { .. }
             | ShardRequest::Lease { .. }
             | ShardRequest::Watch(_)
+            | ShardRequest::Batch { .. }
             | ShardRequest::Hash { .. } => self.layer.answer(request).await,
         }
     }
@@ -293,10 +294,17 @@ impl Platform for Node {
         self.simulation.tasks.spawn(Some(self.number), task.run());
     }
 
+    fn is_busy(&self) -> bool {
+        let world = self.simulation.world.borrow();
+        world.shard_conditions.is_busy(self.number, world.now)
+    }
+
     fn note(&self, happened: PlatformEvent<'_>) {
         let mut world = self.simulation.world.borrow_mut();
         match happened {
             PlatformEvent::Refused(error) => world.counts.add_refusal(error),
+            PlatformEvent::Batched(count) => world.counts.batched += count as u64,
+            PlatformEvent::Forwarded => world.counts.forwarded += 1,
             PlatformEvent::Queued => world.counts.queued += 1,
             PlatformEvent::CrossShardWrite => world.counts.spread += 1,
             PlatformEvent::CrossShardRead => world.counts.snapshots += 1,

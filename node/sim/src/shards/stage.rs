@@ -255,6 +255,7 @@ fn about(ask: &ShardRequest) -> (GroupId, &'static str) {
         ShardRequest::Stamp { group, .. } => (*group, "revisions wanted"),
         ShardRequest::Newest { group, .. } => (*group, "newest revision wanted"),
         ShardRequest::Lease { group, .. } => (*group, "request for a lease"),
+        ShardRequest::Batch { group, .. } => (*group, "several requests"),
         ShardRequest::Hash { group, .. } => (*group, "hash wanted"),
         ShardRequest::Control(_) => (GroupId::META, "scheduler"),
         ShardRequest::Watch(_) => (GroupId::META, "watch"),

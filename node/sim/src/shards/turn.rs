@@ -135,6 +135,9 @@ impl World {
         let news = process
             .stall_watch
             .news(self.now, self.shard_conditions.conditions.election_timeout);
+        process
+            .multi_raft
+            .set_busy(self.shard_conditions.is_busy(number, self.now));
         let effects = match process.multi_raft.poll(local, news.into_iter().chain(events)) {
             Ok(effects) => effects,
             Err(error) => return self.violation(format!("{member} stops: {error}")),

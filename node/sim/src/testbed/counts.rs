@@ -90,6 +90,8 @@ counts! {
         snapshots "ranges over several shards",
         settled "reads of one shard among several, at one of its replicas",
         spread "transactions over several shards",
+        batched "transactions committed in batches",
+        forwarded "requests forwarded in batches",
         recoveries "transactions finished by another node",
         locked "requests refused because a transaction had locked keys",
         queued "requests that waited in a queue for a lock",

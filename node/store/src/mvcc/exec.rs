@@ -150,9 +150,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
         };
         let result = match result {
             Ok(result) => {
-                self.current = self.revision_now();
-                self.changed.clear();
-                self.leases.keep();
+                self.keep_changes();
                 Ok(result)
             }
             Err(Fail::Op(error)) => {
@@ -166,6 +164,13 @@ impl<'a, S: StateStore> Exec<'a, S> {
         self.current = self.current.max(before);
         self.late = false;
         Ok((Revision(self.current), result))
+    }
+
+    /// Ends the running revision, which cannot be undone afterwards.
+    pub(super) fn keep_changes(&mut self) {
+        self.current = self.revision_now();
+        self.changed.clear();
+        self.leases.keep();
     }
 
     /// Whether a client's command may run now. In a sequenced shard, all revisions before the command's own count as

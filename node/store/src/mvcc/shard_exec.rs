@@ -7,8 +7,8 @@ use crate::mvcc::split::Reshape;
 use crate::mvcc::txns::{DECISIONS_MAX, PREPARED_MAX, Prepared, Table, decision_row, locked};
 use crate::mvcc::view::Fail;
 use crate::ops::{
-    Command, Decision, KeyRange, Op, OpError, Revision, RevisionSource, ShardCommand, ShardRange, ShardResult, Txn,
-    TxnId, Verdict,
+    Command, Decision, KeyRange, Op, OpError, OpResult, Revision, RevisionSource, ShardCommand, ShardRange,
+    ShardResult, Txn, TxnId, Verdict,
 };
 use crate::state::StateStore;
 use althing_raft::ids::{GroupId, LogPosition};
@@ -297,7 +297,14 @@ impl<S: StateStore> Exec<'_, S> {
         let prepared = Arc::clone(prepared);
         let result = match decision {
             // The transaction had committed here before a repeated `Prepare` locked its keys again.
-            Decision::Commit { revision, .. } if revision.0 <= prepared.floor => None,
+            Decision::Commit { revision, .. } | Decision::CommitBatch { revision, .. }
+                if revision.0 <= prepared.floor =>
+            {
+                None
+            }
+            Decision::CommitBatch { revision, branches } => {
+                Some(self.run_batch(&prepared.part, *revision, branches)?)
+            }
             Decision::Commit { revision, path } => {
                 let mut branches = path.iter().copied();
                 let path = Path::forced(&prepared.part, &mut branches).filter(|_| branches.next().is_none());
@@ -314,6 +321,27 @@ impl<S: StateStore> Exec<'_, S> {
         self.txns.to_mut().prepared.remove(&txn);
         self.txn_changes.insert((Table::Prepared, txn), None);
         Ok(ShardResult::Finished(result.map(Box::new)))
+    }
+
+    fn run_batch(&mut self, batch: &Txn, Revision(first): Revision, branches: &[bool]) -> Result<OpResult, Fail> {
+        let paths = batch.success.iter().zip(branches).map(|(op, branch)| {
+            let Op::Txn(txn) = op else { return None };
+            Some((txn, Path::forced(txn, &mut std::iter::once(*branch))?))
+        });
+        let paths = paths
+            .collect::<Option<Vec<_>>>()
+            .filter(|_| batch.success.len() == branches.len());
+        let (before, mut results) = (self.current, Vec::new());
+        for ((txn, path), revision) in paths.ok_or(OpError::Stale)?.into_iter().zip(first..) {
+            self.keep_changes();
+            self.late = revision <= before;
+            self.current = revision - 1;
+            results.push((Revision(0), self.run_txn(txn, &path)?));
+        }
+        Ok(OpResult::Txn {
+            succeeded: true,
+            results,
+        })
     }
 
     /// Whether the keys of a command are free.

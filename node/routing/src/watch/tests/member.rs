@@ -124,6 +124,7 @@ impl Rpc for Member {
             | ShardRequest::Read { .. }
             | ShardRequest::Stamp { .. }
             | ShardRequest::Lease { .. }
+            | ShardRequest::Batch { .. }
             | ShardRequest::Hash { .. }
             | ShardRequest::Control(_) => unused(),
         }

@@ -28,7 +28,11 @@ fn reads_that_wait_for_a_shard_share_a_question_to_its_leader_that_is_made_after
     let mut context = Context::from_waker(Waker::noop());
     let mut reads = Vec::new();
     for _ in 0..100 {
-        let mut read = Box::pin(layer.settled_reads.upto(&table.shards()[0]));
+        let mut read = Box::pin(
+            layer
+                .settled_reads
+                .upto(table.shards()[0].group, &table.shards()[0].replicas),
+        );
         assert!(read.as_mut().poll(&mut context).is_pending());
         reads.push(read);
     }
@@ -45,7 +49,11 @@ fn reads_that_wait_for_a_shard_share_a_question_to_its_leader_that_is_made_after
 fn a_member_that_knows_no_leader_proves_nothing_to_one() {
     let (mut cluster, layer, table) = sequenced();
     cluster.lose_leader();
-    let mut read = pin!(layer.settled_reads.upto(&table.shards()[0]));
+    let mut read = pin!(
+        layer
+            .settled_reads
+            .upto(table.shards()[0].group, &table.shards()[0].replicas)
+    );
     assert!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     cluster.rest(SECOND);
     assert_eq!(cluster.resolves(), [Term::ZERO]);
@@ -55,7 +63,11 @@ fn a_member_that_knows_no_leader_proves_nothing_to_one() {
 fn a_replica_that_left_while_a_read_waited_does_not_answer_it() {
     let (mut cluster, layer, table) = sequenced();
     let mut context = Context::from_waker(Waker::noop());
-    let mut read = pin!(layer.settled_reads.upto(&table.shards()[0]));
+    let mut read = pin!(
+        layer
+            .settled_reads
+            .upto(table.shards()[0].group, &table.shards()[0].replicas)
+    );
     assert!(read.as_mut().poll(&mut context).is_pending());
     cluster.rest(SECOND);
     cluster.close(ONE);

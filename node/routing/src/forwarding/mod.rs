@@ -1,0 +1,169 @@
+//! Small requests of a busy member to shards that it has no replica of.
+//!
+//! They go to each peer in rounds, so that they share a write to its socket, and there a turn of the event loop. Each shard has
+//! a call of its own in a round: one that cannot commit holds up the others for [`ROUND_TIME_MAX`] at most.
+
+pub(crate) mod message;
+mod serve;
+
+use crate::message::{ShardRequest, ShardResponse};
+use crate::platform::{Platform, PlatformEvent};
+use crate::queue::within;
+use crate::shard_client::ShardClient;
+use crate::shard_map::ShardMapCache;
+use crate::task::{Task, Work};
+use althing_raft::ids::{GroupId, MemberId, Now};
+use althing_shard::map::Route;
+use althing_store::{CommandResult, KeyspaceError};
+use bytes::Bytes;
+use futures::channel::oneshot;
+use message::{BATCH_REQUESTS_MAX, BatchKind, RequestBatch};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// A larger request gains little from a batch.
+const ITEM_BYTES_MAX: usize = 4 << 10;
+/// Longest wait for the round before.
+const ROUND_TIME_MAX: Duration = Duration::from_millis(100);
+
+type ForwardResult = Result<CommandResult, KeyspaceError>;
+
+/// The requests of one call. It leaves at once when it has [`BATCH_REQUESTS_MAX`].
+pub(crate) struct PendingCall {
+    group: GroupId,
+    replicas: Vec<MemberId>,
+    batch: RequestBatch,
+    responses: Vec<oneshot::Sender<ForwardResult>>,
+    end: Now,
+    /// The round ends when its last call drops this.
+    round: Option<Arc<oneshot::Sender<()>>>,
+}
+
+/// The next round of each peer that has a task.
+type NextRounds = BTreeMap<MemberId, BTreeMap<(GroupId, BatchKind), PendingCall>>;
+
+pub(crate) struct RequestForwarder<P> {
+    platform: P,
+    shard_maps: Arc<ShardMapCache<P>>,
+    shard_client: Arc<ShardClient<P>>,
+    rounds: Mutex<NextRounds>,
+}
+
+impl<P: Platform> RequestForwarder<P> {
+    pub(crate) fn new(platform: P, shard_maps: Arc<ShardMapCache<P>>, shard_client: Arc<ShardClient<P>>) -> Self {
+        Self {
+            platform,
+            shard_maps,
+            shard_client,
+            rounds: Mutex::default(),
+        }
+    }
+
+    fn rounds(&self) -> MutexGuard<'_, NextRounds> {
+        self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// `None`: nothing has happened, and the request must go alone.
+    pub(crate) async fn forward(
+        self: &Arc<Self>,
+        route: &Route,
+        kind: BatchKind,
+        item: &Bytes,
+        end: Now,
+    ) -> Option<ForwardResult> {
+        let is_wanted = self.platform.is_busy() && item.len() <= ITEM_BYTES_MAX && route.group != GroupId::META;
+        if !is_wanted || !self.shard_maps.last_found().take_batches(&route.replicas) {
+            return None;
+        }
+        let peer = self.shard_client.preferred(route.group)?;
+        self.platform.note(PlatformEvent::Forwarded);
+        match self.add(peer, route, kind, item.clone(), end).await {
+            Ok(Err(KeyspaceError::TooLarge)) => None,
+            response => Some(response.unwrap_or(Err(KeyspaceError::Timeout))),
+        }
+    }
+
+    fn add(
+        self: &Arc<Self>,
+        peer: MemberId,
+        route: &Route,
+        kind: BatchKind,
+        item: Bytes,
+        end: Now,
+    ) -> oneshot::Receiver<ForwardResult> {
+        let (response, responded) = oneshot::channel();
+        let mut rounds = self.rounds();
+        let has_task = rounds.contains_key(&peer);
+        let round = rounds.entry(peer).or_default();
+        let call = round.entry((route.group, kind)).or_insert_with(|| PendingCall {
+            group: route.group,
+            replicas: route.replicas.clone(),
+            batch: RequestBatch {
+                kind,
+                items: Vec::new(),
+            },
+            responses: Vec::new(),
+            end,
+            round: None,
+        });
+        call.batch.items.push(item);
+        call.responses.push(response);
+        call.end = call.end.max(end);
+        let full = (call.responses.len() >= BATCH_REQUESTS_MAX).then(|| round.remove(&(route.group, kind)));
+        drop(rounds);
+        if let Some(call) = full.flatten() {
+            self.begin(call);
+        }
+        if !has_task {
+            self.platform.spawn(Task(Work::ForwardRounds {
+                forwarder: Arc::clone(self),
+                peer,
+            }));
+        }
+        responded
+    }
+
+    fn begin(self: &Arc<Self>, call: PendingCall) {
+        self.platform.spawn(Task(Work::ForwardCall {
+            forwarder: Arc::clone(self),
+            call,
+        }));
+    }
+
+    /// Runs until no request waits for the peer.
+    pub(crate) async fn run_rounds(self: &Arc<Self>, peer: MemberId) {
+        loop {
+            let calls = {
+                let mut rounds = self.rounds();
+                let calls = std::mem::take(rounds.entry(peer).or_default());
+                if calls.is_empty() {
+                    rounds.remove(&peer);
+                    return;
+                }
+                calls
+            };
+            let (round, ended) = oneshot::channel();
+            let round = Arc::new(round);
+            for mut call in calls.into_values() {
+                call.round = Some(Arc::clone(&round));
+                self.begin(call);
+            }
+            drop(round);
+            within(ended, self.platform.sleep(ROUND_TIME_MAX)).await;
+        }
+    }
+
+    pub(crate) async fn call(&self, call: PendingCall) {
+        let (group, batch, left) = (call.group, call.batch, call.end.since(self.platform.now()));
+        let request = ShardRequest::Batch { group, batch };
+        let results = match self.shard_client.ask(group, &call.replicas, &request, left).await {
+            Ok(ShardResponse::Batch(results)) if results.len() == call.responses.len() => results,
+            other => vec![ShardResponse::Failure(other.err().unwrap_or(KeyspaceError::Timeout)); call.responses.len()],
+        };
+        for (response, result) in call.responses.into_iter().zip(results) {
+            // The client may be gone.
+            let _ = response.send(result.into_answer());
+        }
+    }
+}
