@@ -21,6 +21,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tls::{TlsArgs, TlsSettings};
 
+/// Most event loops: they share one log writer, and each sends signs of life of its own.
+pub(crate) const RAFT_THREADS_MAX: usize = 4;
+
 /// Shortest time between two heartbeats: below it they would be most of the traffic.
 pub(crate) const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
 /// An election timeout has to outlast some lost heartbeats; etcd asks for the same factor.
@@ -90,6 +93,9 @@ pub struct RunArgs {
     /// Maximum clock drift of this machine, in parts per million [default: 10000]
     #[arg(long, env = "ALTHING_CLOCK_DRIFT_PPM", value_name = "PPM")]
     pub clock_drift_ppm: Option<String>,
+    /// Threads that run Raft groups, 1 to 4 [default: a quarter of the CPUs]
+    #[arg(long, env = "ALTHING_RAFT_THREADS", value_name = "COUNT")]
+    pub raft_threads: Option<String>,
     /// Bytes of a log segment; smaller ones for small volumes [default: 67108864]
     #[arg(long, env = "ALTHING_WAL_SEGMENT_BYTES", value_name = "BYTES")]
     pub wal_segment_bytes: Option<String>,
@@ -205,6 +211,8 @@ pub struct Config {
     pub reads: ReadSpec,
     /// Bound on the error of this machine's clock rate.
     pub clock_drift_ppm: u32,
+    /// Number of event loops.
+    pub raft_threads: usize,
     /// Bytes of a log segment.
     pub wal_segment_bytes: u64,
     /// Free bytes of the volume below which writes are refused.
@@ -285,6 +293,7 @@ impl RunArgs {
             ("read_mode", &self.read_mode),
             ("read_lease", &self.read_lease),
             ("clock_drift_ppm", &self.clock_drift_ppm),
+            ("raft_threads", &self.raft_threads),
             ("wal_segment_bytes", &self.wal_segment_bytes),
             ("volume_reserve_bytes", &self.volume_reserve_bytes),
             ("max_request_bytes", &self.max_request_bytes),
@@ -490,6 +499,7 @@ impl Reader<'_> {
         self.check(clock_drift_ppm.is_some(), || {
             format!("clock_drift_ppm {drift:?} must be a number from {DRIFT_PPM_MIN} to {DRIFT_PPM_MAX}")
         });
+        let raft_threads = self.raft_threads();
         let wal_segment_bytes = self.number("wal_segment_bytes", 64 << 20);
         if let Some(bytes) = wal_segment_bytes {
             // Below it a request of the largest size would not fit.
@@ -562,6 +572,7 @@ impl Reader<'_> {
             election_timeout: election_timeout?,
             reads: reads?,
             clock_drift_ppm: clock_drift_ppm?,
+            raft_threads: raft_threads?,
             wal_segment_bytes: wal_segment_bytes?,
             volume_reserve_bytes: volume_reserve_bytes?,
             limits: limits?,
@@ -693,6 +704,19 @@ impl Reader<'_> {
         let number = text.parse().ok();
         self.check(number.is_some(), || format!("{key} {text:?} must be a number of bytes"));
         number
+    }
+
+    fn raft_threads(&mut self) -> Option<usize> {
+        let Some(text) = self.get("raft_threads") else {
+            return Some(
+                std::thread::available_parallelism().map_or(1, |cpus| (cpus.get() / 4).clamp(1, RAFT_THREADS_MAX)),
+            );
+        };
+        let count = text.parse().ok().filter(|count| (1..=RAFT_THREADS_MAX).contains(count));
+        self.check(count.is_some(), || {
+            format!("raft_threads {text:?} must be a number from 1 to {RAFT_THREADS_MAX}")
+        });
+        count
     }
 
     /// For settings without a fixed default; `Some(None)` if it is not given.

@@ -293,7 +293,7 @@ impl Node {
         // Then the volume: it says which member this is. A member that could break its promises ends here, before it says a word.
         let (identity, volume) = tokio::task::block_in_place(|| options.open_volume(&mut config))?;
         let boot = draw().map_err(VolumeError::from)?;
-        let net = Workers::start(threads_wanted()).map_err(NodeError::Thread)?;
+        let net = Workers::start(threads_wanted().max(config.raft_threads)).map_err(NodeError::Thread)?;
         let node = ports.node_info(identity.member(), &config);
         let setup = Setup::new(config, clock, node);
         let disk = Arc::new(VolumeStatus::measured(&setup));
@@ -336,7 +336,7 @@ impl Node {
             transport: Arc::clone(&transport),
             revision_client: RevisionClient::new(Arc::clone(&replicas.handle), Arc::clone(&layer), net.first().clone()),
         };
-        let threads = replicas.start(&steps, volume.wal, &disk, boot, network, net.first());
+        let threads = replicas.start(&steps, volume.wal, &disk, boot, network, &net);
         let (threads, born) = threads.map_err(NodeError::Thread)?;
         // The replicas before the ports are served: a peer or an operator that calls finds the cluster that the volume names.
         let node = Arc::clone(&setup.node);

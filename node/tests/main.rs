@@ -10,6 +10,7 @@ mod auth;
 mod backups;
 mod bad_input;
 mod bad_volumes;
+mod batches;
 mod cluster_backup;
 mod connections;
 mod copied_volumes;

@@ -40,7 +40,7 @@ fn all_problems_are_told_at_once() {
     let error = bad.resolve(Some("colour = \"red\"\nname = true\n")).unwrap_err();
     expect![[r#"
         11 setting(s) cannot be used:
-          - colour in the file is not a setting; there are: name, data_dir, client_addr, peer_addr, admin_addr, advertise_client, advertise_peer, initial_peers, advertise_admin, labels, heartbeat_interval, election_timeout, read_mode, read_lease, clock_drift_ppm, wal_segment_bytes, volume_reserve_bytes, max_request_bytes, max_txn_ops, max_concurrent_streams, cors, watch_progress_notify_interval, corrupt_check_interval, auto_compaction_mode, auto_compaction_retention, memory_limit_bytes, store_cache_bytes, otlp_endpoint, trace_sample_ratio, log_format, log_filter, client_cert_file, client_key_file, client_ca_file, client_crl_file, peer_cert_file, peer_key_file, peer_ca_file, peer_crl_file, peer_allowed_hosts, admin_reads, tls_min_version, tls_cipher_suites, auth_token, auth_token_ttl, bcrypt_cost, root_password_file
+          - colour in the file is not a setting; there are: name, data_dir, client_addr, peer_addr, admin_addr, advertise_client, advertise_peer, initial_peers, advertise_admin, labels, heartbeat_interval, election_timeout, read_mode, read_lease, clock_drift_ppm, raft_threads, wal_segment_bytes, volume_reserve_bytes, max_request_bytes, max_txn_ops, max_concurrent_streams, cors, watch_progress_notify_interval, corrupt_check_interval, auto_compaction_mode, auto_compaction_retention, memory_limit_bytes, store_cache_bytes, otlp_endpoint, trace_sample_ratio, log_format, log_filter, client_cert_file, client_key_file, client_ca_file, client_crl_file, peer_cert_file, peer_key_file, peer_ca_file, peer_crl_file, peer_allowed_hosts, admin_reads, tls_min_version, tls_cipher_suites, auth_token, auth_token_ttl, bcrypt_cost, root_password_file
           - name in the file must be a string, a number or a list of strings
           - name is missing: give --name, ALTHING_NAME or name in the file: the member's name, as orders-0
           - data_dir is missing: give --data-dir, ALTHING_DATA_DIR or data_dir in the file: the directory of the member's volume
@@ -261,5 +261,14 @@ fn files_of_tls_that_belong_together_are_given_together() {
     ] {
         let refused = with(settings).unwrap_err();
         assert!(refused.contains(reason), "{settings}: {refused}");
+    }
+}
+
+#[test]
+fn raft_threads_are_from_one_to_four() {
+    assert_eq!(args().resolve(Some("raft_threads = 4")).unwrap().raft_threads, 4);
+    for bad in ["0", "5", "-1", "2.5", "'two'"] {
+        let error = args().resolve(Some(&format!("raft_threads = {bad}"))).unwrap_err();
+        assert!(error.to_string().contains("must be a number from 1 to 4"), "{error}");
     }
 }

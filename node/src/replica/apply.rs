@@ -1,13 +1,14 @@
 //! Applies committed entries: on the event loop if that is quick, otherwise on the apply thread.
 //!
 //! Handing a put over to a thread and its answer back costs two wake-ups, which take longer than the put. So the event loop applies a few
-//! plain puts itself, if nothing that was handed over before is still under way. It never waits for it: not for the disk (a plain put reads
+//! plain puts itself, if no earlier entry of their group is still under way. It never waits for it: not for the disk (a plain put reads
 //! none), not for a lock.
 
 use crate::clock::Clock;
 use crate::mailbox::Mailbox;
 use crate::memory_limit::MemoryLimit;
-use crate::replica::message::{ApplyJob, Job};
+use crate::replica::event_loops::EventLoops;
+use crate::replica::message::ApplyJob;
 use crate::replica::pending::PendingRequests;
 use crate::replica::shared::Shared;
 use crate::runtime::die;
@@ -23,13 +24,17 @@ use althing_routing::watch::Feeds;
 use althing_shard::Item;
 use althing_store::ops::Command;
 use althing_store::{ApplyItem, CommandResult};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::mpsc;
 
 /// Items that the event loop applies itself at most: some dozen microseconds, during which its thread serves no client.
-const HERE_ITEMS_MAX: usize = 16;
+const HERE_ITEMS_MAX: usize = 64;
+const HERE_BYTES_MAX: usize = 256 << 10;
+/// Weight that event loops apply between two write-outs. It bounds the memory of all groups while the disk hangs.
+const HERE_UNWRITTEN_MAX: usize = 8 * althing_store::BATCH_BYTES;
 /// Each entry counts so many bytes more towards a checkpoint, for what it takes in the log's memory until then. So a checkpoint
 /// is due after 16,384 entries at most. etcd's `--snapshot-count` is 10,000.
 const ENTRY_WEIGHT: usize = 1 << 10;
@@ -39,7 +44,7 @@ pub(crate) struct Applier {
     /// The thread's mailbox.
     pub(crate) mailbox: Arc<Mailbox<ApplyJob>>,
     /// Where the answers go.
-    pub(crate) event_loop: Arc<Mailbox<Job>>,
+    pub(crate) event_loops: Arc<EventLoops>,
     pub(crate) pending_requests: Arc<PendingRequests>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
@@ -58,8 +63,10 @@ pub(crate) struct Applier {
     wait: Arc<DiskWait>,
     /// Shards that splits have created, to be started.
     births: mpsc::UnboundedSender<Birth>,
-    /// Jobs with items that the thread has not answered yet.
-    handed: AtomicUsize,
+    /// Items of each group that were handed over and are not answered yet.
+    handed: Mutex<BTreeMap<GroupId, usize>>,
+    /// See [`HERE_UNWRITTEN_MAX`].
+    unwritten: AtomicUsize,
     /// The thread knows that something waits for the engine.
     told: AtomicBool,
     /// Bytes applied since the last checkpoint was due, with [`ENTRY_WEIGHT`].
@@ -104,7 +111,7 @@ impl Applier {
     pub(crate) fn new(shared: &Shared, progress: &WriterStatus, births: mpsc::UnboundedSender<Birth>) -> Self {
         Self {
             mailbox: Arc::clone(&shared.apply),
-            event_loop: Arc::clone(&shared.event_loop),
+            event_loops: Arc::clone(&shared.event_loops),
             pending_requests: Arc::clone(&shared.pending_requests),
             metrics: Arc::clone(&shared.metrics),
             clock: shared.clock,
@@ -116,7 +123,8 @@ impl Applier {
             starved: Arc::clone(&progress.starved),
             wait: Arc::clone(&progress.wait),
             births,
-            handed: AtomicUsize::new(0),
+            handed: Mutex::default(),
+            unwritten: AtomicUsize::new(0),
             told: AtomicBool::new(false),
             bytes: AtomicUsize::new(0),
             checkpoint_bytes: shared.budgets.checkpoint,
@@ -135,17 +143,28 @@ impl Applier {
     pub(crate) fn take(&self, group: GroupId, items: Vec<Item>) -> bool {
         let committed = self.clock.instant();
         // Only the event loop adds to them. What the thread has applied is not enough: its answers must be on their way too.
-        let alone = self.handed.load(Ordering::Acquire) == 0;
-        if alone && items.len() <= HERE_ITEMS_MAX && self.apply_here(group, &items, committed) {
+        let alone = !self.handed().contains_key(&group);
+        if alone && self.fits_here(&items) && self.apply_here(group, &items, committed) {
             return true;
         }
-        self.handed.fetch_add(1, Ordering::Relaxed);
+        *self.handed().entry(group).or_default() += items.len();
         self.mailbox.push(ApplyJob::Items {
             group,
             items,
             committed,
         });
         false
+    }
+
+    fn handed(&self) -> MutexGuard<'_, BTreeMap<GroupId, usize>> {
+        self.handed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn fits_here(&self, items: &[Item]) -> bool {
+        items.len() <= HERE_ITEMS_MAX
+            && items.iter().map(Item::bytes).sum::<usize>() <= HERE_BYTES_MAX
+            && self.unwritten.load(Ordering::Relaxed) < HERE_UNWRITTEN_MAX
+            && !self.starved.load(Ordering::Acquire)
     }
 
     fn apply_here(&self, group: GroupId, items: &[Item], committed: Instant) -> bool {
@@ -169,6 +188,8 @@ impl Applier {
         match store.try_apply_behind(&batch.items, batch.meta.clone()) {
             Ok(Some(results)) => {
                 self.applied(group, &store, &batch, results, started, committed);
+                self.unwritten
+                    .fetch_add(batch.bytes + items.len() * ENTRY_WEIGHT, Ordering::Relaxed);
                 if !self.told.swap(true, Ordering::AcqRel) {
                     self.mailbox.push(ApplyJob::Behind);
                 }
@@ -179,8 +200,9 @@ impl Applier {
         }
     }
 
-    /// Applies on the thread.
+    /// Applies on the thread, or in its pool.
     pub(super) fn apply(&self, group: GroupId, store: &Store, items: Vec<Item>, committed: Instant) {
+        let count = items.len();
         for mut items in cut(items) {
             while let Some(count) = self.groups.digests.first_among(group, &items) {
                 self.apply_batch(group, store, items.drain(..count).collect(), committed);
@@ -189,6 +211,11 @@ impl Applier {
             if !items.is_empty() {
                 self.apply_batch(group, store, items, committed);
             }
+        }
+        let mut handed = self.handed();
+        match handed.get_mut(&group) {
+            Some(left) if *left > count => *left -= count,
+            Some(_) | None => drop(handed.remove(&group)),
         }
     }
 
@@ -248,32 +275,25 @@ impl Applier {
         let weight = batch.bytes + batch.items.len() * ENTRY_WEIGHT;
         self.bytes.fetch_add(weight, Ordering::Relaxed);
         batch.announce(group, store, &self.locks, |event| {
-            self.event_loop.push(Job::Event(event));
+            self.event_loops.tell(event);
         });
     }
 
     /// Does on the thread what is soon over where the volume works. Should it take long, that is seen meanwhile (`VolumeStatus::store_stands`). What
     /// is large may take long, at every member alike.
     pub(super) fn soon<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.wait.begin(self.clock);
-        let done = work();
-        self.wait.end();
-        done
+        self.wait.during(self.clock, work)
     }
 
     pub(super) fn tell_facts(&self, group: GroupId, store: &Store) {
         for event in facts(group, store) {
-            self.event_loop.push(Job::Event(event));
+            self.event_loops.tell(event);
         }
-    }
-
-    /// The thread has answered so many jobs with items.
-    pub(super) fn answered(&self, jobs: usize) {
-        self.handed.fetch_sub(jobs, Ordering::Release);
     }
 
     /// The thread is about to write out what the engine lacks, and must hear of what is applied later.
     pub(super) fn listen_again(&self) {
+        self.unwritten.store(0, Ordering::Relaxed);
         self.told.store(false, Ordering::Release);
     }
 

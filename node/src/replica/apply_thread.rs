@@ -1,17 +1,19 @@
-//! The apply thread. It applies the entries that the event loop does not apply itself, writes applied rows to sled, installs snapshots,
-//! deletes compacted revisions, and saves the key indexes.
+//! The apply thread. It applies the entries that event loops do not apply themselves, or gives them to its pool. It also writes
+//! applied rows to sled, installs snapshots, deletes compacted revisions, and saves the key indexes.
 
 use crate::replica::apply::Applier;
+use crate::replica::apply_pool::{ApplyPool, BatchCost};
 use crate::replica::backlog::{Backlog, Ready};
-use crate::replica::large_deletions::{LargeDeletions, is_large_deletion};
-use crate::replica::message::{ApplyJob, Job, SnapshotJob};
+use crate::replica::message::{ApplyJob, SnapshotJob};
 use crate::replica::sweep_pace::{self, History};
 use crate::runtime::die;
 use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL};
 use crate::storage::groups::{SnapshotImports, Store};
 use althing_raft::ids::GroupId;
+use althing_routing::tenants::Share;
 use althing_shard::Event;
 use althing_store::{IndexSaving, StepLength, Sweep};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
@@ -33,6 +35,11 @@ const TURN: Duration = Duration::from_millis(5);
 const SMALL_BYTES: usize = 1 << 20;
 /// How long to wait before sweeping again while a snapshot is exported.
 const SWEEP_PAUSE: Duration = Duration::from_secs(1);
+/// Most time that a keyspace is charged for a batch in the pool, during which it kept no other one from this thread.
+const POOLED_CHARGE_MAX: Duration = TURN;
+
+/// A job returns who pays for it, and how much.
+type BatchPool = ApplyPool<(Share, Duration)>;
 
 /// The thread's state.
 pub(crate) struct ApplyThread {
@@ -44,6 +51,8 @@ pub(crate) struct ApplyThread {
     pub(crate) disk_space: DiskSpace,
     /// Snapshots on their way in.
     pub(crate) imports: Arc<SnapshotImports>,
+    /// Small batches that the pool may apply at a time.
+    pub(crate) spare_cpus: usize,
 }
 
 /// One round of the thread's loop.
@@ -64,8 +73,10 @@ impl ApplyThread {
         let mut write_at: Option<Instant> = None;
         let mut applied_at: Option<Instant> = None;
         let mut backlog = Backlog::default();
-        let mut deletions = LargeDeletions::new(Arc::clone(&self.applier));
-        let mut handed = 0;
+        let mailbox = Arc::clone(&self.applier.mailbox);
+        let mut pool = ApplyPool::new(self.spare_cpus, move || mailbox.push(ApplyJob::Behind));
+        // Groups that were in the pool when a sweep was due.
+        let mut unswept = BTreeSet::new();
         self.measure_indexes();
         loop {
             let mailbox = &self.applier.mailbox;
@@ -89,21 +100,20 @@ impl ApplyThread {
                         items,
                         committed,
                     } => {
-                        handed += 1;
                         backlog.add(group, shares.of(group), items, committed);
                     }
                     ApplyJob::Behind => {}
                     ApplyJob::Snapshot(job) => {
                         // Snapshots must not overtake entries.
                         let (SnapshotJob::Install { group, .. } | SnapshotJob::Discard { group, .. }) = &job;
-                        if !self.apply_all_of(*group, &mut backlog, &mut deletions) {
+                        if !self.apply_all_of(*group, &mut backlog, &mut pool) {
                             return;
                         }
                         self.snapshot_job(job);
                     }
                     ApplyJob::Retire { group, reply } => {
                         // What the event loop handed over before it let go.
-                        if !self.apply_all_of(group, &mut backlog, &mut deletions) {
+                        if !self.apply_all_of(group, &mut backlog, &mut pool) {
                             return;
                         }
                         leaving.extend(self.retire(group));
@@ -112,17 +122,19 @@ impl ApplyThread {
                     }
                 }
             }
-            while let Some(group) = deletions.next_ended(false) {
-                backlog.resume(group);
-            }
             let until = (!shares.are_one()).then(|| began + TURN);
-            if !self.apply(&mut backlog, &mut deletions, until) {
+            if !self.apply(&mut backlog, &mut pool, until) {
                 return;
             }
-            if backlog.is_empty() && deletions.is_empty() {
-                self.applier.answered(std::mem::take(&mut handed));
+            // Their next batches begin in the next turn, so that this one can write and sweep them.
+            let (mut idle, mut owes_sweep) = (idle, false);
+            while let Some((group, (share, took))) = pool.next_ended(false) {
+                backlog.took(share, took);
+                backlog.resume(group);
+                idle = false;
+                owes_sweep |= unswept.remove(&group);
             }
-            write_at = self.write_out(idle, write_at, &deletions);
+            write_at = self.write_out(idle, write_at, &pool);
             if self.applier.checkpoint_due() {
                 // If it is busy it will see what is new by itself.
                 let _ = self.checkpointer.try_send(());
@@ -133,7 +145,10 @@ impl ApplyThread {
                 idle,
                 clients_write: sweep_pace::clients_write(applied_at.map(|at| began.duration_since(at))),
             };
-            sweep_at = self.sweep(turn, sweep_at, &mut leaving, &deletions);
+            if sweep_at.is_none_or(|due| due <= self.applier.clock.instant()) {
+                unswept.extend(pool.running());
+            }
+            sweep_at = self.sweep(turn, sweep_at.filter(|_| !owes_sweep), &mut leaving, &pool);
             // While clients write, that is once for each write-out.
             if write_at.is_none() {
                 self.measure_indexes();
@@ -151,31 +166,29 @@ impl ApplyThread {
             .set_limit(self.applier.memory_limit.response_bytes_max());
     }
 
-    /// The groups that this thread can write to without waiting for a large deletion.
-    fn free_stores(&self, deletions: &LargeDeletions) -> Vec<(GroupId, Arc<Store>)> {
+    /// The groups that this thread can write to without waiting for the pool.
+    fn free_stores(&self, pool: &BatchPool) -> Vec<(GroupId, Arc<Store>)> {
         let mut stores = self.applier.groups.all();
-        stores.retain(|(group, _)| !deletions.runs(*group));
+        stores.retain(|(group, _)| !pool.runs(*group));
         stores
     }
 
-    /// As `apply`, and waits for the large deletions of a group.
-    fn apply_all_of(&self, group: GroupId, backlog: &mut Backlog, deletions: &mut LargeDeletions) -> bool {
-        while self.apply(backlog, deletions, None) {
+    /// As `apply`, and waits for what the pool has of a group.
+    fn apply_all_of(&self, group: GroupId, backlog: &mut Backlog, pool: &mut BatchPool) -> bool {
+        while self.apply(backlog, pool, None) {
             if !backlog.is_paused(group) {
                 return true;
             }
-            backlog.resume(
-                deletions
-                    .next_ended(true)
-                    .expect("invariant: a paused group has a deletion"),
-            );
+            let (ended, (share, took)) = pool.next_ended(true).expect("invariant: a paused group is in the pool");
+            backlog.took(share, took);
+            backlog.resume(ended);
         }
         false
     }
 
     /// Applies what waits, until nothing is left or, if keyspaces take turns, the time has come. `false` if the node ended while there was no
     /// room: the log keeps what was not applied.
-    fn apply(&self, backlog: &mut Backlog, deletions: &mut LargeDeletions, until: Option<Instant>) -> bool {
+    fn apply(&self, backlog: &mut Backlog, pool: &mut BatchPool, until: Option<Instant>) -> bool {
         // Measuring the volume is a system call, so the small batches of many groups share one.
         let mut room = 0;
         while let Some(Ready {
@@ -200,14 +213,28 @@ impl ApplyThread {
                 }
             }
             let began = self.applier.clock.instant();
-            let large = items.pop_if(|last| ends_long && is_large_deletion(&store, last));
+            let last = items.last().filter(|_| ends_long);
+            let cost = last.map_or(BatchCost::Small, |last| BatchCost::of(&store, last));
+            let pooled = match cost {
+                // It is applied in steps only if it is alone.
+                BatchCost::LargeDeletion => items.split_off(items.len() - 1),
+                // The meta group and one shard have nobody to keep waiting.
+                BatchCost::Scan if self.applier.groups.count() > 2 => std::mem::take(&mut items),
+                BatchCost::Small if !backlog.is_empty() && pool.has_free_cpu() => std::mem::take(&mut items),
+                BatchCost::Small | BatchCost::Scan | BatchCost::Reshape => Vec::new(),
+            };
             self.applier.apply(group, &store, items, committed);
             if store.has_full_batch() {
                 self.give(&store);
             }
-            if let Some(large) = large {
+            if !pooled.is_empty() {
                 backlog.pause(group);
-                deletions.add(group, large, committed);
+                let applier = Arc::clone(&self.applier);
+                pool.add(group, cost, move || {
+                    let began = applier.clock.now();
+                    applier.apply(group, &store, pooled, committed);
+                    (share, applier.clock.now().since(began).min(POOLED_CHARGE_MAX))
+                });
             }
             let ended = self.applier.clock.instant();
             backlog.took(share, ended.duration_since(began));
@@ -265,8 +292,8 @@ impl ApplyThread {
             Ok(installed) => {
                 tracing::info!(%group, index = %meta.position.index, "installed a snapshot");
                 self.applier
-                    .event_loop
-                    .push(Job::Event(Event::Installed { group, meta: installed }));
+                    .event_loops
+                    .tell(Event::Installed { group, meta: installed });
                 self.applier.tell_facts(group, &store);
                 self.applier.feeds.applied(group);
             }
@@ -275,9 +302,9 @@ impl ApplyThread {
     }
 
     /// Gives the engine what was applied, once it is much or has waited long enough. Says when to come again.
-    fn write_out(&self, idle: bool, due: Option<Instant>, deletions: &LargeDeletions) -> Option<Instant> {
+    fn write_out(&self, idle: bool, due: Option<Instant>, pool: &BatchPool) -> Option<Instant> {
         let now = self.applier.clock.instant();
-        let stores = self.free_stores(deletions);
+        let stores = self.free_stores(pool);
         let pending: usize = stores.iter().map(|(_, store)| store.pending_bytes()).sum();
         let late = due.is_some_and(|due| due <= now) || pending >= PENDING_BYTES_MAX;
         // One of the groups is the meta group.
@@ -320,7 +347,7 @@ impl ApplyThread {
         turn: Turn,
         due: Option<Instant>,
         leaving: &mut Vec<Arc<Store>>,
-        deletions: &LargeDeletions,
+        pool: &BatchPool,
     ) -> Option<Instant> {
         let now = self.applier.clock.instant();
         if due.is_some_and(|due| due > now) {
@@ -336,7 +363,7 @@ impl ApplyThread {
         } else {
             IndexSaving::Never
         };
-        let stores = self.free_stores(deletions);
+        let stores = self.free_stores(pool);
         let rests = turn.clients_write && has_room && !self.sweep_is_urgent(&stores);
         let first = if rests { StepLength::Short } else { StepLength::Long };
         let step = |store: &Arc<Store>, length| match self.applier.soon(|| store.compact_step_with(saving, length)) {

@@ -1,6 +1,5 @@
 //! The checkpoint thread: makes applied state durable now and then, so that the log can be compacted.
 
-use crate::replica::message::Job;
 use crate::replica::shared::Shared;
 use crate::runtime::die;
 use crate::storage::disk_space::DiskSpace;
@@ -46,9 +45,7 @@ pub(crate) fn run(kicks: &Receiver<()>, shared: &Shared, disk_space: &DiskSpace)
             let position = mvcc.applied().position;
             if done.is(group, &mvcc, position) {
                 // What the log keeps for members that are behind ends with time, also where nothing is written.
-                shared
-                    .event_loop
-                    .push(Job::Event(Event::Checkpointed { group, position }));
+                shared.event_loops.tell(Event::Checkpointed { group, position });
                 continue;
             }
             match mvcc.checkpoint() {
@@ -58,9 +55,7 @@ pub(crate) fn run(kicks: &Receiver<()>, shared: &Shared, disk_space: &DiskSpace)
                     if present.is_some_and(|present| Arc::ptr_eq(&present, &mvcc)) {
                         done.0.insert(group, (Arc::downgrade(&mvcc), position));
                         shared.status.set_durable(group, position);
-                        shared
-                            .event_loop
-                            .push(Job::Event(Event::Checkpointed { group, position }));
+                        shared.event_loops.tell(Event::Checkpointed { group, position });
                     }
                 }
                 Err(error) => die("the state store cannot be made durable", &error),

@@ -1,8 +1,9 @@
-//! The event loop around `althing_shard::MultiRaft`, a task on the first worker thread: each turn takes in all events
+//! An event loop around `althing_shard::MultiRaft`, a task on a worker thread: each turn takes in all events
 //! that have gathered, and executes the effects.
 
 use crate::mailbox::Alarm;
 use crate::replica::apply::Applier;
+use crate::replica::event_loops::log_token;
 use crate::replica::intake::Intake;
 use crate::replica::lost_entries;
 use crate::replica::message::{ApplyJob, Job, SnapshotJob, WalJob};
@@ -28,6 +29,7 @@ use std::sync::Arc;
 
 /// Runs until the mailbox is closed and empty.
 pub(crate) async fn run(
+    number: usize,
     mut multi_raft: MultiRaft,
     shared: Arc<Shared>,
     outbound: Arc<impl Outbound>,
@@ -35,19 +37,20 @@ pub(crate) async fn run(
     steps: Arc<ReplicaSteps>,
 ) {
     let _guard = AbortOnPanic;
+    let mailbox = &shared.event_loops.all()[number];
     let mut alarm = Alarm::default();
     let mut intake = Intake::default();
     loop {
         // The event loop shares its thread with the requests that feed it. More work at once means load: then all other ready tasks run
         // first, and the event loop's next one takes in what they bring.
-        if !(shared.event_loop.is_empty() && intake.is_empty()) {
+        if !(mailbox.is_empty() && intake.is_empty()) {
             tokio::task::yield_now().await;
         }
         let jobs = if intake.is_empty() {
             let until = multi_raft.next_deadline().map(|due| shared.clock.instant_of(due));
-            shared.event_loop.next_until(until, &mut alarm).await
+            mailbox.next_until(until, &mut alarm).await
         } else {
-            shared.event_loop.take_now()
+            mailbox.take_now()
         };
         let jobs = match jobs {
             Some(jobs) => jobs,
@@ -59,7 +62,7 @@ pub(crate) async fn run(
         let mut views = Vec::new();
         // Reads that joined up to here are covered by the read index that is asked for below.
         if jobs.iter().any(|job| matches!(job, Job::Reads)) {
-            events.extend(shared.handle.take_reads());
+            events.extend(shared.handle.take_reads(number));
         }
         // After the reads were taken: the Raft core relies on a time that is later than the arrival of each read
         // (`althing_raft::read_gate`).
@@ -69,6 +72,7 @@ pub(crate) async fn run(
             match job {
                 Job::Event(event) => events.extend(intake.pass(event, &shares)),
                 Job::Reads => {}
+                Job::LostEntries => multi_raft.volume_lost_entries(now),
                 Job::Start(start) => multi_raft.add_group(now, *start),
                 Job::Views(reply) => views.push(reply),
             }
@@ -84,13 +88,14 @@ pub(crate) async fn run(
                 proposals.push(*request);
             }
         }
+        multi_raft.set_busy(shared.load.is_busy());
         let effects = match multi_raft.poll(now, events) {
             Ok(effects) => effects,
             Err(error) => die("multi-Raft cannot go on", &error),
         };
         if !proposals.is_empty() {
             let write = effects.iter().find_map(|effect| match effect {
-                Effect::Write { token, .. } => Some(*token),
+                Effect::Write { token, .. } => Some(log_token(number, *token)),
                 Effect::Compact { .. }
                 | Effect::SendStored(_)
                 | Effect::Send { .. }
@@ -110,6 +115,7 @@ pub(crate) async fn run(
             shared.pending_requests.proposed(&proposals, started, write);
         }
         let mut io = Io {
+            number,
             shared: &shared,
             outbound: &*outbound,
             applier: &applier,
@@ -134,6 +140,7 @@ pub(crate) async fn run(
 
 /// Hands effects to the threads and the connections that carry them out. Nothing here waits.
 struct Io<'a, O> {
+    number: usize,
     shared: &'a Shared,
     outbound: &'a O,
     applier: &'a Applier,
@@ -146,6 +153,7 @@ impl<O: Outbound> IoLayer for Io<'_, O> {
     }
 
     fn write(&mut self, token: WriteToken, writes: Vec<GroupWrite>) {
+        let token = log_token(self.number, token);
         self.shared.wal.push(WalJob::Write { token, writes });
     }
 
@@ -194,11 +202,20 @@ impl<O: Outbound> IoLayer for Io<'_, O> {
     fn retired(&mut self, group: GroupId, hard_state: Option<HardState>) {
         if hard_state.is_some() {
             self.shared.status.forget_soft(group);
+            self.shared.event_loops.tell(Event::Members {
+                group,
+                table: BTreeMap::new(),
+            });
         }
         self.register.left(group, hard_state);
     }
 
     fn lost_entries(&mut self, group: GroupId, lost: LostEntries) {
+        if lost.member == self.shared.me {
+            for mailbox in self.shared.event_loops.all() {
+                mailbox.push(Job::LostEntries);
+            }
+        }
         lost_entries::report(self.shared, group, lost);
     }
 
@@ -209,7 +226,9 @@ impl<O: Outbound> IoLayer for Io<'_, O> {
     }
 
     fn connect_to(&mut self, peers: BTreeMap<MemberId, Address>) {
-        self.outbound.connect_to(peers);
+        if self.number == 0 {
+            self.outbound.connect_to(peers);
+        }
     }
 
     fn changed(&mut self, group: GroupId, soft: SoftState) {

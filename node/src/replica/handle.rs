@@ -3,7 +3,9 @@
 //! The event loop answers them. It takes everything from its mailbox that has gathered since its last turn.
 
 use crate::clock::Clock;
-use crate::mailbox::{Mailbox, Refused};
+use crate::config::RAFT_THREADS_MAX;
+use crate::mailbox::Refused;
+use crate::replica::event_loops::EventLoops;
 use crate::replica::message::Job;
 use crate::replica::pending::{Answer, PendingRequests, Reader};
 use crate::runtime::WorkerId;
@@ -30,6 +32,8 @@ const READERS_TOGETHER_MAX: usize = 64;
 /// For requests that no client makes: the member and its operators make a few for each group at a time. A member that found no room for its own
 /// reads would leave the Service of all keyspaces.
 const ALWAYS_ROOM: usize = usize::MAX;
+
+type WaitingRead = (GroupId, Reader, Footprint);
 
 /// How many requests each group has under way. If there are too many of all groups together, one with few still gets more: its keyspace is not
 /// the one that asks for so much.
@@ -85,12 +89,11 @@ impl Drop for Place<'_> {
 pub(crate) struct ReplicaHandle {
     clock: Clock,
     election_timeout: Duration,
-    /// The event loop's mailbox.
-    mailbox: Arc<Mailbox<Job>>,
+    event_loops: Arc<EventLoops>,
     /// Clients that wait.
     pending_requests: Arc<PendingRequests>,
     /// Readers that the event loop has not taken yet: all that come before its next turn share one request.
-    reads: Mutex<Vec<(GroupId, Reader, Footprint)>>,
+    reads: [Mutex<Vec<WaitingRead>>; RAFT_THREADS_MAX],
     /// Readers that wait, taken or not.
     readers: AtomicUsize,
     /// The same by group.
@@ -102,20 +105,19 @@ pub(crate) struct ReplicaHandle {
 }
 
 impl ReplicaHandle {
-    /// For the event loop that reads this mailbox.
     #[must_use]
     pub(super) fn new(
         clock: Clock,
         election_timeout: Duration,
-        mailbox: Arc<Mailbox<Job>>,
+        event_loops: Arc<EventLoops>,
         pending_requests: Arc<PendingRequests>,
     ) -> Self {
         Self {
             clock,
             election_timeout,
-            mailbox,
+            event_loops,
             pending_requests,
-            reads: Mutex::default(),
+            reads: Default::default(),
             readers: AtomicUsize::new(0),
             readers_of: Places::default(),
             commands_of: Places::default(),
@@ -153,7 +155,7 @@ impl ReplicaHandle {
 
     /// Tells the event loop that something happened.
     pub(crate) fn tell(&self, event: Event) {
-        self.mailbox.push(Job::Event(event));
+        self.event_loops.tell(event);
     }
 
     /// Tells it unless `limit` events wait already.
@@ -161,7 +163,7 @@ impl ReplicaHandle {
     /// # Errors
     /// If they do, or the event loop has ended; the event is dropped.
     pub(crate) fn try_tell(&self, event: Event, limit: usize) -> Result<(), Refused> {
-        self.mailbox.try_push(Job::Event(event), limit)
+        self.event_loops.try_tell(event, limit)
     }
 
     /// Replicates a command and applies it here. A refusal of the group is an [`Answer`], too.
@@ -203,12 +205,14 @@ impl ReplicaHandle {
         }
         let (reader, answer) = Reader::new();
         let first = {
-            let mut reads = self.reads.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut reads = self.reads[self.event_loops.number_of(group)]
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
             reads.push((group, reader, footprint));
             reads.len() == 1
         };
         if first {
-            self.mailbox.push(Job::Reads);
+            self.event_loops.of(group).push(Job::Reads);
         }
         match answer.await {
             Ok(result) => result.map(|_| ()).map_err(ReplicaError::Refused),
@@ -218,8 +222,8 @@ impl ReplicaHandle {
 
     /// One request each for a group's readers so far while they are few, so that none waits for a write of another's keys; one for
     /// many when they are many.
-    pub(super) fn take_reads(&self) -> Vec<Event> {
-        let all = std::mem::take(&mut *self.reads.lock().unwrap_or_else(PoisonError::into_inner));
+    pub(super) fn take_reads(&self, event_loop: usize) -> Vec<Event> {
+        let all = std::mem::take(&mut *self.reads[event_loop].lock().unwrap_or_else(PoisonError::into_inner));
         let mut by_group: BTreeMap<GroupId, Vec<(Reader, Footprint)>> = BTreeMap::new();
         for (group, reader, footprint) in all {
             by_group.entry(group).or_default().push((reader, footprint));
@@ -357,9 +361,15 @@ impl ReplicaHandle {
 
     /// How the groups are, from the event loop itself; empty if it is going down.
     pub(crate) async fn views(&self) -> Vec<(GroupId, GroupView)> {
-        let (reply, views) = oneshot::channel();
-        self.mailbox.push(Job::Views(reply));
-        views.await.unwrap_or_default()
+        let mut all = Vec::new();
+        for mailbox in self.event_loops.all() {
+            let (reply, views) = oneshot::channel();
+            mailbox.push(Job::Views(reply));
+            let Ok(views) = views.await else { return Vec::new() };
+            all.extend(views);
+        }
+        all.sort_by_key(|(group, _)| *group);
+        all
     }
 
     /// Hands answers to the tasks of a worker thread, on that thread. Runs until the node goes down.
@@ -398,8 +408,8 @@ impl ReplicaHandle {
 impl ReplicaHandle {
     /// In the event loop's place: a majority confirms every read.
     pub(crate) async fn confirm_reads(&self) {
-        while self.mailbox.next().await.is_some() {
-            let confirmed = self.take_reads().into_iter().filter_map(|event| {
+        while self.event_loops.all()[0].next().await.is_some() {
+            let confirmed = self.take_reads(0).into_iter().filter_map(|event| {
                 let Event::Read { request, .. } = event else {
                     return None;
                 };

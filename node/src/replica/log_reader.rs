@@ -1,7 +1,6 @@
 //! Reads entries back from the log for members that are far behind, and sends them. The log's own thread only says where they are.
 
-use crate::mailbox::Mailbox;
-use crate::replica::message::Job;
+use crate::replica::event_loops::EventLoops;
 use althing_raft::ids::MemberId;
 use althing_raft::message::Message;
 use althing_routing::stored_append::UnreadAppend;
@@ -12,14 +11,14 @@ use std::sync::mpsc::Receiver;
 pub(crate) const QUEUE_MAX: usize = 1_024;
 
 /// Runs until the log's thread has ended.
-pub(crate) fn run(queue: &Receiver<UnreadAppend>, send: impl Fn(MemberId, Vec<Message>), host: &Mailbox<Job>) {
+pub(crate) fn run(queue: &Receiver<UnreadAppend>, send: impl Fn(MemberId, Vec<Message>), host: &EventLoops) {
     while let Ok(append) = queue.recv() {
         match append.read() {
             Ok(message) => send(message.to, vec![message]),
             Err((forgotten, error)) => {
                 // Their segment was freed before they were read.
                 tracing::debug!(?forgotten, %error, "entries for a member that is behind are gone");
-                host.push(Job::Event(forgotten.into()));
+                host.tell(forgotten.into());
             }
         }
     }

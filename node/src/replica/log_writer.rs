@@ -1,8 +1,10 @@
 //! The log writer, with group commit: all writes that gathered during one sync share the next one.
 
 use crate::clock::Clock;
+use crate::config::RAFT_THREADS_MAX;
 use crate::mailbox::Mailbox;
-use crate::replica::message::{Job, WalJob};
+use crate::replica::event_loops::{EventLoops, loop_of_token};
+use crate::replica::message::WalJob;
 use crate::replica::pending::PendingRequests;
 use crate::runtime::die;
 use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL, SPARE_RESERVES};
@@ -25,13 +27,16 @@ const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 /// A sync that takes longer is an event: half of the usual election timeout, while disks take milliseconds.
 const SLOW_SYNC: Duration = Duration::from_millis(500);
 
+/// The last write of each event loop that a sync covers.
+type LastWrites = [Option<WriteToken>; RAFT_THREADS_MAX];
+
 /// The thread's state.
 pub(crate) struct Writer {
     pub(crate) wal: Wal,
     /// Where the work comes from.
     pub(crate) mailbox: Arc<Mailbox<WalJob>>,
     /// The event loop, which is told what is durable.
-    pub(crate) event_loop: Arc<Mailbox<Job>>,
+    pub(crate) event_loops: Arc<EventLoops>,
     pub(crate) pending_requests: Arc<PendingRequests>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
@@ -76,7 +81,7 @@ impl Writer {
             self.wait.begin(self.clock);
             if !jobs.is_empty() {
                 let started = self.clock.instant();
-                let mut last = None;
+                let mut last = LastWrites::default();
                 let mut others = Vec::new();
                 let mut jobs = VecDeque::from(jobs);
                 while let Some(job) = jobs.pop_front() {
@@ -97,7 +102,7 @@ impl Writer {
         &mut self,
         job: WalJob,
         later: &mut VecDeque<WalJob>,
-        last: &mut Option<WriteToken>,
+        last: &mut LastWrites,
         others: &mut Vec<oneshot::Sender<()>>,
     ) -> bool {
         loop {
@@ -126,9 +131,9 @@ impl Writer {
                     if self.mailbox.is_closed() {
                         return false;
                     }
-                    if last.is_some() || !others.is_empty() {
+                    if last.iter().any(Option::is_some) || !others.is_empty() {
                         // What was appended before need not wait with it.
-                        self.sync(self.clock.instant(), last.take(), std::mem::take(others));
+                        self.sync(self.clock.instant(), std::mem::take(last), std::mem::take(others));
                     }
                     later.extend(self.mailbox.take(Some(self.clock.instant())).into_iter().flatten());
                     if !self.cut_ahead(later) && !self.disk_space.clear() {
@@ -139,7 +144,7 @@ impl Writer {
             }
         }
         match job {
-            WalJob::Write { token, .. } => *last = Some(token),
+            WalJob::Write { token, .. } => last[loop_of_token(token)] = Some(token),
             WalJob::WriteFor { done, .. } => others.push(done),
             WalJob::Compact { .. } | WalJob::Send(_) | WalJob::Forget(_) => {}
         }
@@ -168,7 +173,7 @@ impl Writer {
         });
         let cut = later.len() < before;
         if cut {
-            self.sync(self.clock.instant(), None, Vec::new());
+            self.sync(self.clock.instant(), LastWrites::default(), Vec::new());
         }
         cut
     }
@@ -178,7 +183,7 @@ impl Writer {
         match UnreadAppend::find(&self.wal, append) {
             // Full: the append is lost, as it might be on the way.
             Ok(unread) => drop(self.reader.try_send(unread)),
-            Err(forgotten) => self.event_loop.push(Job::Event(forgotten.into())),
+            Err(forgotten) => self.event_loops.tell(forgotten.into()),
         }
     }
 
@@ -191,19 +196,19 @@ impl Writer {
                 "the volume is filling: the log keeps nothing more for members that are behind"
             );
             self.wal.let_go();
-            self.sync(self.clock.instant(), None, Vec::new());
+            self.sync(self.clock.instant(), LastWrites::default(), Vec::new());
         }
     }
 
-    fn sync(&mut self, started: Instant, last: Option<WriteToken>, others: Vec<oneshot::Sender<()>>) {
+    fn sync(&mut self, started: Instant, last: LastWrites, others: Vec<oneshot::Sender<()>>) {
         if let Err(error) = self.wal.sync() {
             die("the log cannot be made durable", &error);
         }
         let ended = self.clock.instant();
         // Clients wait for this, and for nothing below: what is counted there takes longer the more groups there are.
-        if let Some(token) = last {
+        for token in last.into_iter().flatten() {
             self.pending_requests.synced(token, started, ended);
-            self.event_loop.push(Job::Event(Event::Written(token)));
+            self.event_loops.tell(Event::Written(token));
         }
         for done in others {
             // The caller may have given up.
@@ -302,7 +307,7 @@ mod tests {
         let writer = Writer {
             wal,
             mailbox: Arc::clone(&mailbox),
-            event_loop: Arc::default(),
+            event_loops: Arc::default(),
             pending_requests: Arc::default(),
             metrics: Arc::new(Metrics::new("1".to_owned())),
             clock: Clock::start(),

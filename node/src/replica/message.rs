@@ -15,6 +15,8 @@ pub(crate) enum Job {
     Event(Event),
     /// Reads wait: ask for a read index for all that have gathered.
     Reads,
+    /// Another loop has found that the volume has lost entries.
+    LostEntries,
     /// Start a group.
     Start(Box<GroupStart>),
     /// Say how the groups are.

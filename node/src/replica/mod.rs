@@ -5,14 +5,15 @@
 //! the threads begin and end.
 
 mod apply;
+mod apply_pool;
 mod apply_thread;
 mod backlog;
 mod checkpoint;
 pub(crate) mod defrag;
 mod event_loop;
+mod event_loops;
 pub(crate) mod handle;
 mod intake;
-mod large_deletions;
 mod log_reader;
 mod log_writer;
 mod lost_entries;
@@ -25,6 +26,7 @@ pub(crate) mod stall_watch;
 mod start;
 pub(crate) mod steps;
 mod sweep_pace;
+pub(crate) mod thread_load;
 
 pub(crate) use apply::Birth;
 pub(crate) use start::{ReplicaThreads, Replicas};

@@ -3,7 +3,9 @@
 //! A client's task lives on one of the threads that serve sockets. Answers found elsewhere go there in batches, so that a
 //! thousand of them cost one wake-up.
 
+use crate::config::RAFT_THREADS_MAX;
 use crate::mailbox::Mailbox;
+use crate::replica::event_loops::loop_of_token;
 use crate::runtime::WorkerId;
 use crate::telemetry::timeline::Timeline;
 use althing_raft::io::RequestId;
@@ -17,6 +19,9 @@ use tokio::sync::oneshot;
 
 /// Syncs of the log whose times are remembered for traces: some seconds' worth.
 const SYNCS_MAX: usize = 4_096;
+
+/// The beginning and end of the syncs of one event loop.
+type SyncTimes = VecDeque<(WriteToken, Instant, Instant)>;
 
 /// What a waiter hears.
 #[derive(Debug)]
@@ -84,7 +89,7 @@ pub(crate) struct PendingRequests {
     workers: Vec<Mailbox<Vec<Delivery>>>,
     readers: Mutex<BTreeMap<RequestId, Vec<Reader>>>,
     all: Mutex<BTreeMap<RequestId, Waiter>>,
-    syncs: Mutex<VecDeque<(WriteToken, Instant, Instant)>>,
+    syncs: [Mutex<SyncTimes>; RAFT_THREADS_MAX],
 }
 
 impl PendingRequests {
@@ -235,7 +240,9 @@ impl PendingRequests {
 
     /// Remembers when a write was synced.
     pub(crate) fn synced(&self, token: WriteToken, started: Instant, ended: Instant) {
-        let mut syncs = self.syncs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut syncs = self.syncs[loop_of_token(token)]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if syncs.len() >= SYNCS_MAX {
             syncs.pop_front();
         }
@@ -244,7 +251,9 @@ impl PendingRequests {
 
     /// When the sync that covered this write began and ended, if it is remembered.
     pub(crate) fn sync_of(&self, write: WriteToken) -> Option<(Instant, Instant)> {
-        let syncs = self.syncs.lock().unwrap_or_else(PoisonError::into_inner);
+        let syncs = self.syncs[loop_of_token(write)]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let at = syncs.partition_point(|(token, ..)| *token < write);
         syncs.get(at).map(|(_, started, ended)| (*started, *ended))
     }

@@ -6,9 +6,11 @@ use crate::config::Config;
 use crate::config::memory::Budgets;
 use crate::mailbox::Mailbox;
 use crate::memory_limit::MemoryLimit;
+use crate::replica::event_loops::EventLoops;
 use crate::replica::handle::ReplicaHandle;
-use crate::replica::message::{ApplyJob, Job, WalJob};
+use crate::replica::message::{ApplyJob, WalJob};
 use crate::replica::pending::PendingRequests;
+use crate::replica::thread_load::ThreadLoad;
 use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::telemetry::metrics::Metrics;
@@ -29,8 +31,8 @@ pub(crate) struct Shared {
     pub(super) me: MemberId,
     pub(super) clock: Clock,
     pub(super) metrics: Arc<Metrics>,
-    /// The event loop's mailbox.
-    pub(super) event_loop: Arc<Mailbox<Job>>,
+    pub(super) load: Arc<ThreadLoad>,
+    pub(super) event_loops: Arc<EventLoops>,
     /// The log writer's mailbox.
     pub(super) wal: Arc<Mailbox<WalJob>>,
     /// The apply thread's mailbox.
@@ -54,7 +56,7 @@ impl Shared {
     #[must_use]
     pub(super) fn new(setup: &Setup, workers: usize) -> Self {
         let (config, clock, me) = (Arc::clone(&setup.config), setup.clock, setup.node.me);
-        let host = Arc::<Mailbox<Job>>::default();
+        let host = Arc::new(EventLoops::new(config.raft_threads));
         let pending_requests = Arc::new(PendingRequests::new(workers));
         let handle = ReplicaHandle::new(
             clock,
@@ -69,7 +71,8 @@ impl Shared {
             me,
             clock,
             metrics: Arc::clone(&setup.metrics),
-            event_loop: host,
+            event_loops: host,
+            load: Arc::default(),
             wal: Arc::default(),
             apply: Arc::default(),
             pending_requests,

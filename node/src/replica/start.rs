@@ -6,8 +6,9 @@ use crate::replica::membership::Membership;
 use crate::replica::outbound::Outbound;
 use crate::replica::shared::Shared;
 use crate::replica::steps::ReplicaSteps;
+use crate::replica::thread_load::ThreadLoad;
 use crate::replica::{apply_thread, checkpoint, event_loop, log_reader, log_writer};
-use crate::runtime::spawn_thread;
+use crate::runtime::{Workers, spawn_thread};
 use crate::setup::Setup;
 use crate::storage::groups::{Groups, SnapshotImports};
 use crate::storage::volume_status::VolumeStatus;
@@ -15,6 +16,7 @@ use althing_raft::entry::HardState;
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
+use althing_routing::keyspace::COMMAND_BYTES_MAX;
 use althing_routing::lock_queues::LockQueues;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
@@ -28,7 +30,6 @@ use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 
@@ -54,6 +55,7 @@ pub(crate) struct Replicas {
     pub(crate) imports: Arc<SnapshotImports>,
     /// Whether this member and its peers belong to the cluster.
     pub(crate) membership: Arc<Membership>,
+    pub(crate) load: Arc<ThreadLoad>,
     shared: Arc<Shared>,
 }
 
@@ -71,6 +73,7 @@ impl Replicas {
             feeds: Arc::clone(&shared.feeds),
             tenants: Arc::clone(&shared.tenants),
             imports: Arc::default(),
+            load: Arc::clone(&shared.load),
             membership: Arc::new(membership),
             shared: Arc::new(shared),
         }
@@ -82,7 +85,7 @@ impl Replicas {
         Arc::new(ReplicaSteps::new(Arc::clone(&self.shared), engine, retired))
     }
 
-    /// Starts the event loop as a task of `net`, and the threads that it hands work to. `boot` is a number that no other process of this
+    /// Starts the event loops as tasks of `net`, and the threads that they hand work to. `boot` is a number that no other process of this
     /// member has. The second part of the result tells of replicas that splits create, which are to be started.
     ///
     /// # Errors
@@ -94,10 +97,11 @@ impl Replicas {
         volume: &VolumeStatus,
         boot: u64,
         outbound: impl Outbound,
-        net: &Handle,
+        net: &Workers,
     ) -> io::Result<(ReplicaThreads, UnboundedReceiver<Birth>)> {
         let (shared, outbound) = (&self.shared, Arc::new(outbound));
-        let host = MultiRaft::new(MultiRaftConfig {
+        let (count, request_bytes) = (shared.event_loops.all().len(), shared.budgets.requests);
+        let config = MultiRaftConfig {
             me: shared.me,
             nonce: BootNonce(boot),
             heartbeat_interval: shared.config.heartbeat_interval,
@@ -106,23 +110,27 @@ impl Replicas {
                 log_bytes_max: shared.budgets.log,
                 ..TruncationPolicy::PRODUCTION
             },
-            request_bytes_max: shared.budgets.requests,
+            request_bytes_max: (request_bytes / count).max(COMMAND_BYTES_MAX).min(request_bytes),
             apply_backlog_bytes_max: shared.budgets.shard_commands,
             needs_stamp: althing_store::codec::needs_stamp,
             readable: althing_store::codec::is_command,
-        })
-        .serving_without_vote();
+        };
         let (births, born) = unbounded_channel();
         let applier = Arc::new(Applier::new(shared, &volume.store, births));
-        let event_loop = net.spawn(event_loop::run(
-            host,
-            Arc::clone(shared),
-            Arc::clone(&outbound),
-            Arc::clone(&applier),
-            Arc::clone(steps),
-        ));
+        net.first().spawn(Arc::clone(&shared.load).measure(shared.clock));
+        let event_loops = net.handles().take(count).map(|(worker, runtime)| {
+            runtime.spawn(event_loop::run(
+                worker.0,
+                MultiRaft::new(config.clone()).serving_without_vote(),
+                Arc::clone(shared),
+                Arc::clone(&outbound),
+                Arc::clone(&applier),
+                Arc::clone(steps),
+            ))
+        });
+        let event_loops = event_loops.collect();
         let (reader, unread) = mpsc::sync_channel(log_reader::QUEUE_MAX);
-        let host = Arc::clone(&shared.event_loop);
+        let host = Arc::clone(&shared.event_loops);
         let log_reader = spawn_thread("log reader", move || {
             log_reader::run(&unread, |to, messages| outbound.send(to, messages), &host);
         })?;
@@ -132,7 +140,7 @@ impl Replicas {
         let writer = log_writer::Writer {
             wal,
             mailbox: Arc::clone(&shared.wal),
-            event_loop: Arc::clone(&shared.event_loop),
+            event_loops: Arc::clone(&shared.event_loops),
             pending_requests: Arc::clone(&shared.pending_requests),
             metrics: Arc::clone(&shared.metrics),
             clock: shared.clock,
@@ -147,6 +155,7 @@ impl Replicas {
         let applying = apply_thread::ApplyThread {
             applier,
             checkpointer: kick,
+            spare_cpus: net.handles().count() - 1,
             disk_space: volume.disk_space.clone(),
             imports: Arc::clone(&self.imports),
         };
@@ -157,7 +166,7 @@ impl Replicas {
         })?;
         let threads = ReplicaThreads {
             shared: Arc::clone(shared),
-            event_loop,
+            event_loops,
             log_writer,
             log_reader,
             apply,
@@ -170,7 +179,7 @@ impl Replicas {
 /// The event loop and the threads that it hands work to.
 pub(crate) struct ReplicaThreads {
     shared: Arc<Shared>,
-    event_loop: tokio::task::JoinHandle<()>,
+    event_loops: Vec<tokio::task::JoinHandle<()>>,
     log_writer: JoinHandle<()>,
     log_reader: JoinHandle<()>,
     apply: JoinHandle<()>,
@@ -203,9 +212,11 @@ impl ReplicaThreads {
     /// # Errors
     /// If one has panicked.
     pub(crate) async fn stop(self) -> std::thread::Result<()> {
-        self.shared.event_loop.close();
-        if self.event_loop.await.is_err() {
-            tracing::error!("the event loop ended early");
+        for (mailbox, task) in self.shared.event_loops.all().iter().zip(self.event_loops) {
+            mailbox.close();
+            if task.await.is_err() {
+                tracing::error!("the event loop ended early");
+            }
         }
         tokio::task::block_in_place(|| {
             self.shared.wal.close();

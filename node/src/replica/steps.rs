@@ -112,10 +112,11 @@ impl ReplicaSteps {
             footprint: althing_shard::envelope::footprint,
         };
         shared
-            .event_loop
+            .event_loops
+            .of(group)
             .push(Job::Start(Box::new(GroupStart { config, start })));
         for event in facts(group, &store) {
-            shared.event_loop.push(Job::Event(event));
+            shared.event_loops.tell(event);
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use crate::replica;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::pending::Answer;
 use crate::replica::steps::ReplicaSteps;
+use crate::replica::thread_load::ThreadLoad;
 use crate::routing::activity::{wait_for, waits_on, was_for};
 use crate::routing::member_call;
 use crate::routing::read_turns::ReadTurns;
@@ -84,6 +85,7 @@ struct Inner {
     locks: Arc<LockQueues>,
     feeds: Arc<Feeds>,
     tenants: Arc<Tenants>,
+    load: Arc<ThreadLoad>,
     read_turns: ReadTurns,
     steps: Arc<ReplicaSteps>,
     rpc: Arc<RpcClient>,
@@ -124,6 +126,7 @@ impl Member {
             feeds: Arc::clone(&replicas.feeds),
             tenants: Arc::clone(&replicas.tenants),
             read_turns: ReadTurns::default(),
+            load: Arc::clone(&replicas.load),
             steps,
             rpc,
             metrics: Arc::clone(&setup.metrics),
@@ -483,6 +486,10 @@ impl Platform for Member {
         }
     }
 
+    fn is_busy(&self) -> bool {
+        self.0.load.is_busy()
+    }
+
     fn out_of_space(&self) -> bool {
         self.0.volume.out_of_space()
     }
@@ -510,6 +517,9 @@ impl Platform for Member {
         if matches!(happened, PlatformEvent::SettledRead) {
             // The same for what leaders say.
             waits_on(WaitPlace::Quorum);
+        }
+        if matches!(happened, PlatformEvent::Forwarded) {
+            waits_on(WaitPlace::OtherMember);
         }
         if let PlatformEvent::Scheduling(map) = happened {
             let operations = map.map(|map| {

@@ -112,6 +112,10 @@ impl Groups {
             .remove(&group);
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.stores.read().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
     #[must_use]
     pub(crate) fn all(&self) -> Vec<(GroupId, Arc<Store>)> {
         self.stores

@@ -7,7 +7,7 @@ use crate::telemetry::metrics::Metrics;
 use althing_raft::ids::Now;
 use althing_routing::apply::stands_still;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 /// How long an answer about room holds, so that thousands of requests a second do not each ask the file system: what comes in
@@ -21,6 +21,8 @@ const VOLUME_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct DiskWait {
     /// In nanoseconds of the core's time; 0 while it does not wait.
     since: AtomicU64,
+    /// The same for threads that wait side by side.
+    parallel: Mutex<Vec<Now>>,
 }
 
 impl DiskWait {
@@ -30,6 +32,25 @@ impl DiskWait {
 
     pub(crate) fn end(&self) {
         self.since.store(0, Ordering::Relaxed);
+    }
+
+    /// As `begin` and `end` around some work, for one of several threads.
+    pub(crate) fn during<T>(&self, clock: Clock, work: impl FnOnce() -> T) -> T {
+        let change = |change: &dyn Fn(&mut Vec<Now>)| {
+            let mut all = self.parallel.lock().unwrap_or_else(PoisonError::into_inner);
+            change(&mut all);
+            self.since
+                .store(all.first().map_or(0, |oldest| oldest.0.max(1)), Ordering::Relaxed);
+        };
+        let began = clock.now();
+        change(&|all| all.push(began));
+        let done = work();
+        change(&|all| {
+            if let Some(at) = all.iter().position(|other| *other == began) {
+                all.remove(at);
+            }
+        });
+        done
     }
 
     /// How long the present operation has taken so far.

@@ -195,8 +195,16 @@ impl Node {
             data_dir: &self.data_dir(),
             addresses: Addresses::standard(self.host.parse().unwrap()),
         };
+        // The members of a cluster divide their groups among event loops in different ways.
+        let ordinal = self
+            .name
+            .chars()
+            .last()
+            .and_then(|last| last.to_digit(10))
+            .unwrap_or_default();
         command
             .env_clear()
+            .env("ALTHING_RAFT_THREADS", (1 + ordinal % 3).to_string())
             .envs(self.env.iter().map(|(name, value)| (name, value)))
             .args(member.arguments());
         let segments = "--wal-segment-bytes";
