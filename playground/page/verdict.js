@@ -8,6 +8,7 @@ const MEANINGS = [
   [/^an assertion failed/, 'no assertion fails', 'The production code itself noticed that something impossible had happened.'],
   [/^liveness|^waiting/, 'a working majority must serve', 'The cluster had a majority and a working network, but made no progress.'],
   [/^I\d+:/, 'read leases are safe', 'Members answer reads from their own copies because of promises between them, and one was not kept. A read could now return an old value.'],
+  [/^client \d+ of watches/, 'every change arrives once and in order', 'A watch has missed a change, or got one that it should not have.'],
   [/both lead/, 'one leader per term', 'Two members lead in the same term. Each could commit what the other does not know.'],
   [/votes for \S+ and for/, 'one vote per term', 'A member voted twice in one term, so two members could win the same election.'],
   [/log matching/, 'log matching', 'Two logs have different entries with the same index and term.'],
