@@ -52,21 +52,22 @@ pub struct Options {
     pub generators: PathBuf,
 }
 
-/// Runs all workloads on one cluster after another.
+/// Runs each workload on all clusters. They take turns in every round, so that a drift of the machine's speed affects all alike.
 ///
 /// # Errors
 /// A quota cannot be set, a member does not start, or a request fails.
 pub fn scale(options: &Options) -> Result<ScaleReport> {
     let programs = Programs::new(&Binaries::build_family(ETCD)?, &options.node, None);
+    let folder = Folder::create()?;
     let setting = ScaleSetting {
-        place: place(filesystem(&Folder::create()?.0)?),
+        place: place(filesystem(&folder.0)?),
         cores_per_member: options.cores_per_member,
         clients_per_member: options.clients_per_member,
         rounds: options.rounds,
         seconds: options.seconds,
         etcd: Binaries::version(ETCD),
     };
-    let mut lines = Vec::new();
+    let mut clusters = Vec::new();
     for &shape in &options.shapes {
         let step = Step::begin(format!(
             "{}: {} members, {} shard(s)",
@@ -74,17 +75,34 @@ pub fn scale(options: &Options) -> Result<ScaleReport> {
             shape.members,
             shape.shards
         ));
-        let folder = Folder::create()?;
-        let cluster = Cluster::start_members(shape.system, shape.members, &programs, &folder.0)?;
-        let measured = MeasuredCluster {
+        let directory = folder.0.join(clusters.len().to_string());
+        let cluster = Cluster::start_members(shape.system, shape.members, &programs, &directory)?;
+        clusters.push(MeasuredCluster {
             cluster,
             shape,
             options,
-        };
-        for &workload in &options.workloads {
-            step.note(workload.name());
-            lines.push(measured.measure(workload)?);
+        });
+        step.done();
+    }
+    let mut lines = Vec::new();
+    for &workload in &options.workloads {
+        let step = Step::begin(workload.name());
+        let loads: Vec<_> = clusters
+            .iter()
+            .map(|cluster| cluster.prepare(workload))
+            .collect::<Result<_>>()?;
+        let mut samples: Vec<Vec<ScaleSample>> = loads.iter().map(|_| Vec::new()).collect();
+        for _ in 0..options.rounds {
+            for (load, samples) in loads.iter().zip(&mut samples) {
+                samples.push(load()?);
+            }
         }
+        lines.extend(
+            clusters
+                .iter()
+                .zip(&samples)
+                .map(|(cluster, samples)| ScaleLine::new(workload, cluster.shape, samples)),
+        );
         step.done();
     }
     Ok(ScaleReport::new(setting, lines))
@@ -97,7 +115,8 @@ struct MeasuredCluster<'a> {
 }
 
 impl MeasuredCluster<'_> {
-    fn measure(&self, workload: Workload) -> Result<ScaleLine> {
+    /// Returns what runs one round.
+    fn prepare(&self, workload: Workload) -> Result<impl Fn() -> Result<ScaleSample>> {
         let options = self.options;
         let clients = workload.clients(self.shape.members, options.clients_per_member);
         let generator = match workload {
@@ -111,20 +130,13 @@ impl MeasuredCluster<'_> {
             System::Etcd => self.cluster.endpoints(),
             System::Althing => self.lay_out(workload, clients)?,
         };
-        let quotas = self
-            .cluster
-            .pids()
-            .into_iter()
-            .filter_map(|pid| Some(CpuQuota::set(pid, options.cores_per_member?)));
-        let _quotas: Vec<CpuQuota> = quotas.collect::<Result<_>>()?;
         let sample =
-            |requests: u64| self.sample(&generator, &workload.arguments(&endpoints, clients, requests), requests);
+            move |requests: u64| self.sample(&generator, &workload.arguments(&endpoints, clients, requests), requests);
         let fewest = clients as u64 * REQUESTS_PER_CLIENT_MIN;
         // The first trial is too short for a steady rate.
         let trial = fewest.max((sample(fewest)?.run.rate * options.seconds / 2.0) as u64);
         let requests = fewest.max((sample(trial)?.run.rate * options.seconds) as u64);
-        let samples: Vec<ScaleSample> = (0..options.rounds).map(|_| sample(requests)).collect::<Result<_>>()?;
-        Ok(ScaleLine::new(workload, self.shape, &samples))
+        Ok(move || sample(requests))
     }
 
     /// Declares the keyspaces of a workload, and returns their endpoints.
@@ -158,6 +170,12 @@ impl MeasuredCluster<'_> {
     }
 
     fn sample(&self, generator: &Path, arguments: &[String], requests: u64) -> Result<ScaleSample> {
+        let quotas = self
+            .cluster
+            .pids()
+            .into_iter()
+            .filter_map(|pid| Some(CpuQuota::set(pid, self.options.cores_per_member?)));
+        let _quotas: Vec<CpuQuota> = quotas.collect::<Result<_>>()?;
         let threads = || {
             self.cluster
                 .pids()
