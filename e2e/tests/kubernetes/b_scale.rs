@@ -56,7 +56,9 @@ fn scaling(name: &str, shards: u32, members: u32) {
     install_operator(&testbed, &[]);
     let cluster = Cluster::create_with_shards(&testbed, name, 3, shards);
 
-    let load = cluster.load();
+    // At the usual rate a key can go unwritten for two seconds by chance. Only optimised members keep up with more.
+    let factor = if members > 9 { 4 } else { 1 };
+    let load = cluster.faster_load(factor);
     cluster.scale(members);
     println!(
         "3 to {members}: {:.1} s",
@@ -68,7 +70,7 @@ fn scaling(name: &str, shards: u32, members: u32) {
     }
     judge(&format!("3 to {members}"), load, GAP_MAX);
 
-    let load = cluster.load();
+    let load = cluster.faster_load(factor);
     cluster.scale(3);
     println!(
         "{members} to 3: {:.1} s",

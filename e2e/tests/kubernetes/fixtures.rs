@@ -428,6 +428,10 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn load(&self) -> Workload {
+        self.faster_load(1)
+    }
+
+    pub(crate) fn faster_load(&self, factor: u32) -> Workload {
         let endpoints = [self.endpoint()];
         // With several shards, the workload has transactions and ranges over some of them. Its checker allows the
         // differences that docs/concepts/sharding.md lists.
@@ -436,7 +440,8 @@ impl<'a> Cluster<'a> {
         } else {
             Plan::spread(endpoints)
         };
-        let workload = Workload::start(plan).unwrap();
+        let period = plan.period / factor;
+        let workload = Workload::start(Plan { period, ..plan }).unwrap();
         workload.wait_for_writes(SOME_WRITES, CHANGE_LIMIT).unwrap();
         workload
     }
