@@ -1,7 +1,8 @@
 //! Small requests of a busy member to shards that it has no replica of.
 //!
 //! They go to each peer in rounds, so that they share a write to its socket, and there a turn of the event loop. Each shard has
-//! a call of its own in a round: one that cannot commit holds up the others for [`ROUND_TIME_MAX`] at most.
+//! a call of its own in a round: one that cannot commit holds up the others for [`ROUND_TIME_MAX`], and then not
+//! again until that call has ended.
 
 pub(crate) mod message;
 mod serve;
@@ -17,6 +18,7 @@ use althing_shard::map::Route;
 use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use futures::channel::oneshot;
+use futures::future::join_all;
 use message::{BATCH_REQUESTS_MAX, BatchKind, RequestBatch};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,7 +27,7 @@ use std::time::Duration;
 /// A larger request gains little from a batch.
 const ITEM_BYTES_MAX: usize = 4 << 10;
 /// Longest wait for the round before.
-const ROUND_TIME_MAX: Duration = Duration::from_millis(100);
+const ROUND_TIME_MAX: Duration = Duration::from_millis(250);
 
 type ForwardResult = Result<CommandResult, KeyspaceError>;
 
@@ -36,8 +38,8 @@ pub(crate) struct PendingCall {
     batch: RequestBatch,
     responses: Vec<oneshot::Sender<ForwardResult>>,
     end: Now,
-    /// The round ends when its last call drops this.
-    round: Option<Arc<oneshot::Sender<()>>>,
+    /// Dropped when the call ends.
+    ended: Option<oneshot::Sender<()>>,
 }
 
 /// The next round of each peer that has a task.
@@ -48,6 +50,8 @@ pub(crate) struct RequestForwarder<P> {
     shard_maps: Arc<ShardMapCache<P>>,
     shard_client: Arc<ShardClient<P>>,
     rounds: Mutex<NextRounds>,
+    /// Shards with a call that has outlasted its round.
+    overdue: Mutex<BTreeMap<GroupId, oneshot::Receiver<()>>>,
 }
 
 impl<P: Platform> RequestForwarder<P> {
@@ -57,11 +61,16 @@ impl<P: Platform> RequestForwarder<P> {
             shard_maps,
             shard_client,
             rounds: Mutex::default(),
+            overdue: Mutex::default(),
         }
     }
 
     fn rounds(&self) -> MutexGuard<'_, NextRounds> {
         self.rounds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn overdue(&self) -> MutexGuard<'_, BTreeMap<GroupId, oneshot::Receiver<()>>> {
+        self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// `None`: nothing has happened, and the request must go alone.
@@ -105,7 +114,7 @@ impl<P: Platform> RequestForwarder<P> {
             },
             responses: Vec::new(),
             end,
-            round: None,
+            ended: None,
         });
         call.batch.items.push(item);
         call.responses.push(response);
@@ -143,14 +152,21 @@ impl<P: Platform> RequestForwarder<P> {
                 }
                 calls
             };
-            let (round, ended) = oneshot::channel();
-            let round = Arc::new(round);
+            let mut awaited = Vec::new();
+            self.overdue().retain(|_, ended| ended.try_recv().is_ok());
             for mut call in calls.into_values() {
-                call.round = Some(Arc::clone(&round));
+                if !self.overdue().contains_key(&call.group) {
+                    let (ends, ended) = oneshot::channel();
+                    call.ended = Some(ends);
+                    awaited.push((call.group, ended));
+                }
                 self.begin(call);
             }
-            drop(round);
-            within(ended, self.platform.sleep(ROUND_TIME_MAX)).await;
+            let all = join_all(awaited.iter_mut().map(|(_, ended)| ended));
+            if within(all, self.platform.sleep(ROUND_TIME_MAX)).await.is_none() {
+                awaited.retain_mut(|(_, ended)| ended.try_recv().is_ok());
+                self.overdue().extend(awaited);
+            }
         }
     }
 

@@ -32,7 +32,7 @@ pub const ALLOCATIONS_MAX: usize = 4;
 /// is little beside a round trip.
 const GATHER_TIME: Duration = Duration::from_millis(5);
 /// On a busy member commands gather until the batch before them is applied, but no longer than this.
-const BUSY_GATHER_TIME_MAX: Duration = Duration::from_millis(50);
+const BUSY_GATHER_TIME_MAX: Duration = Duration::from_millis(200);
 /// Most revisions that one allocation requests: one for each request of a whole node.
 pub const REVISIONS_PER_ALLOCATION_MAX: u32 = 16_384;
 /// Most commands of one group that wait for revisions: all that this node's clients may have under way, and as many
