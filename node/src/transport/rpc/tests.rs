@@ -381,8 +381,22 @@ async fn the_round_trip_to_a_peer_is_measured_if_it_answers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn beyond_what_may_be_under_way_calls_are_refused_at_once_and_places_come_back() {
+    /// Only calls that say `x` wait for each other.
+    struct SelectiveBarrier(Together);
+
+    #[async_trait]
+    impl RpcHandler for SelectiveBarrier {
+        async fn answer(&self, from: MemberId, body: Bytes) -> Bytes {
+            if body == "x" {
+                self.0.answer(from, body).await
+            } else {
+                Bytes::new()
+            }
+        }
+    }
+
     let (a, b) = pair().await;
-    let full = Arc::new(Together(Barrier::new(CALLS_MAX)));
+    let full = Arc::new(SelectiveBarrier(Together(Barrier::new(CALLS_MAX))));
     b.transport.rpc.answer_by(&full);
     let long = Bytes::from(vec![0; CALL_BYTES_MAX]);
     {
@@ -398,11 +412,10 @@ async fn beyond_what_may_be_under_way_calls_are_refused_at_once_and_places_come_
         let longer = Bytes::from(vec![0; CALL_BYTES_MAX + 1]);
         assert_eq!(a.call(B, longer).await, Err(RpcError::TooLong(CALL_BYTES_MAX + 1)));
     }
-    // Given up before it was sent, or while it was: its bytes are free again some time, and it may be one of those that come.
+    // A call that was given up keeps its place for a while. Once another one is answered, all places are free.
     let a = Arc::new(a);
     let free = tokio::time::timeout(SOON, async {
-        let call = || a.transport.rpc.call(B, CallKind::Prompt, Bytes::new(), Duration::ZERO);
-        while call().await == Err(RpcError::Busy(B)) {
+        while a.call(B, "free").await == Err(RpcError::Busy(B)) {
             tokio::task::yield_now().await;
         }
     });
