@@ -209,7 +209,8 @@ impl<P: Platform> LocalReplicas<P> {
         wait: Duration,
     ) -> Result<CommandResult, KeyspaceError> {
         let platform = &self.platform;
-        if platform.soft(group).is_none_or(|soft| soft.role != Role::Leader) {
+        let leads = || platform.soft(group).is_some_and(|soft| soft.role == Role::Leader);
+        if !leads() {
             return Err(KeyspaceError::NotLeader);
         }
         let end = platform.now().after(wait);
@@ -224,7 +225,9 @@ impl<P: Platform> LocalReplicas<P> {
         platform.note(PlatformEvent::Queued);
         loop {
             match standing.turn(platform, end.since(platform.now())).await {
-                WaitOutcome::Go => {}
+                WaitOutcome::Go if leads() => {}
+                // From here it would always come too late for the lock: it must join the new leader's queue.
+                WaitOutcome::Go => return Err(KeyspaceError::NotLeader),
                 WaitOutcome::Over(Some((txn, coordinator))) => return Err(OpError::Locked { txn, coordinator }.into()),
                 WaitOutcome::Over(None) => return Err(KeyspaceError::NoLeader),
             }

@@ -108,17 +108,17 @@ impl ScriptedCluster {
         )
     }
 
-    fn move_participant_leader(&self, to: usize) {
+    fn move_leader(&self, shard: &PlacedShard, to: usize) {
         strike(
             &mut *self.world(),
             Fault::Transfer {
                 to: Some(to),
                 instead: to,
-                group: PARTICIPANT.group.0,
+                group: shard.group.0,
             },
         );
         self.pass(ROUND_TRIPS);
-        assert_eq!(self.leader(PARTICIPANT.group), to);
+        assert_eq!(self.leader(shard.group), to);
     }
 }
 
@@ -192,9 +192,9 @@ fn a_range_includes_a_write_whose_revision_is_late() {
 fn a_revision_is_not_used_after_a_change_of_leaders() {
     let cluster = ScriptedCluster::with_separate_groups();
     let (write, stamp) = cluster.put_without_revision();
-    cluster.move_participant_leader(PARTICIPANT.machines[1]);
+    cluster.move_leader(&PARTICIPANT, PARTICIPANT.machines[1]);
     let (header, [_, seen]) = cluster.range_revisions(&cluster.request(0, Ask::Range));
-    cluster.move_participant_leader(PARTICIPANT.machines[0]);
+    cluster.move_leader(&PARTICIPANT, PARTICIPANT.machines[0]);
     cluster.world().later(0, stamp);
     let written = cluster.revision(&write);
     assert!(
@@ -215,6 +215,29 @@ fn transactions_get_a_lock_in_the_order_in_which_they_came() {
     cluster.world().net.heal();
     let revisions = waiting.map(|transaction| cluster.revision(&transaction));
     assert!(revisions.is_sorted(), "{revisions:?}");
+}
+
+#[test]
+fn a_write_that_waits_at_a_former_leader_does_not_starve() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    cluster.write_both_and_lose(&COORDINATOR);
+    let write = cluster.request(0, put(COORDINATOR.key, "new"));
+    cluster.pass(ROUND_TRIPS);
+    cluster.move_leader(&COORDINATOR, COORDINATOR.machines[1]);
+    let mut transactions = SEQUENCER.map(|machine| cluster.write_both(machine));
+    cluster.pass(ROUND_TRIPS);
+    assert!(write.borrow().is_none(), "it met no lock");
+    cluster.world().net.heal();
+    // Each client sends its next transaction at once, so the new leader's queue is never empty.
+    for _ in 0..3 * SEQUENCER.len() {
+        let ended = || transactions.iter().position(|result| result.borrow().is_some());
+        cluster.until("a transaction", || ended().is_some());
+        let client = ended().unwrap();
+        cluster.revision(&transactions[client]);
+        transactions[client] = cluster.write_both(SEQUENCER[client]);
+    }
+    assert!(write.borrow().is_some(), "later transactions overtake it");
+    cluster.revision(&write);
 }
 
 #[test]
