@@ -1,6 +1,6 @@
 //! Real members whose shards follow a hot prefix.
 
-use crate::support::{Node, eventually, lay_out, leader_of};
+use crate::support::{Node, cluster_of, eventually, lay_out};
 use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::PutRequest;
 use std::collections::BTreeMap;
@@ -74,14 +74,11 @@ impl WorkCounters {
                 .shards
                 .into_iter()
                 .filter(|shard| shard.role != "Learner" && shard.applied_index > 0);
-            let stat = std::fs::read_to_string(format!("/proc/{}/stat", node.pid().as_raw_pid())).unwrap();
-            // utime and stime
-            let times = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
             all.push(Self {
                 applied: shards
                     .map(|shard| (shard.id, (shard.applied_index, shard.role == "Leader")))
                     .collect(),
-                cpu_ticks: times.map(|ticks| ticks.parse::<u64>().unwrap()).sum(),
+                cpu_ticks: node.cpu_ticks(),
             });
         }
         all
@@ -113,14 +110,8 @@ async fn shard_count(node: &Node) -> u32 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes eight minutes"]
 async fn long_the_busiest_member_is_near_the_mean_two_minutes_after_a_hot_prefix_has_moved() {
-    let nodes: Vec<_> = (0..MEMBERS)
-        .map(|ordinal| Node::start(&format!("orders-{ordinal}")))
-        .collect();
+    let nodes = cluster_of(MEMBERS).await;
     let all: Vec<_> = nodes.iter().collect();
-    nodes[0].bootstrap().await;
-    for next in 1..MEMBERS {
-        leader_of(&all[..next], 0).await.add(&nodes[next]).await;
-    }
     let layout = KeyspaceRequest {
         shards: 1,
         max_shards: Some(SHARDS_MAX),

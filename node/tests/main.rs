@@ -31,6 +31,7 @@ mod otlp;
 mod peers;
 mod power_cut;
 mod retention;
+mod sequencer_cost;
 mod shards;
 mod snapshots;
 mod support;

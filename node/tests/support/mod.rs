@@ -136,6 +136,13 @@ impl Node {
         resident.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
     }
 
+    /// User and system time, in hundredths of a second.
+    pub(crate) fn cpu_ticks(&self) -> u64 {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid().as_raw_pid())).unwrap();
+        let times = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
+        times.map(|ticks| ticks.parse::<u64>().unwrap()).sum()
+    }
+
     /// Gives the node another address, from its next run on.
     pub(crate) fn move_away(&mut self) {
         self.host = loopback();
@@ -491,14 +498,18 @@ pub(crate) fn shard(status: &NodeStatus, group: u64) -> &althing_admin::ShardSta
 
 /// Three members, of which the first one was bootstrapped.
 pub(crate) async fn three() -> Vec<Node> {
-    let nodes: Vec<_> = (0..3)
+    cluster_of(3).await
+}
+
+pub(crate) async fn cluster_of(members: usize) -> Vec<Node> {
+    let nodes: Vec<_> = (0..members)
         .map(|ordinal| Node::start(&format!("orders-{ordinal}")))
         .collect();
+    let all: Vec<_> = nodes.iter().collect();
     nodes[0].bootstrap().await;
-    for next in 1..nodes.len() {
+    for next in 1..members {
         // On a busy machine the first one may have lost its leadership to the second.
-        let members: Vec<_> = nodes[..next].iter().collect();
-        leader_of(&members, 0).await.add(&nodes[next]).await;
+        leader_of(&all[..next], 0).await.add(&nodes[next]).await;
     }
     nodes
 }
