@@ -69,12 +69,7 @@ pub fn scale(options: &Options) -> Result<ScaleReport> {
     };
     let mut clusters = Vec::new();
     for &shape in &options.shapes {
-        let step = Step::begin(format!(
-            "{}: {} members, {} shard(s)",
-            shape.system.name(),
-            shape.members,
-            shape.shards
-        ));
+        let step = Step::begin(shape.label());
         let directory = folder.0.join(clusters.len().to_string());
         let cluster = Cluster::start_members(shape.system, shape.members, &programs, &directory)?;
         clusters.push(MeasuredCluster {
@@ -186,7 +181,12 @@ impl MeasuredCluster<'_> {
         let (before, threads_before) = (self.costs()?, threads()?);
         let output = run(Command::new(generator).args(arguments))?;
         Ok(ScaleSample {
-            run: tool::parse(&output).map_err(|what| Error::refused(what, "lower --clients, or raise --cores"))?,
+            run: tool::parse(&output).map_err(|what| {
+                Error::refused(
+                    format!("{}: {what}", self.shape.label()),
+                    "lower --clients, or raise --cores",
+                )
+            })?,
             requests,
             wakeups: usage::spent(&threads_before, &threads()?)
                 .values()

@@ -22,6 +22,17 @@ pub struct ClusterShape {
     pub(super) shards: u32,
 }
 
+impl ClusterShape {
+    pub(super) fn label(self) -> String {
+        format!(
+            "{}: {} members, {} shard(s)",
+            self.system.name(),
+            self.members,
+            self.shards
+        )
+    }
+}
+
 impl FromStr for ClusterShape {
     type Err = String;
 
