@@ -84,6 +84,13 @@ pub fn slowest(output: &str) -> Result<f64, String> {
     after(output, "Slowest:")
 }
 
+/// The output without its errors, and their number, if the only error is `too many requests`. Its rate counts answered requests.
+pub(crate) fn without_overload(output: &str) -> Option<(&str, u64)> {
+    let (report, errors) = output.split_once("Error distribution:")?;
+    let (count, error) = errors.trim().strip_prefix('[')?.split_once(']')?;
+    (error.trim() == "etcdserver: too many requests").then_some((report, count.parse().ok()?))
+}
+
 fn succeeded(output: &str) -> Result<(), String> {
     match output.split_once("Error distribution:") {
         Some((_, errors)) => Err(format!("requests failed: {}", errors.trim())),
@@ -106,6 +113,16 @@ mod tests {
 
     /// Output of etcd's `benchmark` 3.6.8 against etcd 3.7.3.
     const RECORDED: &str = include_str!("recorded-put.txt");
+
+    #[test]
+    fn only_overload_is_set_aside() {
+        let output = "report\nError distribution:\n  [371]\tetcdserver: too many requests\n";
+        assert_eq!(without_overload(output), Some(("report\n", 371)));
+        assert_eq!(
+            without_overload(&format!("{output}  [1]\tetcdserver: no leader\n")),
+            None
+        );
+    }
 
     #[test]
     fn the_recorded_output_gives_its_figures() {

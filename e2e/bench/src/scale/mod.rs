@@ -180,14 +180,17 @@ impl MeasuredCluster<'_> {
         };
         let (before, threads_before) = (self.costs()?, threads()?);
         let output = run(Command::new(generator).args(arguments))?;
+        // Under a quota, a member of etcd can fall so far behind that it refuses puts.
+        let overload = tool::without_overload(&output).filter(|_| self.shape.system == System::Etcd);
+        let (output, refused) = overload.unwrap_or((&output, 0));
         Ok(ScaleSample {
-            run: tool::parse(&output).map_err(|what| {
+            run: tool::parse(output).map_err(|what| {
                 Error::refused(
                     format!("{}: {what}", self.shape.label()),
                     "lower --clients, or raise --cores",
                 )
             })?,
-            requests,
+            requests: requests - refused,
             wakeups: usage::spent(&threads_before, &threads()?)
                 .values()
                 .map(|thread| thread.sleeps)
