@@ -60,7 +60,7 @@ async fn send(kv: &mut KvClient<Channel>, kind: RequestKind, number: usize, valu
         value: value.clone(),
         ..PutRequest::default()
     };
-    match kind {
+    let served = match kind {
         RequestKind::Put => kv.put(put(number)).await.map(|_| true),
         RequestKind::Mixed if number.is_multiple_of(MIXED_PUT_EVERY) => kv.put(put(number)).await.map(|_| true),
         RequestKind::Get | RequestKind::Mixed => {
@@ -88,6 +88,11 @@ async fn send(kv: &mut KvClient<Channel>, kind: RequestKind, number: usize, valu
                 response => response.map(|_| true),
             }
         }
+    };
+    match served {
+        // The scheduler moves leaders by load, also during a run.
+        Err(status) if status.message() == "etcdserver: leader changed" => Ok(false),
+        served => served,
     }
 }
 
@@ -101,7 +106,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         connections.push(KvClient::new(endpoint.connect().await?));
     }
     if matches!(flags.kind, RequestKind::Get | RequestKind::Mixed) {
-        let fill = async |number: usize| send(&mut connections[0].clone(), RequestKind::Put, number, &value).await;
+        let fill = async |number: usize| {
+            while !send(&mut connections[0].clone(), RequestKind::Put, number, &value).await? {}
+            Ok::<_, Status>(())
+        };
         try_join_all((0..KEYS).map(&fill)).await?;
     }
     let (sent, begun) = (Cell::new(0), Instant::now());
