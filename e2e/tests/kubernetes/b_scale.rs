@@ -56,7 +56,7 @@ fn scaling(name: &str, shards: u32, members: u32) {
     install_operator(&testbed, &[]);
     let cluster = Cluster::create_with_shards(&testbed, name, 3, shards);
 
-    // At the usual rate a key can go unwritten for two seconds by chance. Only optimised members keep up with more.
+    // A higher rate measures the pauses of a key more exactly. Only optimised members keep up with it.
     let factor = if members > 9 { 4 } else { 1 };
     let load = cluster.faster_load(factor);
     cluster.scale(members);

@@ -375,6 +375,20 @@ fn a_change_on_an_old_view_is_refused_with_the_present_guard() {
 }
 
 #[test]
+fn requests_end_as_soon_as_their_replica_leaves_the_group() {
+    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let (leader, leaving) = (cluster.leader(), cluster.follower());
+    cluster.cut.insert(leaving);
+    let (put, read) = (cluster.propose(leaving, "x"), cluster.read(leaving));
+    cluster.deliver();
+    cluster.cut.clear();
+    cluster.configure(leader, ConfigStep::Remove(leaving), None);
+    cluster.run(HEARTBEAT);
+    assert_eq!(cluster.answer(leaving, put), Err(Refusal::LeaderChanged));
+    assert_eq!(cluster.answer(leaving, read), Err(Refusal::NotMember));
+}
+
+#[test]
 fn several_members_are_exchanged_by_one_change_and_the_state_machine_hears_of_each_configuration() {
     let mut cluster = Cluster::of(&[1, 2, 3]);
     let leader = cluster.leader();

@@ -248,6 +248,7 @@ impl MultiRaft {
             self.step(now, id, Input::Tick);
         }
         while let Some(id) = self.turn.touched.pop_first() {
+            self.end_requests_if_removed(id);
             self.flush(now, id);
             self.schedule(id);
         }

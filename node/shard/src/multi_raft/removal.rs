@@ -5,8 +5,31 @@ use crate::effect::{Effect, Refusal};
 use crate::pending::Stage;
 use althing_raft::entry::{ConfigState, HardState};
 use althing_raft::ids::{GroupId, Index, LogPosition, Now};
+use althing_raft::io::Role;
 
 impl MultiRaft {
+    /// A replica that has left its group hears no more from the leader, so its requests would wait until it is deleted. A member
+    /// that leaves the meta group stops instead.
+    pub(super) fn end_requests_if_removed(&mut self, id: GroupId) {
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        if group.soft.role != Role::Learner || group.soft.config.contains(self.config.me) || id == GroupId::META {
+            return;
+        }
+        let requests: Vec<_> = self.requests.of_group(id).collect();
+        for (request, stage) in requests {
+            let refusal = match stage {
+                Stage::Committed => continue,
+                Stage::Sent(_) => Refusal::LeaderChanged,
+                Stage::Held | Stage::Stamping | Stage::Read | Stage::Confirm | Stage::Transfer | Stage::Resolve => {
+                    Refusal::NotMember
+                }
+            };
+            self.requests.remove(request);
+            group.forget(request);
+            self.turn.complete(request, Err(refusal));
+        }
+    }
+
     /// Removes a group; its hard state goes into an effect. Requests that may have taken effect are answered by
     /// `LeaderChanged` and not by `NoGroup`, because a client may retry the latter elsewhere.
     pub(super) fn retire(&mut self, now: Now, id: GroupId, ends_at: Option<LogPosition>) {
