@@ -9,13 +9,12 @@
 
 mod instant;
 pub mod mutant;
-mod process_todo;
+mod one_group;
 pub mod profile;
 mod run;
 mod shards;
 mod shrink;
 pub mod stage;
-mod stall_watch;
 mod testbed;
 mod world;
 

@@ -10,6 +10,7 @@ mod arguments;
 #[path = "shell/batch.rs"]
 mod batch;
 
+use althing_sim::cross_shard::Workload;
 use althing_sim::rng::mix;
 use althing_sim::{Case, Counts, Mark, Profile, Report, Run, SimError, repeat, shrink};
 use arguments::Arguments;
@@ -38,7 +39,10 @@ fn main() -> ExitCode {
     let outcome = match &arguments.replay {
         Some(path) => replay(path, &arguments),
         None if arguments.mutants => Ok(mutants(&arguments)),
-        None => run_profiles(&arguments),
+        None => match arguments.workload {
+            Some(workload) => run_workload(workload, &arguments),
+            None => run_profiles(&arguments),
+        },
     };
     match outcome {
         Ok(true) => ExitCode::SUCCESS,
@@ -100,6 +104,22 @@ fn run_profiles(arguments: &Arguments) -> Result<bool, SimError> {
         write_smallest(path, report)?;
     }
     Ok(failure.is_none())
+}
+
+/// Runs a workload's seeds up to the first that fails.
+fn run_workload(workload: Workload, arguments: &Arguments) -> Result<bool, SimError> {
+    let runs = runs(arguments, Profile::Shards);
+    let mut reports = runs.iter().map(|run| workload.report(run.seed, run.mutant, run.trace));
+    let Some(report) = reports.find(|report| !report.violations.is_empty()) else {
+        println!("{} seeds, 0 failed", runs.len());
+        return Ok(true);
+    };
+    println!("--seed {:#x} FAILED", report.run.seed);
+    report.violations.iter().for_each(|violation| println!("  {violation}"));
+    if let Some(path) = &arguments.shrink {
+        write_smallest(path, &report)?;
+    }
+    Ok(false)
 }
 
 fn at(path: &Path) -> impl FnOnce(std::io::Error) -> SimError {

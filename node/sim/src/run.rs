@@ -1,12 +1,12 @@
 //! Runs one seed and judges it.
 
-use crate::lin::{self, Verdict};
 use crate::mutant::{Broken, Mutant};
 use crate::profile::Profile;
-use crate::shards;
 use crate::testbed::decision::Record;
 use crate::testbed::{Case, Counts};
-use crate::world::{Outcomes, World};
+use crate::world::World;
+use crate::world::scenario::{Scenario, ShardSetup};
+use crate::world::simulation::Simulation;
 use althing_raft::mark::Mark;
 use std::cell::RefCell;
 use std::fmt;
@@ -89,7 +89,7 @@ pub struct Report {
     pub trace_hash: u64,
     /// Simulated nanoseconds.
     pub simulated_ns: u64,
-    /// All decisions of the run; `None` if it failed before it began.
+    /// All decisions of the run.
     pub case: Option<Case>,
 }
 
@@ -120,7 +120,7 @@ impl fmt::Display for Report {
 /// production code is a violation like any other.
 #[must_use]
 pub fn run(run: Run) -> Report {
-    judge(run, None)
+    judge(run, Scenario::of(run), None)
 }
 
 /// Runs a case again, with the given rule broken or none.
@@ -133,42 +133,36 @@ pub fn repeat(case: &Case, mutant: Option<Mutant>, trace: bool) -> Report {
         seconds: None,
         trace,
     };
-    judge(run, Some(case))
+    judge(run, Scenario::of_case(case), Some(case))
 }
 
-fn simulate(run: Run, case: Option<&Case>, record: Rc<RefCell<Record>>) -> shards::Outcomes {
-    if run.profile.has_shards() {
-        return shards::run(run, case, record);
-    }
-    let world = match case {
-        Some(case) => World::repeated(case, run.mutant, run.trace, record),
-        None => World::drawn(run, record),
-    };
-    let mut outcomes = world.run();
-    shards::Outcomes {
-        violations: verdict(&mut outcomes),
-        counts: outcomes.counts,
-        trace_hash: outcomes.trace_hash,
-        simulated_ns: outcomes.simulated_ns,
-    }
-}
-
-fn judge(run: Run, case: Option<&Case>) -> Report {
+/// Runs to the end, with the decisions of a case or with those that the seed draws.
+pub(crate) fn judge(run: Run, scenario: Scenario, case: Option<&Case>) -> Report {
+    let shards = case.map_or_else(|| ShardSetup::of(run, &scenario), |case| case.shards);
+    let conditions = scenario.conditions.without_dice();
     let record = Rc::new(RefCell::new(Record::default()));
     let broken = Broken::by(run.mutant);
     let _of_earlier_runs = Mark::take();
-    let outcomes = caught(|| simulate(run, case, Rc::clone(&record)));
+    let outcomes = caught(|| {
+        let mut world = World::under(scenario, run);
+        world.record = Rc::clone(&record);
+        world.repeats = case.cloned().map(Rc::new);
+        let simulation = Simulation::begin(world, run.seed);
+        simulation.drive();
+        simulation.finish()
+    });
     drop(broken);
     let marks = Mark::take();
     let record = record.take();
-    let case = record.conditions.map(|conditions| Case {
+    let case = Some(Case {
         note: String::new(),
         mutant: run.mutant.map(|mutant| mutant.to_string()),
         seed: run.seed,
         conditions,
         faults: record.faults,
         operations: record.operations,
-        shards: record.shards,
+        shards,
+        choices: record.choices,
         requests: record.requests,
     });
     let outcomes = match outcomes {
@@ -194,39 +188,6 @@ fn judge(run: Run, case: Option<&Case>) -> Report {
         simulated_ns: outcomes.simulated_ns,
         case,
     }
-}
-
-/// All violations of a run that is over: what the world noticed, and what the clients' history shows.
-pub(crate) fn verdict(outcomes: &mut Outcomes) -> Vec<String> {
-    let mut violations = std::mem::take(&mut outcomes.violations);
-    let whole = violations.is_empty();
-    let options = lin::Options {
-        revisions_of_keys: outcomes.revisions_of_keys,
-        ..lin::Options::default()
-    };
-    match lin::check(&outcomes.history, options) {
-        Verdict::Linearizable => {}
-        Verdict::Violated(_) if outcomes.wild => {
-            // Reads under leases may be stale when clocks drift beyond their bound. Everything else must still hold.
-            outcomes.counts.wild += 1;
-            let mut history = outcomes.history.clone();
-            history.events.retain(|event| event.op.writes());
-            match lin::check(&history, options) {
-                Verdict::Linearizable => {}
-                verdict @ (Verdict::Violated(_) | Verdict::Undecided(_)) => violations.push(verdict.to_string()),
-            }
-        }
-        verdict @ (Verdict::Violated(_) | Verdict::Undecided(_)) => violations.push(verdict.to_string()),
-    }
-    if whole {
-        // Only a completed run has a final state to compare with.
-        violations.extend(
-            lin::lost_writes(&outcomes.history, &outcomes.state)
-                .iter()
-                .map(ToString::to_string),
-        );
-    }
-    violations
 }
 
 thread_local! {

@@ -110,12 +110,14 @@ pub fn shrink(case: &Case, mutant: Option<Mutant>, runs_max: u64) -> Case {
         case.faults.retain(|fault| fault.at_ns <= end);
         case.operations.retain(|operation| operation.at_ns <= end);
         case.requests.retain(|request| request.at_ns <= end);
+        case.choices.retain(|choice| choice.at_ns <= end);
     });
     for _ in 0..PASSES_MAX {
         let before = search.best.clone();
         search.thin(|case| &mut case.faults);
         search.thin(|case| &mut case.operations);
         search.thin(|case| &mut case.requests);
+        search.thin(|case| &mut case.choices);
         for simpler in Case::SIMPLER {
             search.try_change(simpler);
         }

@@ -31,7 +31,18 @@ const ONE_GROUP: CoverageGoal = CoverageGoal {
 const SHARDS: CoverageGoal = CoverageGoal {
     profiles: &[Profile::Shards],
     marks: &[],
-    counters: Counts::rows_of_shards,
+    counters: |counts| {
+        let mut rows = counts.rows_of_shards();
+        rows.extend([
+            ("wiped disks", counts.wipes),
+            ("damaged segments", counts.flips_found),
+            ("volumes set back", counts.losses_found),
+            ("stray snapshots", counts.stray_snapshots),
+            ("reads under leases", counts.local_reads),
+            ("changes of drift", counts.drifts),
+        ]);
+        rows
+    },
 };
 
 const STALLS: CoverageGoal = CoverageGoal {

@@ -2,6 +2,7 @@
 
 use crate::search::{BASE, amount, seeds};
 use althing_sim::cross_shard::{Counts, Rule, Run, Workload, run};
+use althing_sim::{Case, repeat, shrink};
 
 /// Seeds within which a workload must notice a broken rule.
 const MUTANT_SEEDS: u64 = 100;
@@ -76,4 +77,29 @@ fn the_same_seed_is_the_same_run() {
         };
         assert_eq!(run(of), run(of), "{of:?}");
     }
+}
+
+#[test]
+fn the_decisions_of_a_run_repeat_it() {
+    for workload in [Workload::Mixed, Workload::IdleRead, Workload::Mutex] {
+        let first = workload.report(BASE, None, false);
+        let case = Case::from_json(&first.case.unwrap().to_json()).unwrap();
+        assert!(case.faults() > 0 && case.operations() > 0);
+        assert_eq!(repeat(&case, None, false).trace_hash, first.trace_hash, "{workload:?}");
+    }
+}
+
+#[test]
+fn a_failing_run_shrinks() {
+    let mutant = Some(Rule::ReadsHeedLocks.mutant());
+    let mut reports = seeds(BASE, MUTANT_SEEDS).map(|seed| Workload::Mixed.report(seed, mutant, false));
+    let case = reports
+        .find(|report| !report.violations.is_empty())
+        .unwrap()
+        .case
+        .unwrap();
+    let small = shrink(&case, mutant, 40);
+    assert!(!repeat(&small, mutant, false).violations.is_empty());
+    assert!(repeat(&small, None, false).violations.is_empty());
+    assert!(2 * small.operations() <= case.operations(), "{}", small.to_json());
 }

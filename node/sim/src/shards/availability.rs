@@ -11,11 +11,11 @@
 
 use super::checker::{Ask, End};
 use super::client::ask_recorded;
-use super::conditions::ShardConditions;
 use super::member::nanos;
 use super::{Simulation, Todo, World};
 use crate::history::Op;
 use crate::testbed::conditions::MS;
+use crate::world::scenario::Scenario;
 use althing_raft::ids::GroupId;
 use althing_routing::scheduler::{LOOK_TIMEOUT, STEP_TIMEOUT};
 use althing_shard::map::{SequencePhase, Work};
@@ -32,7 +32,7 @@ const RETRY: u64 = 100 * MS;
 /// Elections in a row that a write may have to wait for: the one of the scheduler, which left the shard sealed, and
 /// then those of the shard and of its sequencer, which run at the same time.
 const ELECTIONS: u64 = 2;
-/// Election timeouts that each takes at most, as with a single group (`world/availability.rs`).
+/// Election timeouts that each takes at most, as with a single group (`one_group/availability.rs`).
 const ELECTION_TIMEOUTS: u64 = 10;
 /// Attempts until one succeeds: the first goes to a leader that has just failed, the second waits for a sequencer that
 /// has.
@@ -43,15 +43,15 @@ const ROUNDS: u64 = 3;
 
 /// How long a key may be unwritable while a majority works, and how long a working machine may be without a vote in some
 /// group.
-fn limit(shard_conditions: &ShardConditions) -> u64 {
-    let elections = ELECTIONS * ELECTION_TIMEOUTS * shard_conditions.conditions.election_timeout_ns();
-    let sealed = shard_conditions.limits.sealed_seconds * 1000 * MS + ROUNDS * nanos(LOOK_TIMEOUT + STEP_TIMEOUT);
-    elections + sealed + TRIES * shard_conditions.client_patience()
+fn limit(scenario: &Scenario) -> u64 {
+    let elections = ELECTIONS * ELECTION_TIMEOUTS * scenario.conditions.election_timeout_ns();
+    let sealed = scenario.limits.sealed_seconds * 1000 * MS + ROUNDS * nanos(LOOK_TIMEOUT + STEP_TIMEOUT);
+    elections + sealed + TRIES * scenario.client_patience()
 }
 
 /// What is known of machines and writes.
 #[derive(Debug)]
-pub(super) struct Availability {
+pub(crate) struct Availability {
     /// Since when each machine has worked without a break.
     works_since: Vec<u64>,
     /// Since when each machine has voted in every group that serves.
@@ -67,7 +67,7 @@ pub(super) struct Availability {
 }
 
 impl Availability {
-    pub(super) fn new(machines: usize) -> Self {
+    pub(crate) fn new(machines: usize) -> Self {
         Self {
             works_since: vec![0; machines],
             votes_since: vec![0; machines],
@@ -96,28 +96,18 @@ impl World {
     /// Whether nothing is wrong with a machine now.
     fn works(&self, number: usize) -> bool {
         let machine = &self.machines[number];
-        let process = machine.process.as_ref();
-        let serves = process.is_some_and(|process| process.multi_raft.view(GroupId::META).is_some());
-        let (slow_log, _) = machine.slow;
-        let (slow_store, _) = machine.slow_store;
-        let hindered_until = machine
-            .paused_until
-            .max(machine.frozen_until)
-            .max(machine.store_stands_until)
-            .max(slow_log)
-            .max(slow_store);
-        serves && !machine.vanished && hindered_until <= self.now && !machine.disk.is_full()
+        machine.works(self.now) && !machine.vanished
     }
 
     /// Whether a majority still works if one more machine does not.
-    pub(super) fn can_spare_one(&self) -> bool {
+    pub(crate) fn can_spare_one(&self) -> bool {
         let all = self.machines.len();
         let struck = (0..all).filter(|number| !self.works(*number)).count();
         2 * (struck + 1) < all
     }
 
     /// Looks which machines work, and whether every watched key is written where a majority does.
-    pub(super) fn check_availability(&mut self) {
+    pub(crate) fn check_availability(&mut self) {
         if self.calm_at.is_some() {
             return;
         }
@@ -134,18 +124,15 @@ impl World {
             return self.violation(late);
         }
         let waits = (0..PROBERS).filter_map(|prober| Some((self.availability.waited(prober, now)?, prober)));
-        if let Some((waited, prober)) = waits
-            .max()
-            .filter(|(waited, _)| *waited > limit(&self.shard_conditions))
-        {
+        if let Some((waited, prober)) = waits.max().filter(|(waited, _)| *waited > limit(&self.scenario)) {
             return self.violation(format!(
                 "liveness: a majority of the machines has worked for {} ms, and its client cannot write key {}, which no other client touches",
                 waited / MS,
-                self.shard_conditions.watched_key(prober)
+                self.scenario.watched_key(prober)
             ));
         }
         self.later(
-            self.shard_conditions.conditions.election_timeout_ns() / 2,
+            self.scenario.conditions.election_timeout_ns() / 2,
             Todo::CheckAvailability,
         );
     }
@@ -186,7 +173,7 @@ impl World {
             self.availability.votes_since[number] = now;
             let since = *self.availability.lacks_since[number].get_or_insert(now);
             let waited = now - since.max(majority);
-            if waited > limit(&self.shard_conditions) {
+            if waited > limit(&self.scenario) {
                 late = Some(format!(
                     "liveness: {member} has worked beside a majority for {} ms, and does not vote in group {group}",
                     waited / MS
@@ -200,9 +187,9 @@ impl World {
     fn served(&mut self, prober: usize) {
         let waited = self.availability.waited(prober, self.now).unwrap_or_default();
         self.availability.asked[prober] = None;
-        if waited > self.shard_conditions.conditions.election_timeout_ns() {
+        if waited > self.scenario.conditions.election_timeout_ns() {
             self.counts.droughts += 1;
-            let limit = limit(&self.shard_conditions);
+            let limit = limit(&self.scenario);
             self.trace.note(self.now, prober as u64, "served", &[waited], || {
                 format!("after {} ms, {} % of the limit", waited / MS, waited * 100 / limit)
             });
@@ -211,7 +198,7 @@ impl World {
 }
 
 /// The life of such a client. It ends with chaos.
-pub(super) async fn probe(simulation: Rc<Simulation>, prober: usize) {
+pub(crate) async fn probe(simulation: Rc<Simulation>, prober: usize) {
     let mut tries = 0;
     loop {
         {
@@ -244,10 +231,10 @@ async fn write(simulation: &Rc<Simulation>, prober: usize, number: usize) -> boo
         return false;
     };
     let (client, ask) = {
-        let shard_conditions = &simulation.world.borrow().shard_conditions;
-        let client = shard_conditions.clients() + prober;
+        let scenario = &simulation.world.borrow().scenario;
+        let client = scenario.clients() + prober;
         let ask = Ask::One(Op::Put {
-            key: shard_conditions.watched_key(prober),
+            key: scenario.watched_key(prober),
             value: format!("{client}-{number}"),
         });
         (client, ask)

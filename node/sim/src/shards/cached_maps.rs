@@ -20,7 +20,7 @@ impl Shell {
 }
 
 impl Simulation {
-    pub(super) fn check_cached_maps(&self) {
+    pub(crate) fn check_cached_maps(&self) {
         for (machine, shell) in self.shells.borrow().iter() {
             if !shell.has_true_map() {
                 self.world.borrow_mut().violation(format!(

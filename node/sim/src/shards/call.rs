@@ -1,21 +1,14 @@
-//! Transfers between nodes: message frames in production's wire format, snapshots, and calls with their answers.
+//! Calls between nodes, with their answers.
 
-use super::machine::Store;
-use super::task::{Promise, promise, within};
-use super::{Errand, Node, Todo, World};
-use crate::mutant::Sabotage;
-use crate::process_todo::ProcessTodo;
+use super::errand::Errand;
+use super::member::Node;
 use crate::testbed::conditions::MS;
-use crate::testbed::trace::describe;
-use crate::world::machine::Parcel;
-use althing_raft::ids::{GroupId, MemberId, Term};
-use althing_raft::message::{Body, Message};
+use crate::world::World;
+use crate::world::task::{Promise, promise, within};
+use crate::world::todo::Todo;
+use althing_raft::ids::MemberId;
 use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::CallError;
-use althing_shard::Event;
-use althing_shard::frame::{Frame, HEADER_BYTES, Header, messages_to_frames};
-use bytes::Bytes;
-use std::sync::Arc;
 
 /// Longest time until a caller notices that a connection broke.
 const BREAK_MAX: u64 = 200 * MS;
@@ -32,153 +25,6 @@ fn broken() -> CallError {
 }
 
 impl World {
-    pub(super) fn send(&mut self, number: usize, to: MemberId, messages: &[Message]) {
-        let now = self.now;
-        for message in messages {
-            self.invariants(message.group).sent(now, message, false);
-            self.trace.note(
-                now,
-                number as u64,
-                "send",
-                &[message.group.0, to.0, message.term.0],
-                || format!("group {}: {}", message.group, describe(message)),
-            );
-        }
-        let Some(target) = self.machine_of(to) else {
-            return;
-        };
-        let (mut frames, too_long) = messages_to_frames(messages);
-        self.sent.add(messages, &frames);
-        if let Some(loses) = self.loses {
-            let kept: Vec<Message> = messages.iter().filter(|message| !loses(message)).cloned().collect();
-            (frames, _) = messages_to_frames(&kept);
-        }
-        if too_long > 0 {
-            self.violation(format!("{too_long} messages do not fit into a frame"));
-        }
-        let forwards = messages
-            .iter()
-            .filter(|message| matches!(message.body, Body::Forward { .. }))
-            .count() as u64;
-        self.counts.forwards += forwards;
-        let twice = forwards > 0 && self.breaks(Sabotage::DuplicateForward);
-        let arrive = |frame| Todo::Arrive {
-            to: target,
-            sent: now,
-            frame,
-        };
-        for frame in frames {
-            for delay in self.net.send(number, target, forwards > 0) {
-                self.later(delay, arrive(frame.clone()));
-            }
-            if twice {
-                self.later(30 * MS, arrive(frame));
-            }
-        }
-    }
-
-    pub(super) fn arrive(&mut self, number: usize, frame: Bytes) {
-        if self.machines[number].process.is_none() {
-            return;
-        }
-        let (head, body) = frame.split_at(HEADER_BYTES);
-        let decoded = Header::decode(head.try_into().expect("invariant: split there"))
-            .and_then(|header| header.decode_body(Bytes::copy_from_slice(body)));
-        match decoded {
-            Ok(Frame::Messages(messages)) => {
-                let now = self.now;
-                for message in &messages {
-                    self.invariants(message.group).received(now, message);
-                }
-                self.poll(number, vec![Event::Messages(messages)]);
-            }
-            Ok(other) => self.violation(format!("messages came out of their frame as {other:?}")),
-            Err(error) => self.violation(format!("a frame does not survive its codec: {error}")),
-        }
-    }
-
-    pub(super) fn send_snapshot(&mut self, number: usize, group: GroupId, to: MemberId, term: Term) {
-        let machine = &self.machines[number];
-        let (from_boot, member) = (machine.boot, machine.member);
-        let store = machine.process.as_ref().and_then(|process| process.groups.get(&group));
-        let (Some(store), Some(target)) = (store.map(Arc::clone), self.machine_of(to)) else {
-            return;
-        };
-        let parcel = match parcel(&store) {
-            Ok(parcel) => parcel,
-            Err(error) => {
-                return self.violation(format!("{member} cannot export a snapshot of group {group}: {error}"));
-            }
-        };
-        let at = parcel.meta.position;
-        self.trace.note(
-            self.now,
-            number as u64,
-            "snapshot",
-            &[group.0, to.0, at.index.0],
-            || format!("group {group}: {at:?} to {to}"),
-        );
-        // As in production, a receiver that installs a snapshot refuses the next one before the transfer begins.
-        let receiver = self.machines[target].process.as_ref();
-        let refused = receiver.is_some_and(|process| process.imports.is_installing(group));
-        if !refused {
-            let event = Event::SnapshotBegun {
-                group,
-                to,
-                covers: at.index,
-            };
-            self.process_later(0, number, ProcessTodo::Tell(event));
-        }
-        let delay = 10 * self.net.draw_delay();
-        let lost = self.net.send(number, target, true).is_empty() || refused;
-        let todo = Todo::Snapshot {
-            from: number,
-            from_boot,
-            to: target,
-            sent: self.now,
-            group,
-            term,
-            parcel,
-            lost,
-        };
-        self.later(delay, todo);
-    }
-
-    pub(super) fn take_parcel(
-        &mut self,
-        number: usize,
-        from: usize,
-        group: GroupId,
-        term: Term,
-        parcel: &Parcel,
-    ) -> bool {
-        let sender = self.machines[from].member;
-        let machine = &self.machines[number];
-        let member = machine.member;
-        let Some(process) = &machine.process else {
-            return false;
-        };
-        let Some(store) = process.groups.get(&group) else {
-            return false;
-        };
-        let meta = match parcel.take_in(&process.imports, store, (sender, self.counts.events)) {
-            Ok(Some(meta)) => meta,
-            Ok(None) => return false,
-            Err(error) => {
-                self.violation(format!("{member} refuses a good snapshot of group {group}: {error}"));
-                return false;
-            }
-        };
-        let event = Event::SnapshotReceived {
-            group,
-            from: sender,
-            term,
-            meta,
-        };
-        self.poll(number, vec![event]);
-        true
-    }
-
     /// Sends a call.
     fn send_call(&mut self, from: usize, to: usize, ask: ShardRequest, reply: Reply) {
         if self.machines[to].is_silent(self.now) {
@@ -227,7 +73,7 @@ impl World {
         self.later(wait, todo);
     }
 
-    pub(super) fn called(&mut self, from: usize, to: usize, ask: ShardRequest, reply: Reply) {
+    pub(crate) fn called(&mut self, from: usize, to: usize, ask: ShardRequest, reply: Reply) {
         if self.machines[to].process.is_none() {
             // No process is running, or the connection broke on the way: a caller cannot tell them apart.
             return self.break_off(from, reply);
@@ -248,16 +94,6 @@ impl World {
             None => self.break_off(from, reply),
         }
     }
-}
-
-fn parcel(store: &Store) -> Result<Parcel, althing_store::StoreError> {
-    let mut export = store.export()?;
-    let meta = export.meta().clone();
-    let mut chunks = Vec::new();
-    while let Some(chunk) = export.next_chunk()? {
-        chunks.push(chunk);
-    }
-    Ok(Parcel { chunks, meta })
 }
 
 impl Node {
@@ -285,13 +121,7 @@ impl Node {
                 .borrow_mut()
                 .send_call(self.number, target, ask, said);
         }
-        let look = self
-            .simulation
-            .world
-            .borrow()
-            .shard_conditions
-            .conditions
-            .election_timeout_ns();
+        let look = self.simulation.world.borrow().scenario.conditions.election_timeout_ns();
         let mut left = timeout;
         loop {
             let wait = left.min(look);
@@ -313,19 +143,21 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Simulation;
-    use super::super::task::Tasks;
     use super::*;
     use crate::profile::Profile;
     use crate::run::Run;
+    use crate::world::scenario::Scenario;
+    use crate::world::simulation::Simulation;
+    use althing_raft::ids::GroupId;
     use althing_raft::io::Witness;
-    use std::cell::{Cell, RefCell};
+    use std::cell::Cell;
     use std::rc::Rc;
 
     #[test]
     fn calls_to_a_paused_machine_end_once_it_counts_as_silent() {
         let timeout = 20_000 * MS;
-        let mut world = World::new(Run::of(Profile::Shards, 1));
+        let run = Run::of(Profile::Shards, 1);
+        let mut world = World::under(Scenario::of(run), run);
         world.initial_map();
         // Without faults and wishes.
         world.queue.clear();
@@ -335,14 +167,9 @@ mod tests {
         let (member, boot) = (world.machines[1].member, world.machines[0].boot);
         let (silent_at, look) = (
             world.machines[1].silent_at,
-            world.shard_conditions.conditions.election_timeout_ns(),
+            world.scenario.conditions.election_timeout_ns(),
         );
-        let simulation = Rc::new(Simulation {
-            world: RefCell::new(world),
-            tasks: Tasks::default(),
-            shells: RefCell::default(),
-            seed: 1,
-        });
+        let simulation = Simulation::new(world, 1);
         let node = simulation.node(0, boot).expect("the first machine runs");
         let ended = Rc::new(Cell::new(0));
         let noted = Rc::clone(&ended);
@@ -359,7 +186,7 @@ mod tests {
             assert!(matches!(later, Err(CallError::NotSent(_))), "{later:?}");
             node.simulation.world.borrow_mut().done = true;
         });
-        simulation.drive(&Cell::new(0));
+        simulation.drive();
         let within = silent_at..=silent_at + look;
         assert!(
             within.contains(&ended.get()),

@@ -16,10 +16,10 @@ mod watched;
 
 pub(crate) use leased::{Leases, Moment, lease_of, leased_key};
 
-use super::machine::Store;
 use crate::history::{ClientId, Event, Expect, History, Op, Outcome, Reply, Seen};
 use crate::lin;
 use crate::testbed::Counts;
+use crate::world::process::Store;
 use althing_raft::ids::GroupId;
 use althing_store::ops::{Command, Decision, KeyRange, OpError, OpResult, Range, Revision, ShardCommand, ShardResult};
 use althing_store::{ApplyItem, CommandResult, Locks};

@@ -2,13 +2,13 @@
 
 use super::checker::{Ask, End, Told, Wanted, lease_of};
 use super::member::Shell;
-use super::task::{promise, within};
 use super::{Simulation, World, waiting};
 use crate::history::{Expect, Op, Reply, Seen};
+use crate::one_group::clients::{command, compare, put, reply_of, seen};
 use crate::rng::Rng;
 use crate::testbed::conditions::MS;
 use crate::testbed::decision::Planned;
-use crate::world::clients::{command, compare, put, reply_of, seen};
+use crate::world::task::{promise, within};
 use althing_routing::platform::Env as _;
 use althing_shard::route::ReadConsistency;
 use althing_store::ops::{Command, KeyRange, Op as StoreOp, OpError, OpResult, Put, Range, RangeResult, Revision, Txn};
@@ -42,14 +42,14 @@ pub(crate) async fn act(simulation: Rc<Simulation>, number: usize) {
         written: 0,
         known: BTreeMap::new(),
     };
-    let planned = simulation.world.borrow().planned.clone();
-    match planned {
-        Some(planned) => {
-            for request in planned.into_iter().filter(|request| request.client == number) {
+    let repeats = simulation.world.borrow().repeats.clone();
+    match repeats {
+        Some(case) => {
+            for request in case.requests.iter().filter(|request| request.client == number) {
                 let wait = request.at_ns.saturating_sub(simulation.world.borrow().now);
                 simulation.sleep(None, wait).await;
                 client.machine = request.machine;
-                client.request(&simulation, request.op).await;
+                client.request(&simulation, request.op.clone()).await;
             }
         }
         None => draw_operations(&mut client, &simulation).await,
@@ -61,8 +61,8 @@ async fn draw_operations(client: &mut Client, simulation: &Rc<Simulation>) {
     let (mut left, think_max) = {
         let world = simulation.world.borrow();
         (
-            world.shard_conditions.conditions.operations,
-            world.shard_conditions.conditions.think_max,
+            world.scenario.conditions.operations,
+            world.scenario.conditions.think_max,
         )
     };
     while simulation.world.borrow().awaits_split() {
@@ -88,7 +88,7 @@ impl Client {
     async fn operation(&mut self, simulation: &Rc<Simulation>) -> bool {
         let (running, sticky) = {
             let world = simulation.world.borrow();
-            (world.running(), world.shard_conditions.conditions.sticky)
+            (world.running(), world.scenario.conditions.sticky)
         };
         if !running.contains(&self.machine) || !self.rng.chance(sticky) {
             match self.rng.pick(&running) {
@@ -96,7 +96,7 @@ impl Client {
                 None => return false,
             }
         }
-        let hot = simulation.world.borrow().shard_conditions.hot;
+        let hot = simulation.world.borrow().scenario.hot;
         let ask = if hot {
             self.written += 1;
             waiting::next(self.number, self.written, &mut self.rng)
@@ -138,7 +138,7 @@ impl Client {
         world
             .trace
             .note(now, u64::from(self.number), what, &[], || format!("{end:?}"));
-        if world.shard_conditions.hot
+        if world.scenario.hot
             && let Some(text) = waiting::check_wait(self.number, &ask, &end, invoked, now)
         {
             world.violation(text);
@@ -178,13 +178,10 @@ impl Client {
     fn next(&mut self, simulation: &Simulation) -> Ask {
         let (keys, transactions) = {
             let world = simulation.world.borrow();
-            (
-                world.shard_conditions.conditions.keys,
-                world.shard_conditions.transactions,
-            )
+            (world.scenario.conditions.keys, world.scenario.transactions)
         };
         let key = self.key(keys);
-        if simulation.world.borrow().shard_conditions.contended && self.rng.chance(600) {
+        if simulation.world.borrow().scenario.contended && self.rng.chance(600) {
             let pair = [0, keys - 1].map(|number| format!("k{number:02}"));
             let compared = if pair.contains(&key) { key } else { pair[0].clone() };
             let expect = self.rng.chance(500).then(|| (compared.clone(), self.expect(&compared)));
@@ -297,16 +294,7 @@ fn refused(told: Result<Option<Told>, KeyspaceError>) -> Result<Option<Told>, Ke
 impl World {
     /// Clients that are to contend across shards would be done before there are two.
     fn awaits_split(&self) -> bool {
-        (self.shard_conditions.hot || self.shard_conditions.contended)
-            && self.counts.births == 0
-            && self.calm_at.is_none()
-    }
-
-    /// The machines whose processes run.
-    pub(super) fn running(&self) -> Vec<usize> {
-        let all = 0..self.machines.len();
-        all.filter(|machine| self.machines[*machine].process.is_some())
-            .collect()
+        (self.scenario.hot || self.scenario.contended) && self.counts.births == 0 && self.calm_at.is_none()
     }
 }
 
@@ -325,7 +313,7 @@ where
 {
     let (boot, patience) = {
         let world = simulation.world.borrow();
-        (world.machines[machine].boot, world.shard_conditions.client_patience())
+        (world.machines[machine].boot, world.scenario.client_patience())
     };
     let Some(shell) = simulation.shell(machine, boot) else {
         return Err(End::Failed("no process listens".to_owned()));
@@ -351,7 +339,7 @@ async fn ask_at(simulation: &Rc<Simulation>, machine: usize, ask: Ask) -> End {
 }
 
 /// The same, recorded for the checker.
-pub(super) async fn ask_recorded(simulation: &Rc<Simulation>, client: usize, machine: usize, ask: Ask) -> End {
+pub(crate) async fn ask_recorded(simulation: &Rc<Simulation>, client: usize, machine: usize, ask: Ask) -> End {
     let call = {
         let mut world = simulation.world.borrow_mut();
         let (client, now) = (u32::try_from(client).expect("invariant: few clients"), world.now);

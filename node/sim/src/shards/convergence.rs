@@ -1,20 +1,13 @@
 //! The end of a run: everything is repaired, and the cluster must become what the shard map says.
 
 use super::checker::keys_of;
-use super::{Errand, Todo, World};
-use crate::testbed::conditions::MS;
-use althing_raft::ids::{GroupId, MemberId};
+use crate::world::World;
+use althing_raft::ids::GroupId;
 use althing_shard::map::{KeyspaceId, RouteTable};
-use althing_shard::meta::{LARGE_CLUSTER_MIN, MetaState};
-use althing_shard::scheduler::{META_VOTERS, Plan};
+use althing_shard::meta::MetaState;
+use althing_shard::scheduler::Plan;
 use althing_store::ops::{KeyRange, Range, RevisionSource};
 use bytes::Bytes;
-use std::collections::BTreeSet;
-
-/// How long the cluster may take then: enough for several operations on shards one after another, and for slow disks.
-const CALM_MAX: u64 = 240_000 * MS;
-/// How often the cluster is checked then.
-const CALM_LOOK: u64 = 200 * MS;
 
 impl World {
     /// Traces a plan of the scheduler, and records which groups have no keys of the default keyspace.
@@ -39,46 +32,8 @@ impl World {
             });
     }
 
-    /// Ends the chaos and repairs everything.
-    pub(super) fn calm(&mut self) {
-        self.repair();
-        self.errands.push(Errand::LastReconfiguration);
-        self.later(CALM_LOOK, Todo::Look);
-    }
-
-    pub(super) fn repair(&mut self) {
-        self.trace.note(self.now, 0, "calm", &[], String::new);
-        self.calm_at = Some(self.now);
-        self.net.calm();
-        for number in 0..self.machines.len() {
-            let machine = &mut self.machines[number];
-            machine.clock.change(self.now, 0);
-            machine.repair(self.now, &mut self.queue);
-            self.start(number);
-        }
-    }
-
-    pub(super) fn look(&mut self) {
-        match self.whole() {
-            Ok(()) => {
-                self.compare_states();
-                self.done = true;
-            }
-            Err(reason) => {
-                let calm_at = self.calm_at.unwrap_or(self.now);
-                if let Some(outlived) = self.checker.outlived(self.now, calm_at) {
-                    self.violation(outlived);
-                } else if self.now - calm_at > CALM_MAX {
-                    self.violation(format!("liveness: long after all is repaired, {reason}"));
-                } else {
-                    self.later(CALM_LOOK, Todo::Look);
-                }
-            }
-        }
-    }
-
     /// The shard map as the leader of the meta group has applied it.
-    pub(super) fn map(&self) -> Result<MetaState, String> {
+    pub(crate) fn map(&self) -> Result<MetaState, String> {
         let leader = self.leader(GroupId::META).ok_or("no member leads the meta group")?;
         let process = self.machines[leader]
             .process
@@ -93,7 +48,7 @@ impl World {
     }
 
     /// Whether everything is as the shard map says and all work is done; otherwise what is missing.
-    fn whole(&self) -> Result<(), String> {
+    pub(crate) fn shards_converged(&mut self) -> Result<(), String> {
         if self.clients_busy > 0 {
             return Err(format!("{} clients are not done", self.clients_busy));
         }
@@ -110,6 +65,13 @@ impl World {
         if !self.last_reconfiguration {
             return Err("the keyspace wanted at the end could not be set".to_owned());
         }
+        if let Some(leaving) = self
+            .machines
+            .iter()
+            .find(|machine| !machine.volume.wanted && !machine.volume.gone)
+        {
+            return Err(format!("{} has not left", leaving.member));
+        }
         let map = self.map()?;
         if let Some((id, operation)) = map.operations.first_key_value() {
             return Err(format!("operation {id} is under way: {operation:?}"));
@@ -120,7 +82,7 @@ impl World {
         if shards > keyspace.shards as usize {
             return Err(format!("there are {shards} shards and {} are wanted", keyspace.shards));
         }
-        for machine in &self.machines {
+        for machine in self.wanted() {
             let process = machine.process.as_ref().ok_or(format!("{} is down", machine.member))?;
             if !process.open.is_empty() {
                 return Err(format!("{} owes answers to {:?}", machine.member, process.open.keys()));
@@ -133,55 +95,14 @@ impl World {
                 return Err(format!("{} still has group {group}", machine.member));
             }
         }
-        let everybody: BTreeSet<MemberId> = self.machines.iter().map(|machine| machine.member).collect();
-        self.group_is_whole(GroupId::META, &everybody)?;
+        self.group_is_whole(GroupId::META, &self.wanted_members())?;
         for (group, shard) in &map.shards {
             self.group_is_whole(*group, &shard.replicas.iter().copied().collect())?;
         }
         if keyspace.source == RevisionSource::Sequenced && keyspace.sequencer.is_none() {
             return Err("the keyspace has no sequencer".to_owned());
         }
-        Ok(())
-    }
-
-    pub(super) fn group_is_whole(&self, group: GroupId, replicas: &BTreeSet<MemberId>) -> Result<(), String> {
-        let leader = self.leader(group).ok_or(format!("no member leads group {group}"))?;
-        let view = self.view(leader, group).ok_or(format!("group {group} has gone"))?;
-        let config = &view.raft.soft.config;
-        let is_large = group == GroupId::META && replicas.len() >= LARGE_CLUSTER_MIN;
-        let voters = if is_large { META_VOTERS } else { replicas.len() };
-        if config.members() != *replicas || config.voters.len() != voters || config.is_joint() {
-            return Err(format!("group {group} has {config:?} and should have {replicas:?}"));
-        }
-        for machine in self
-            .machines
-            .iter()
-            .filter(|machine| replicas.contains(&machine.member))
-        {
-            let process = machine.process.as_ref().ok_or(format!("{} is down", machine.member))?;
-            let seen = process
-                .multi_raft
-                .view(group)
-                .ok_or(format!("{} has no group {group}", machine.member))?;
-            if seen.raft.soft.leader != Some(self.machines[leader].member) || seen.applied != view.raft.last {
-                return Err(format!(
-                    "{} has applied {:?} of group {group}, whose leader has {:?}",
-                    machine.member, seen.applied, view.raft.last
-                ));
-            }
-            let store = process
-                .groups
-                .get(&group)
-                .ok_or(format!("group {group} has no state"))?;
-            if store.sealed().is_some() || store.drained().is_some() || store.transactions() > 0 {
-                return Err(format!(
-                    "group {group} is sealed by {:?}, drained by {:?} and has {} transactions",
-                    store.sealed(),
-                    store.drained(),
-                    store.transactions()
-                ));
-            }
-        }
+        self.compare_states();
         Ok(())
     }
 

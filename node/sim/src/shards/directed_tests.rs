@@ -1,18 +1,19 @@
 //! Scripted faults in a simulated cluster, for interleavings that a seed search rarely finds.
 
 mod large_clusters;
+mod leaving_members;
 mod map_increments;
 mod scale;
 mod transactions;
 
 use super::checker::{Ask, End, Told, Wanted};
-use super::conditions::ShardConditions;
 use super::layout::ShardLayout;
 use super::member::Shell;
 use super::{Simulation, Todo, World, client, reconfigure};
 use crate::history::{Op, Reply};
 use crate::stage::Cast;
 use crate::testbed::conditions::MS;
+use crate::world::scenario::Scenario;
 use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_raft::io::{Role, Witness};
@@ -46,7 +47,7 @@ struct ScriptedCluster {
 
 impl ScriptedCluster {
     fn with_one_shard() -> Self {
-        let mut staged = ShardConditions::staged(
+        let mut staged = Scenario::staged(
             SEED,
             Cast {
                 members: MEMBERS,
@@ -118,12 +119,11 @@ impl ScriptedCluster {
     }
 
     fn until(&self, what: &str, holds: impl Fn() -> bool) {
-        let now = Cell::new(self.world().now);
-        let deadline = now.get() + WAIT_MAX;
+        let deadline = self.world().now + WAIT_MAX;
         self.simulation.settle();
         while !holds() {
-            assert!(now.get() < deadline, "timed out waiting for {what}");
-            assert!(self.simulation.step(&now), "{:?}", self.world().outcomes().violations);
+            assert!(self.world().now < deadline, "timed out waiting for {what}");
+            assert!(self.simulation.step(), "{:?}", self.world().outcomes().violations);
             self.simulation.settle();
         }
     }

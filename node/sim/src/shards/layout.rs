@@ -191,7 +191,7 @@ impl World {
                 writes.push(first_write(state.group, &Start::after(state.applied.clone())));
             }
             let options = Options {
-                segment_bytes: self.shard_conditions.conditions.segment_bytes,
+                segment_bytes: self.scenario.conditions.segment_bytes,
             };
             Wal::open(Arc::new(machine.disk.clone()), Path::new("/wal"), options)
                 .and_then(|(mut wal, _)| wal.append(&writes).and_then(|()| wal.sync()))

@@ -27,7 +27,7 @@ const NO_LEASE: &str = "LeaseNotFound";
 
 impl World {
     /// Now, for the checks of leases.
-    pub(super) fn moment(&self) -> Moment {
+    pub(crate) fn moment(&self) -> Moment {
         Moment {
             at: self.now,
             jumps: self.counts.clock_jumps,
@@ -49,8 +49,8 @@ struct Holder {
 /// Has leases until everything is repaired. Those that are left then must end by themselves.
 pub(super) async fn hold_leases(simulation: Rc<Simulation>, number: usize) {
     let client = {
-        let shard_conditions = &simulation.world.borrow().shard_conditions;
-        shard_conditions.clients() + shard_conditions.probers() + number
+        let scenario = &simulation.world.borrow().scenario;
+        scenario.clients() + scenario.probers() + number
     };
     let mut holder = Holder {
         rng: Rng::split(simulation.seed, "leases", number as u64),
@@ -183,7 +183,7 @@ impl Holder {
 
     /// Writes a key; `what`: how its value begins.
     async fn put(&mut self, what: &str) -> End {
-        let keys = self.simulation.world.borrow().shard_conditions.conditions.keys;
+        let keys = self.simulation.world.borrow().scenario.conditions.keys;
         self.written += 1;
         let ask = Ask::One(Op::Put {
             key: leased_key(self.rng.below(keys), self.number),

@@ -2,11 +2,11 @@
 //! the same code as in production.
 
 use super::checker::Ask;
-use super::machine::{Process, Said, Store};
-use super::task::{Answer, promise};
 use super::{Simulation, Todo};
-use crate::process_todo::ProcessTodo;
 use crate::testbed::conditions::MS;
+use crate::world::process::{Process, Said, Store, Waiter};
+use crate::world::task::{Answer, promise};
+use crate::world::todo::ProcessTodo;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::{RequestId, SoftState};
@@ -66,7 +66,7 @@ pub(crate) struct Shell {
 impl Shell {
     pub(crate) fn new(node: Node, nonce: u64) -> Self {
         let layer = RequestLayer::new(node.clone(), nonce);
-        let limits = node.simulation.world.borrow().shard_conditions.limits;
+        let limits = node.simulation.world.borrow().scenario.limits;
         Self {
             scheduler: Scheduler::new(&layer, limits),
             replicas: ReplicaService::new(Arc::clone(&layer)),
@@ -112,12 +112,7 @@ impl Node {
     async fn ask_multi_raft(&self, event: impl FnOnce(RequestId, Now) -> Event) -> Result<Said, ReplicaError> {
         let (said, answer) = promise();
         let deadline = self.deadline();
-        let request = self.with(|process| {
-            process.next_request += 1;
-            let request = RequestId(process.next_request);
-            process.open.insert(request, Some(said));
-            request
-        });
+        let request = self.with(|process| process.request(Waiter::Task(said)));
         self.tell(event(request.ok_or(ReplicaError::Stopped)?, deadline));
         answer.await.ok_or(ReplicaError::Stopped)
     }
@@ -134,7 +129,7 @@ impl Node {
     async fn read_late(&self) {
         let wait = {
             let mut world = self.simulation.world.borrow_mut();
-            let latest = world.shard_conditions.serve_max;
+            let latest = world.scenario.serve_max;
             world.machines[self.number].rng.below(latest)
         };
         if wait > 0 {
@@ -182,7 +177,7 @@ impl Replicas for Node {
     }
 
     fn deadline(&self) -> Now {
-        let patience = self.simulation.world.borrow().shard_conditions.patience;
+        let patience = self.simulation.world.borrow().scenario.patience;
         self.now().after(Duration::from_nanos(patience))
     }
 
@@ -296,7 +291,7 @@ impl Platform for Node {
 
     fn is_busy(&self) -> bool {
         let world = self.simulation.world.borrow();
-        world.shard_conditions.is_busy(self.number, world.now)
+        world.scenario.is_busy(self.number, world.now)
     }
 
     fn note(&self, happened: PlatformEvent<'_>) {

@@ -1,10 +1,10 @@
 //! Random changes of the wanted shards and members, as an administrator makes them.
 
-use super::Simulation;
 use super::member::Shell;
-use super::task::promise;
+use super::{Simulation, World};
 use crate::rng::Rng;
 use crate::testbed::conditions::MS;
+use crate::world::task::promise;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::map::MemberState;
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaState, REPLICAS_MAX};
@@ -36,31 +36,27 @@ impl Shell {
             return Ok(());
         }
         let members: Vec<MemberId> = state.members.keys().copied().collect();
-        let (shards_max, hashed, everywhere, limits) = {
-            let shard_conditions = &self.node.simulation.world.borrow().shard_conditions;
+        let world = &self.node.simulation.world;
+        let (hashed, everywhere, limits) = {
+            let scenario = &world.borrow().scenario;
             let limits = KeyspaceLimits {
-                requests_per_second: shard_conditions.requests_per_second,
+                requests_per_second: scenario.requests_per_second,
                 ..KeyspaceLimits::default()
             };
-            (
-                shard_conditions.shards_max,
-                shard_conditions.hashed,
-                shard_conditions.everywhere,
-                limits,
-            )
+            (scenario.hashed, scenario.everywhere, limits)
         };
         let change = match rng.below(10) {
             _ if everywhere => {
                 let spec = KeyspaceSpec {
                     replicas: None,
-                    ..draw_spec(rng, members.len(), shards_max, hashed, &state)
+                    ..draw_spec(rng, &world.borrow(), members.len(), hashed, &state)
                 };
                 state.put_keyspace("default", &spec)
             }
             0..7 => {
                 let spec = KeyspaceSpec {
                     limits,
-                    ..draw_spec(rng, members.len(), shards_max, hashed, &state)
+                    ..draw_spec(rng, &world.borrow(), members.len(), hashed, &state)
                 };
                 state.put_keyspace("default", &spec)
             }
@@ -100,6 +96,17 @@ impl Shell {
         Ok(())
     }
 
+    pub(super) async fn drain(&self, member: MemberId) -> Result<(), String> {
+        let state = self.map().await?;
+        let change = state
+            .set_member_state(member, MemberState::Draining)
+            .map_err(|error| error.to_string())?;
+        if change.is_empty() {
+            return Ok(());
+        }
+        self.change(change, state.version).await
+    }
+
     /// Wants so many shards, each with a replica on every member.
     async fn want_shards(&self, shards: u32) -> Result<(), String> {
         let state = self.map().await?;
@@ -118,14 +125,15 @@ impl Shell {
         self.change(change, state.version).await
     }
 
-    /// Sets the keyspace that is wanted at the end, and takes all members back.
+    /// Sets the keyspace that is wanted at the end, and takes all wanted members back.
     async fn last_reconfiguration(&self, spec: &KeyspaceSpec) -> Result<(), String> {
         loop {
             let state = self.map().await?;
+            let wanted = self.node.simulation.world.borrow().wanted_members();
             let draining = state
                 .members
                 .iter()
-                .find(|(_, record)| record.state == MemberState::Draining);
+                .find(|(member, record)| record.state == MemberState::Draining && wanted.contains(member));
             let change = match draining {
                 Some((member, _)) => state.set_member_state(*member, MemberState::Active),
                 None => state.put_keyspace("default", spec),
@@ -139,13 +147,14 @@ impl Shell {
     }
 }
 
-fn draw_spec(rng: &mut Rng, members: usize, shards_max: u64, hashed: bool, state: &MetaState) -> KeyspaceSpec {
+fn draw_spec(rng: &mut Rng, world: &World, members: usize, hashed: bool, state: &MetaState) -> KeyspaceSpec {
     let present = state.keyspace("default").map(|(_, record)| record);
     let single = present.is_none_or(|record| record.shards == 1);
     KeyspaceSpec {
-        shards: u32::try_from(rng.between(1, shards_max)).expect("invariant: small"),
+        shards: u32::try_from(rng.between(1, world.scenario.shards_max)).expect("invariant: small"),
         replicas: rng.chance(800).then(|| {
-            u32::try_from(rng.between(1, (members as u64).min(REPLICAS_MAX.into()))).expect("invariant: small")
+            let replicas = rng.between(1, (members as u64).min(REPLICAS_MAX.into()));
+            u32::try_from(replicas.max(world.scenario.replicas_min())).expect("invariant: small")
         }),
         partitioning: (hashed && single).then_some(Partitioning::Hash {
             slots: SLOTS,
@@ -154,7 +163,7 @@ fn draw_spec(rng: &mut Rng, members: usize, shards_max: u64, hashed: bool, state
         split_keys: Vec::new(),
         port: None,
         quota_bytes: None,
-        reads: None,
+        reads: world.keyspace_reads(),
         limits: KeyspaceLimits::default(),
         loading: false,
         client_authorities: None,
@@ -191,7 +200,7 @@ pub(crate) async fn reconfigure(simulation: Rc<Simulation>, choice: u64) {
 }
 
 /// Sets the number of shards, and repeats that until it succeeds.
-pub(super) async fn want_shards(simulation: Rc<Simulation>, shards: u32) {
+pub(crate) async fn want_shards(simulation: Rc<Simulation>, shards: u32) {
     loop {
         if let Some(shell) = simulation.scheduling_member() {
             let (said, answer) = promise();
@@ -212,17 +221,12 @@ pub(super) async fn want_shards(simulation: Rc<Simulation>, shards: u32) {
 /// Sets the shards and members wanted at the end, and repeats that until it succeeds.
 pub(crate) async fn last_reconfiguration(simulation: Rc<Simulation>) {
     let mut rng = Rng::split(simulation.seed, "last wish", 0);
-    let (members, shards_max, everywhere) = {
+    let spec = {
         let world = simulation.world.borrow();
-        let shard_conditions = &world.shard_conditions;
-        (
-            world.machines.len(),
-            shard_conditions.shards_max,
-            shard_conditions.everywhere,
-        )
+        let mut spec = draw_spec(&mut rng, &world, world.wanted().count(), false, &MetaState::default());
+        spec.replicas = spec.replicas.filter(|_| !world.scenario.everywhere);
+        spec
     };
-    let mut spec = draw_spec(&mut rng, members, shards_max, false, &MetaState::default());
-    spec.replicas = spec.replicas.filter(|_| !everywhere);
     loop {
         if let Some(shell) = simulation.scheduling_member() {
             let (said, answer) = promise();

@@ -1,10 +1,10 @@
 //! The single steps by which a node's replicas come and go. `althing_routing::lifecycle` has their order, as in
 //! production.
 
-use super::machine::{Job, Store, Writes, core_config};
-use super::task::promise;
 use super::{Node, World};
 use crate::testbed::FROZEN_LOOK;
+use crate::world::process::{Job, Store, Writes, core_config};
+use crate::world::task::promise;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::io::Start;
@@ -132,7 +132,7 @@ impl World {
         process.groups.insert(group, store);
         let hard_state = start.hard_state;
         let (log_start, entries) = (start.log_start, start.entries.clone());
-        let config = core_config(&self.shard_conditions.conditions, member, group, machine.rng.next_u64());
+        let config = core_config(&self.scenario.conditions, member, group, machine.rng.next_u64());
         process.multi_raft.add_group(local, GroupStart { config, start });
         self.trace
             .note(self.now, number as u64, "open", &[group.0], || format!("group {group}"));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 impl World {
     /// Checks that no two groups own the same key, as far as their leaders know all committed entries. Called when a
     /// group's shard range may have changed.
-    pub(super) fn look_at_shard_ranges(&mut self) {
+    pub(crate) fn look_at_shard_ranges(&mut self) {
         let owned = |machine: usize, group: GroupId| {
             let process = self.machines[machine].process.as_ref()?;
             let view = process.multi_raft.view(group)?;

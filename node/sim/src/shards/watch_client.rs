@@ -5,10 +5,10 @@
 //! soon as the member sends it, or it is lost with the stream.
 
 use super::member::{Node, Shell};
-use super::task::{promise, within};
 use super::{Simulation, World};
 use crate::rng::Rng;
 use crate::testbed::conditions::MS;
+use crate::world::task::{promise, within};
 use althing_raft::ids::Now;
 use althing_routing::platform::Env;
 use althing_routing::watch::{SEARCH_MAX, WatchSession};
@@ -207,7 +207,7 @@ impl Client {
         let (keys, newest) = {
             let world = shell.node.simulation.world.borrow();
             let newest = world.checker.newest_header().max(1);
-            (world.shard_conditions.conditions.keys, newest)
+            (world.scenario.conditions.keys, newest)
         };
         let some = i64::try_from(self.rng.below(40)).expect("invariant: a small number");
         let start = match self.rng.below(10) {

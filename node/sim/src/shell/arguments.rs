@@ -1,13 +1,16 @@
 //! Parses the command line.
 
+use althing_sim::cross_shard::Workload;
 use althing_sim::{Mutant, Profile, Run};
 use std::path::PathBuf;
 
 pub(crate) const USAGE: &str =
     "usage: althing-sim [--profile NAME] [--seeds N] [--base 0x..] [--seed 0x..] [--seconds N] [--mutant NAME]
                    [--mutants] [--threads N] [--keep-going] [--trace] [--shrink FILE] [--replay FILE]
+                   [--workload NAME]
 
   --profile NAME  fault profile: calm, swarm, ..., or `all` (the default)
+  --workload NAME run a cross-shard workload instead, up to its first failure: mixed, long-fork, idle-read, mutex, hot-pair
   --seeds N       run N seeds derived from the base, in each profile (default 200)
   --base 0x..     number to derive them from (default: the time of day; it is printed)
   --seed 0x..     run exactly this seed
@@ -24,6 +27,7 @@ pub(crate) struct Arguments {
     /// Options of every run, except the seed and the profile.
     pub(crate) run: Run,
     pub(crate) profiles: Vec<Profile>,
+    pub(crate) workload: Option<Workload>,
     /// Exactly this seed.
     pub(crate) seed: Option<u64>,
     pub(crate) seeds: u64,
@@ -59,6 +63,7 @@ pub(crate) fn parse(mut words: impl Iterator<Item = String>, base: u64, cores: u
     let mut parsed = Arguments {
         run: Run::of(Profile::default(), 0),
         profiles: Profile::ALL.to_vec(),
+        workload: None,
         seed: None,
         seeds: 200,
         base,
@@ -78,6 +83,10 @@ pub(crate) fn parse(mut words: impl Iterator<Item = String>, base: u64, cores: u
                     parsed.profiles = vec![profile.map_err(|error| error.to_string())?];
                 }
             },
+            "--workload" => {
+                let workload = serde_json::from_value(value()?.into());
+                parsed.workload = Some(workload.map_err(|error| format!("--workload: {error}"))?);
+            }
             "--seeds" => parsed.seeds = number(&value()?)?,
             "--base" => parsed.base = number(&value()?)?,
             "--seed" => parsed.seed = Some(number(&value()?)?),

@@ -15,13 +15,11 @@ pub(crate) use script::{Act, Cast, Scene};
 use crate::mutant::{Broken, Mutant, UnknownMutant};
 use crate::profile::UnknownProfile;
 use crate::run::Run;
-use crate::shards::ShardStage;
-use crate::world::World;
-use picture::{Cluster, EntryText};
+use crate::world::stage::StagedWorld;
+use picture::Cluster;
 use script::Script;
 use serde::Serialize;
 use std::collections::VecDeque;
-use std::rc::Rc;
 
 /// Steps that can be taken back one by one; a person takes fewer.
 const STEPS_MAX: usize = 10_000;
@@ -59,25 +57,6 @@ pub(crate) struct Progress {
     pub(crate) trace_hash: u64,
 }
 
-/// A world on a stage.
-pub(crate) trait Staged {
-    fn progress(&self) -> Progress;
-    /// When the next event happens.
-    fn next_at(&self) -> Option<u64>;
-    /// Takes the next event; `false` if the run is over.
-    fn take_next(&mut self) -> bool;
-    /// Does what a person wants; fails with the reason why it is not possible.
-    fn act(&mut self, act: &Act) -> Result<(), String>;
-    fn cluster(&self) -> Cluster;
-    /// The last entries of a member's log, with their contents.
-    fn entries(&self, member: usize, group: u64) -> Vec<EntryText>;
-    /// All violations of a run that is over.
-    fn judge(&mut self) -> Vec<String>;
-    /// From now on the lines of the trace are kept.
-    fn keep_lines(&mut self);
-    fn lines(&self) -> Vec<String>;
-}
-
 /// What the page shows.
 #[derive(Serialize)]
 struct State {
@@ -94,7 +73,7 @@ struct State {
 pub struct Stage {
     script: Script,
     run: Run,
-    world: Box<dyn Staged>,
+    world: StagedWorld,
     /// Events so far.
     event: u64,
     /// How many acts of the script are done. The others lie ahead, after the person has gone back.
@@ -202,7 +181,7 @@ impl Stage {
     /// If the text is no act, or if it is not possible here.
     pub fn act(&mut self, act: &str) -> Result<(), StageError> {
         let act: Act = serde_json::from_str(act)?;
-        perform(&mut *self.world, &act).map_err(StageError::Refused)?;
+        perform(&mut self.world, &act).map_err(StageError::Refused)?;
         self.script.acts.truncate(self.acted);
         self.script.acts.push((self.event, act));
         self.acted += 1;
@@ -252,7 +231,7 @@ impl Stage {
         {
             self.acted += 1;
             // It was possible when the person did it, and the run is the same. What a changed link adds may be refused.
-            let _ = perform(&mut *self.world, act);
+            let _ = perform(&mut self.world, act);
         }
         let notes = self.world.progress().notes;
         if !self.world.take_next() {
@@ -277,16 +256,14 @@ pub fn mutants() -> String {
     json(&all.collect::<Vec<_>>())
 }
 
-fn begin(script: &Script, run: Run) -> Box<dyn Staged> {
+fn begin(script: &Script, run: Run) -> StagedWorld {
     match script.scene {
-        Some(scene @ (Scene::Group | Scene::Leases)) => Box::new(World::scene(scene, script.cast(), run)),
-        Some(scene @ (Scene::Shard | Scene::Shards)) => Box::new(ShardStage::scene(scene, script.cast(), run)),
-        None if !run.profile.has_shards() => Box::new(World::drawn(run, Rc::default())),
-        None => Box::new(ShardStage::drawn(run)),
+        Some(scene) => StagedWorld::scene(scene, script.cast(), run),
+        None => StagedWorld::drawn(run),
     }
 }
 
-fn perform(world: &mut dyn Staged, act: &Act) -> Result<(), String> {
+fn perform(world: &mut StagedWorld, act: &Act) -> Result<(), String> {
     act.check(&world.cluster().members)?;
     world.act(act)
 }

@@ -268,10 +268,9 @@ impl Conditions {
             tail_entries: self.tail_entries,
             log_bytes_max: self.log_bytes_max,
             step_entries: self.step_entries,
-            // No member of this world is silent for so long.
+            // No simulated member is silent for so long.
             keep_for: KEEP_FOR,
-            // Members of this world never come back with the same id.
-            behind_removals: false,
+            behind_removals: true,
         }
     }
 

@@ -3,8 +3,10 @@
 
 use super::Fault;
 use super::conditions::{Conditions, MS};
+use crate::cross_shard::RequestChoice;
 use crate::history::Op;
-use crate::shards::{Ask, ShardSetup};
+use crate::shards::checker::Ask;
+use crate::world::scenario::ShardSetup;
 use serde::{Deserialize, Serialize};
 
 /// A fault and its time.
@@ -27,10 +29,9 @@ pub(crate) struct Planned<O = Op> {
 /// The decisions of a run so far.
 #[derive(Debug, Default)]
 pub(crate) struct Record {
-    pub(crate) conditions: Option<Conditions>,
     pub(crate) faults: Vec<Decision>,
     pub(crate) operations: Vec<Planned>,
-    pub(crate) shards: Option<ShardSetup>,
+    pub(crate) choices: Vec<Planned<RequestChoice>>,
     pub(crate) requests: Vec<Planned<Ask>>,
     /// Simulated time that the run has reached.
     pub(crate) now: u64,
@@ -58,6 +59,9 @@ pub struct Case {
     /// The operations of a run with shards.
     #[serde(default)]
     pub(crate) requests: Vec<Planned<Ask>>,
+    /// The operations of a cross-shard workload.
+    #[serde(default)]
+    pub(crate) choices: Vec<Planned<RequestChoice>>,
 }
 
 impl Case {
@@ -85,6 +89,7 @@ impl Case {
             let last = faults
                 .chain(case.operations.iter().map(|operation| operation.at_ns))
                 .chain(case.requests.iter().map(|request| request.at_ns))
+                .chain(case.choices.iter().map(|choice| choice.at_ns))
                 .max();
             case.conditions.chaos_time = case.conditions.chaos_time.min(last.unwrap_or(0) + SETTLE);
         },
@@ -99,7 +104,7 @@ impl Case {
     /// Number of operations.
     #[must_use]
     pub fn operations(&self) -> usize {
-        self.operations.len() + self.requests.len()
+        self.operations.len() + self.requests.len() + self.choices.len()
     }
 
     /// Encodes it as a file with one line per decision, so that differences between two cases are readable.
@@ -119,14 +124,16 @@ impl Case {
         let faults = self.faults.iter().map(|fault| plain(serde_json::to_string(fault)));
         let operations = self.operations.iter().map(|op| plain(serde_json::to_string(op)));
         let shards = self.shards.as_ref().map(|setup| {
+            let choices = self.choices.iter().map(|choice| plain(serde_json::to_string(choice)));
             let requests = self
                 .requests
                 .iter()
                 .map(|request| plain(serde_json::to_string(request)));
             format!(
-                ",\n  \"shards\": {},\n  \"requests\": {}",
+                ",\n  \"shards\": {},\n  \"requests\": {},\n  \"choices\": {}",
                 plain(serde_json::to_string(setup)),
-                list(requests.collect())
+                list(requests.collect()),
+                list(choices.collect())
             )
         });
         format!(

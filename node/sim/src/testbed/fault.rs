@@ -13,7 +13,11 @@ pub(crate) enum Fault {
     CrashAtInstall { machine: usize, down_ns: u64 },
     /// A snapshot of the current leader arrives although it was not asked for, as if a stream that was given up
     /// continued.
-    StraySnapshot { machine: usize },
+    StraySnapshot {
+        machine: usize,
+        #[serde(default)]
+        group: u64,
+    },
     /// A process dies again and again, soon after each start.
     Storm { machine: usize, times: u64, every_ns: u64 },
     /// A machine stops for a while: a process that swaps, or a virtual machine that migrates. Its clock may stop too.

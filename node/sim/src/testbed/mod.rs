@@ -1,13 +1,10 @@
-//! What every simulated cluster runs on: machines, clocks, the network, faults, and the log of decisions.
+//! The parts that the world is built from: conditions, clocks, the network, faults as data, and the log of decisions.
 
 pub(crate) mod clock;
 pub(crate) mod conditions;
 mod counts;
 pub(crate) mod decision;
 mod fault;
-pub(crate) mod fault_choice;
-pub(crate) mod machine;
-pub(crate) mod nemesis;
 pub(crate) mod net;
 pub(crate) mod trace;
 

@@ -1,13 +1,14 @@
-//! The end of a run: everything is repaired, and the cluster must recover completely.
+//! The end of a run: everything is repaired, and the cluster must recover completely within a bounded time. A cluster
+//! that does nothing would satisfy all safety rules.
 
-use super::machine::{GROUP, Machine, Waiter};
-use super::{Todo, World, clients};
+use super::World;
+use super::scenario::ScenarioKind;
+use super::todo::Todo;
+use crate::shards::errand::Errand;
 use crate::testbed::conditions::MS;
-use althing_raft::ids::{Index, MemberId, Term};
-use althing_raft::roster::{Footprint, ReadMode, Responders};
-use althing_shard::{Done, Event, Refusal};
-use althing_store::ops::{KeyRange, Range};
-use bytes::Bytes;
+use althing_raft::ids::{GroupId, MemberId};
+use althing_shard::meta::LARGE_CLUSTER_MIN;
+use althing_shard::scheduler::META_VOTERS;
 use std::collections::BTreeSet;
 
 /// After the repair, the cluster gets this long to recover, in election timeouts. Two elections, a membership change or
@@ -15,6 +16,8 @@ use std::collections::BTreeSet;
 const CALM_ELECTION_TIMEOUTS: u64 = 60;
 /// And at least this long, for clients with many operations left and slow disks.
 const CALM_MIN: u64 = 120_000 * MS;
+/// With a scheduler: enough for several operations on shards one after another, and for slow disks.
+const CALM_WITH_SCHEDULER: u64 = 240_000 * MS;
 /// Operations that a client may still do then: on the slowest machines one takes seconds.
 const CALM_OPERATIONS: u32 = 20;
 /// How often the cluster is checked then.
@@ -22,182 +25,87 @@ const CALM_LOOK: u64 = 200 * MS;
 
 impl World {
     /// Ends the chaos and repairs everything.
-    pub(super) fn calm(&mut self) {
-        self.trace.note(self.now, 0, "calm", &[], String::new);
-        self.calm_at = Some(self.now);
-        self.net.calm();
+    pub(crate) fn calm(&mut self) {
+        self.repair();
         self.clients.finish_soon(CALM_OPERATIONS);
-        for machine in &mut self.machines {
-            // From now on, no clock drifts.
-            machine.clock.change(self.now, 0);
-        }
-        for machine in 0..self.machines.len() {
-            self.machines[machine].repair(self.now, &mut self.queue);
-            self.start(machine);
+        if self.scenario.kind == ScenarioKind::Shards {
+            self.errands.push(Errand::LastReconfiguration);
         }
         self.later(CALM_LOOK, Todo::Look);
     }
 
+    pub(super) fn repair(&mut self) {
+        self.trace.note(self.now, 0, "calm", &[], String::new);
+        self.calm_at = Some(self.now);
+        self.net.calm();
+        for number in 0..self.machines.len() {
+            let machine = &mut self.machines[number];
+            machine.clock.change(self.now, 0);
+            machine.repair(self.now, &mut self.queue);
+            self.start(number);
+        }
+    }
+
     pub(super) fn look(&mut self) {
-        match self.whole() {
-            Ok(leader) if self.probes() == 0 => {
-                self.compare_states(leader);
-                for machine in 0..self.machines.len() {
-                    let process = self.machines[machine].process.as_ref();
-                    if let Some(view) = process.and_then(|process| process.multi_raft.view(GROUP)) {
-                        self.counts.add_reads(view.raft.lease.counts);
-                    }
-                }
-                self.done = true;
-            }
-            Ok(_) => self.later(CALM_LOOK, Todo::Look),
-            Err(reason) => {
-                let calm_at = self.calm_at.unwrap_or(self.now);
-                let patience = self.conditions.election_timeout_ns() * CALM_ELECTION_TIMEOUTS;
-                if self.now - calm_at > patience.max(CALM_MIN) {
-                    self.invariants
-                        .violation(format!("liveness: long after all is repaired, {reason}"));
-                } else {
-                    self.later(CALM_LOOK, Todo::Look);
-                }
-            }
+        let usual = CALM_MIN.max(self.scenario.conditions.election_timeout_ns() * CALM_ELECTION_TIMEOUTS);
+        let (converged, patience) = match self.scenario.kind {
+            ScenarioKind::OneGroup => (self.group_converged(), usual),
+            ScenarioKind::Shards => (self.shards_converged(), CALM_WITH_SCHEDULER),
+            ScenarioKind::CrossShard(_) => (self.layout_converged(), usual),
+        };
+        let Err(reason) = converged else {
+            (0..self.machines.len()).for_each(|number| self.count_reads(number));
+            self.done = true;
+            return;
+        };
+        let calm_at = self.calm_at.unwrap_or(self.now);
+        if let Some(outlived) = self.checker.outlived(self.now, calm_at) {
+            self.violation(outlived);
+        } else if self.now - calm_at > patience {
+            self.violation(format!("liveness: long after all is repaired, {reason}"));
+        } else {
+            self.later(CALM_LOOK, Todo::Look);
         }
     }
 
-    /// Asks every member for a read, until each has served one. Returns how many are asked now.
-    fn probes(&mut self) -> usize {
-        let asked: Vec<usize> = (0..self.machines.len())
-            .filter(|&number| self.machines[number].volume.wanted && !self.probed.contains(&number))
-            .collect();
-        for &number in &asked {
-            let Some(view) = self.machines[number]
-                .process
-                .as_ref()
-                .and_then(|process| process.multi_raft.view(GROUP))
-            else {
-                continue;
-            };
-            let soft = view.raft.soft;
-            let waiter = Waiter::Probe {
-                term: soft.term,
-                leader: soft.leader,
-            };
-            self.ask_for(waiter, number, |request, deadline| Event::Read {
-                request,
-                group: GROUP,
-                footprint: Footprint::All,
-                deadline,
-            });
-        }
-        asked.len()
-    }
-
-    /// A member may refuse the read only if its leader or term has changed meanwhile.
-    pub(super) fn probed(&mut self, number: usize, at: (Term, Option<MemberId>), result: Result<Done, Refusal>) {
-        let machine = &self.machines[number];
-        let view = machine
-            .process
-            .as_ref()
-            .and_then(|process| process.multi_raft.view(GROUP));
-        match result {
-            Ok(_) => {
-                self.probed.insert(number);
-            }
-            Err(refusal) => {
-                let soft = view.map(|view| view.raft.soft);
-                if soft.is_some_and(|soft| (soft.term, soft.leader) == at) {
-                    self.invariants.violation(format!(
-                        "liveness: all is repaired, and {} refuses a read: {refusal}",
-                        machine.member
-                    ));
-                }
-            }
-        }
-    }
-
-    /// Whether all members agree and all work is done; otherwise what is missing.
-    fn whole(&self) -> Result<usize, String> {
-        let leader = self.leader().ok_or("no member leads")?;
-        let process = self.machines[leader].process.as_ref().ok_or("the leader is down")?;
-        let view = process.multi_raft.view(GROUP).ok_or("the leader has no group")?;
+    pub(crate) fn group_is_whole(&self, group: GroupId, replicas: &BTreeSet<MemberId>) -> Result<(), String> {
+        let leader = self.leader(group).ok_or(format!("no member leads group {group}"))?;
+        let view = self.view(leader, group).ok_or(format!("group {group} has gone"))?;
         let config = &view.raft.soft.config;
-        let wanted: BTreeSet<MemberId> = self
+        let is_large = group == GroupId::META && replicas.len() >= LARGE_CLUSTER_MIN;
+        let voters = if is_large { META_VOTERS } else { replicas.len() };
+        if config.members() != *replicas || config.voters.len() != voters || config.is_joint() {
+            return Err(format!("group {group} has {config:?} and should have {replicas:?}"));
+        }
+        for machine in self
             .machines
             .iter()
-            .filter(|machine| machine.volume.wanted)
-            .map(|machine| machine.member)
-            .collect();
-        if config.voters != wanted || !config.learners.is_empty() || config.is_joint() {
-            return Err(format!("the configuration is {config:?} and should be {wanted:?}"));
-        }
-        let last: Index = view.raft.last.index;
-        for machine in self.machines.iter().filter(|machine| machine.volume.wanted) {
+            .filter(|machine| replicas.contains(&machine.member))
+        {
             let process = machine.process.as_ref().ok_or(format!("{} is down", machine.member))?;
-            let seen = process.multi_raft.view(GROUP).ok_or("a group is missing")?;
-            if seen.raft.soft.leader != Some(self.machines[leader].member) || seen.applied.index != last {
+            let seen = process
+                .multi_raft
+                .view(group)
+                .ok_or(format!("{} has no group {group}", machine.member))?;
+            if seen.raft.soft.leader != Some(self.machines[leader].member) || seen.applied != view.raft.last {
                 return Err(format!(
-                    "{} follows {:?} and has applied {}, the leader {} has {last}",
-                    machine.member, seen.raft.soft.leader, seen.applied.index, self.machines[leader].member
+                    "{} has applied {:?} of group {group}, whose leader has {:?}",
+                    machine.member, seen.applied, view.raft.last
                 ));
             }
-            if !process.open.is_empty() {
-                return Err(format!("{} owes answers to {:?}", machine.member, process.open));
+            let store = process
+                .groups
+                .get(&group)
+                .ok_or(format!("group {group} has no state"))?;
+            if store.sealed().is_some() || store.drained().is_some() || store.transactions() > 0 {
+                return Err(format!(
+                    "group {group} is sealed by {:?}, drained by {:?} and has {} transactions",
+                    store.sealed(),
+                    store.drained(),
+                    store.transactions()
+                ));
             }
         }
-        // With clocks beyond their bound, or a slow network, a promise may expire before its holder gets the next one.
-        if !self.conditions.wild()
-            && self.conditions.outlives_a_round(view.raft.lease.reads.spec.lease)
-            && view.raft.lease.reads.spec.mode == ReadMode::RosterLease
-            && view.raft.lease.reads.spec.responders == Responders::All
-            && let Some(closed) = self.machines.iter().find(|machine| {
-                let seen = machine
-                    .process
-                    .as_ref()
-                    .and_then(|process| process.multi_raft.view(GROUP));
-                // A hibernating member has read locally before, and will again.
-                machine.volume.wanted && seen.is_none_or(|seen| !seen.raft.lease.open && !seen.raft.hibernates)
-            })
-        {
-            return Err(format!("{} does not read locally", closed.member));
-        }
-        if !self.clients.idle() {
-            return Err("clients are not done".to_owned());
-        }
-        if self.invariants.last_committed() != last {
-            return Err(format!("entry {last} is not committed"));
-        }
-        Ok(leader)
-    }
-
-    /// All members have applied the same entries, so their states must be equal.
-    fn compare_states(&mut self, leader: usize) {
-        let dump = |machine: &Machine| {
-            let process = machine.process.as_ref()?;
-            let range = process
-                .mvcc
-                .range(&Range::of(KeyRange::From(Bytes::new())))
-                .ok()?
-                .ok()?;
-            Some((range, process.mvcc.applied()))
-        };
-        let Some(expected) = dump(&self.machines[leader]) else {
-            return self
-                .invariants
-                .violation("the leader's state cannot be read".to_owned());
-        };
-        for number in 0..self.machines.len() {
-            if self.machines[number].volume.wanted && dump(&self.machines[number]).as_ref() != Some(&expected) {
-                let text = format!(
-                    "{} and the leader have applied the same and hold different states",
-                    self.machines[number].member
-                );
-                self.invariants.violation(text);
-            }
-        }
-        let ((_, range), _) = expected;
-        for kv in range.kvs {
-            self.final_state
-                .insert(String::from_utf8_lossy(&kv.key).into_owned(), clients::seen(&kv));
-        }
+        Ok(())
     }
 }

@@ -186,6 +186,10 @@ impl Invariants {
         self.states.remove(&member);
     }
 
+    pub(crate) fn has_replicas(&self) -> bool {
+        !self.logs.is_empty()
+    }
+
     /// What a member has made durable.
     pub(crate) fn durable(&self, member: MemberId) -> Durable {
         Durable {

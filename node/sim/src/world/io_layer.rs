@@ -2,8 +2,9 @@
 //! production (`althing_routing::effects`).
 
 use super::World;
-use super::machine::{GROUP, Job, Process};
-use crate::process_todo::ProcessTodo;
+use super::process::{Job, Process, Said, Writes};
+use super::todo::ProcessTodo;
+use crate::shards::errand::Errand;
 use althing_raft::entry::{HardState, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::{LostEntries, Role, SoftState, StoredAppend};
@@ -17,7 +18,7 @@ use althing_wal::GroupWrite;
 use std::collections::BTreeMap;
 
 /// The process of one machine. If it ends in the middle of a turn, it does nothing more.
-pub(super) struct Io<'a> {
+pub(crate) struct Io<'a> {
     pub(super) world: &'a mut World,
     pub(super) number: usize,
 }
@@ -41,7 +42,7 @@ impl IoLayer for Io<'_> {
 
     fn write(&mut self, token: WriteToken, writes: Vec<GroupWrite>) {
         if let Some(process) = self.process() {
-            process.writes.push_back((token, writes));
+            process.writes.push_back(Writes::Host(token, writes));
             self.world.sync(self.number);
         }
     }
@@ -53,7 +54,7 @@ impl IoLayer for Io<'_> {
             Err(error) if error.is_no_space() => self.world.full(self.number),
             Err(error) => {
                 let text = format!("{} cannot truncate its log: {error}", self.member());
-                self.world.invariants.violation(text);
+                self.world.violation(text);
             }
         }
     }
@@ -64,7 +65,7 @@ impl IoLayer for Io<'_> {
             Ok(Ok(message)) => self.world.send(self.number, message.to, &[message]),
             Ok(Err((_, error))) => {
                 let text = format!("{} cannot read its log back: {error}", self.member());
-                self.world.invariants.violation(text);
+                self.world.violation(text);
             }
             Err(forgotten) => {
                 let tell = ProcessTodo::Tell(forgotten.into());
@@ -73,13 +74,13 @@ impl IoLayer for Io<'_> {
         }
     }
 
-    fn apply(&mut self, _group: GroupId, items: Vec<Item>) -> bool {
+    fn apply(&mut self, group: GroupId, items: Vec<Item>) -> bool {
         let member = self.member();
         let Some(process) = self.process() else { return false };
-        let view = process.multi_raft.view(GROUP);
+        let view = process.multi_raft.view(group);
         let term = view.map(|view| view.raft.soft.term).unwrap_or_default();
-        process.jobs.push_back(Job::Apply(items.clone()));
-        let invariants = &mut self.world.invariants;
+        process.jobs.push_back(Job::Apply(group, items.clone()));
+        let invariants = self.world.invariants(group);
         items.iter().for_each(|item| invariants.handed(member, term, item));
         self.world.work(self.number);
         false
@@ -91,17 +92,17 @@ impl IoLayer for Io<'_> {
 
     fn answer(&mut self, answers: Vec<HostAnswer>) {
         for (request, result) in answers {
-            self.world.complete(self.number, request, result);
+            self.world.answer(self.number, request, Said::Host(result));
         }
     }
 
-    fn send_snapshot(&mut self, _group: GroupId, to: MemberId, term: Term) {
-        self.world.send_snapshot(self.number, to, term, false);
+    fn send_snapshot(&mut self, group: GroupId, to: MemberId, term: Term) {
+        self.world.send_snapshot(self.number, group, to, term, false);
     }
 
-    fn install_snapshot(&mut self, _group: GroupId, meta: SnapshotMeta) {
+    fn install_snapshot(&mut self, group: GroupId, meta: SnapshotMeta) {
         if let Some(process) = self.process() {
-            process.jobs.push_back(Job::Install(meta));
+            process.jobs.push_back(Job::Install(group, meta));
             self.world.work(self.number);
         }
     }
@@ -112,16 +113,31 @@ impl IoLayer for Io<'_> {
         }
     }
 
-    fn allocate_revisions(&mut self, _group: GroupId, _allocation: AllocationId, _count: u32) {
-        unreachable!("invariant: no group is sequenced here")
+    fn allocate_revisions(&mut self, group: GroupId, allocation: AllocationId, count: u32) {
+        let machine = self.number;
+        let boot = self.world.machines[machine].boot;
+        self.world.errands.push(Errand::Stamp {
+            machine,
+            boot,
+            group,
+            allocation,
+            count,
+        });
     }
 
-    fn retired(&mut self, _group: GroupId, _hard_state: Option<HardState>) {
-        unreachable!("invariant: no group is retired here")
+    fn retired(&mut self, group: GroupId, hard_state: Option<HardState>) {
+        let Some(process) = self.process() else { return };
+        if hard_state.is_some() {
+            process.status.forget_soft(group);
+        }
+        process.register.left(group, hard_state);
+        if let Some(leases) = self.world.leases.get_mut(&group) {
+            leases.stopped(self.number);
+        }
     }
 
-    fn lost_entries(&mut self, _group: GroupId, lost: LostEntries) {
-        self.world.entries_lost(self.number, lost);
+    fn lost_entries(&mut self, group: GroupId, lost: LostEntries) {
+        self.world.entries_lost(self.number, group, lost);
     }
 
     fn distrust(&mut self, peer: MemberId, group: GroupId, fault: InvalidMessage) {
@@ -132,15 +148,20 @@ impl IoLayer for Io<'_> {
     /// Members find each other by id here; addresses matter only in production.
     fn connect_to(&mut self, _peers: BTreeMap<MemberId, Address>) {}
 
-    fn changed(&mut self, _group: GroupId, soft: SoftState) {
-        let (number, member, now) = (self.number, self.member(), self.world.now);
-        self.world
-            .trace
-            .note(now, number as u64, "changed", &[soft.term.0, soft.role as u64], || {
-                format!("{soft:?}")
-            });
+    fn changed(&mut self, group: GroupId, soft: SoftState) {
+        let (number, member) = (self.number, self.member());
+        let Some(process) = self.process() else { return };
+        process.status.set_soft(group, soft.clone());
+        let now = self.world.now;
+        self.world.trace.note(
+            now,
+            number as u64,
+            "changed",
+            &[group.0, soft.term.0, soft.role as u64],
+            || format!("group {group}: {soft:?}"),
+        );
         if soft.role == Role::Leader {
-            self.world.invariants.leads(member, soft.term);
+            self.world.invariants(group).leads(member, soft.term);
         }
     }
 }

@@ -138,7 +138,9 @@ impl LeaseInvariants {
                     "I2: two rosters have the ballot {ballot}: {first:?} and {roster:?}"
                 ));
             }
-            let strangers = roster.config == soft.config.index
+            // An empty replica has no configuration yet, but the same index as the first one of a shard that was split off.
+            let strangers = !soft.config.voters.is_empty()
+                && roster.config == soft.config.index
                 && roster
                     .responders()
                     .iter()

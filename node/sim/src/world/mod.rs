@@ -1,293 +1,319 @@
-//! The world of one Raft group: machines, network, clients and faults on one thread, in simulated time.
+//! The simulated world: machines, network, clients and faults on one thread, in simulated time.
 //!
 //! Everything that happens is a [`Todo`] in one queue ordered by (time, sequence). Production code: multi-Raft
-//! (`althing-shard`) with the Raft core, the log (`althing-wal`) on a disk that crashes, the state machine
+//! (`althing-shard`) with the Raft core, the log (`althing-wal`) on a disk that crashes, the state machines
 //! (`althing-store`) in memory, the peers' wire format, and what connects these (`althing-routing`). Simulated: clocks,
 //! links, the disks' timing, threads, clients and the operator.
 //!
-//! A run has two phases: chaos, then calm. After chaos everything is repaired, and the cluster must recover completely
-//! within a bounded time: a cluster that does nothing would satisfy all safety rules.
+//! A run has two phases: chaos, then calm. Its [`Scenario`] chooses the clients and their checks: those of
+//! `crate::one_group` or of `crate::shards`.
 
-mod availability;
-pub(crate) mod clients;
+mod apply;
+mod birth;
 mod convergence;
-mod effects;
-pub(crate) mod invariants;
+mod fault_choice;
+mod invariants;
 mod io_layer;
 mod lease_invariants;
 mod links;
 pub(crate) mod machine;
+mod membership;
 mod nemesis;
 mod operator;
+pub(crate) mod process;
 mod read_specs;
 mod rounds;
+pub(crate) mod scenario;
 mod set_back;
-mod stage;
-mod todo;
+pub(crate) mod simulation;
+pub(crate) mod stage;
+mod stall_watch;
+pub(crate) mod task;
+pub(crate) mod todo;
+mod turn;
+mod turn_checks;
+mod volume_loss;
 
-pub(crate) use read_specs::{ReadSpecData, draw_drift};
-
-use crate::history::{History, Outcome, Seen};
 use crate::instant::Instant;
 use crate::mutant::{Mutant, Sabotage};
-use crate::process_todo::ProcessTodo;
+use crate::one_group::availability::GroupAvailability;
+use crate::one_group::clients::Clients;
 use crate::rng::Rng;
 use crate::run::Run;
-use crate::testbed::conditions::{Churn, Conditions, MACHINES_MAX, MS, REST_PER_MILLE};
-use crate::testbed::decision::{Planned, Record};
-use crate::testbed::nemesis::{strike, take_step};
+use crate::shards::availability::Availability;
+use crate::shards::checker::Checker;
+use crate::shards::cross_shard::CallRecord;
+use crate::shards::errand::Errand;
+use crate::shards::many_groups;
+use crate::testbed::conditions::Churn;
+use crate::testbed::decision::Record;
 use crate::testbed::net::Network;
 use crate::testbed::trace::Trace;
 use crate::testbed::{Case, Counts};
-use althing_raft::entry::ConfigState;
-use althing_raft::ids::{LogPosition, MemberId, Now};
+use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Role;
-use althing_raft::roster::Footprint;
 use althing_shard::Event;
-use althing_store::ops::{KeyRange, Range};
-use availability::Availability;
-use bytes::Bytes;
-use clients::{Clients, Current};
 use invariants::Invariants;
 use lease_invariants::LeaseInvariants;
-use machine::{GROUP, Machine, Origin, VolumeState, Waiter};
+use machine::Machine;
+use scenario::{Scenario, ScenarioKind};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use todo::Todo;
+use todo::{ProcessTodo, Todo};
 
-/// Delay from a client to its machine.
-const CLIENT_DELAY: u64 = MS / 20;
-/// When a client that finds no running process tries again.
-const RETRY: u64 = 100 * MS;
+pub(crate) use read_specs::ReadSpecData;
+
 /// Result of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcomes {
     pub(crate) violations: Vec<String>,
-    pub(crate) history: History,
-    pub(crate) state: BTreeMap<String, Seen>,
     pub(crate) counts: Counts,
     pub(crate) trace_hash: u64,
     pub(crate) simulated_ns: u64,
-    /// Whether clocks drifted beyond their bound.
-    pub(crate) wild: bool,
-    /// Whether a local read owes only the revisions of its keys.
-    pub(crate) revisions_of_keys: bool,
 }
 
-/// The whole state of a run.
+/// The whole state of a run except its tasks.
 pub(crate) struct World {
-    conditions: Conditions,
+    pub(crate) scenario: Scenario,
     mutant: Option<Mutant>,
-    now: u64,
+    pub(crate) now: u64,
     sequence: u64,
-    queue: BTreeMap<(u64, u64), Todo>,
-    machines: Vec<Machine>,
-    net: Network,
-    clients: Clients,
-    /// Randomness of the faults.
+    decisions: u64,
+    /// Shared, so that it survives a panic of the run.
+    pub(crate) record: Rc<RefCell<Record>>,
+    /// The decisions that a repeated run follows.
+    pub(crate) repeats: Option<Rc<Case>>,
+    pub(crate) queue: BTreeMap<(u64, u64), Todo>,
+    pub(crate) errands: Vec<Errand>,
+    /// Machines whose process has just ended.
+    ended: Vec<usize>,
+    pub(crate) machines: Vec<Machine>,
+    pub(crate) machine_numbers: BTreeMap<MemberId, usize>,
+    pub(crate) net: Network,
+    /// Picks Raft messages that are lost.
+    pub(crate) loses: Option<many_groups::Loses>,
+    pub(crate) sent: many_groups::Sent,
+    /// Whether members run the scheduler. Without it, replicas and leaders stay where a test puts them.
+    pub(crate) schedules: bool,
+    /// Whether a crash may leave a state between the last checkpoint and the present. That takes many copies of the engine.
+    pub(crate) tears_state: bool,
+    /// Recoveries that found their transaction committed.
+    pub(crate) recovered_commits: u64,
+    /// Groups that may have a violation: there are too many to look at all after each event.
+    suspects: Vec<GroupId>,
+    /// For drawing decisions only: a repeated run draws none, and must go the same way.
     rng: Rng,
     /// Randomness of the operator.
     operator: Rng,
-    /// The decisions so far; shared, so that they survive a panic of the run.
-    record: Rc<RefCell<Record>>,
-    invariants: Invariants,
-    leases: LeaseInvariants,
-    availability: Availability,
-    /// Whether clocks drift beyond their bound, so that the promises of leases may be broken.
-    wild: bool,
-    trace: Trace,
-    counts: Counts,
+    leases: BTreeMap<GroupId, LeaseInvariants>,
+    pub(crate) group_invariants: BTreeMap<GroupId, Invariants>,
+    /// Groups without keys of the default keyspace: sequencers, which hold a ceiling, and those of the keyspace that is
+    /// loaded.
+    pub(crate) others: BTreeSet<GroupId>,
+    pub(crate) checker: Checker,
+    pub(crate) trace: Trace,
+    pub(crate) counts: Counts,
     instant: Instant,
-    calm_at: Option<u64>,
-    /// Machines that have served a read since then.
-    probed: BTreeSet<usize>,
-    done: bool,
-    final_state: BTreeMap<String, Seen>,
+    /// Violations that belong to no single group.
+    violations: Vec<String>,
+    pub(crate) calm_at: Option<u64>,
+    /// Whether the scheduler knows the shards and members wanted at the end.
+    pub(crate) last_reconfiguration: bool,
+    /// Clients that have not finished, without those that watch.
+    pub(crate) clients_busy: usize,
+    /// Clients that watch, and do not know yet that they have everything.
+    pub(crate) watchers_busy: usize,
+    pub(crate) availability: Availability,
+    /// How the keyspace is to answer reads, from its next reconfiguration on.
+    wanted_reads: ReadSpecData,
+    pub(crate) cross_shard_calls: Vec<CallRecord>,
+    /// The clients of a run with one group. All others are tasks.
+    pub(crate) clients: Clients,
+    pub(crate) group_availability: GroupAvailability,
+    /// Machines that have served a read of the one group since the chaos ended.
+    pub(crate) probed: BTreeSet<usize>,
+    pub(crate) done: bool,
 }
 
 impl World {
-    /// A world whose faults and operations are drawn from the seed.
-    pub(crate) fn drawn(run: Run, record: Rc<RefCell<Record>>) -> Self {
-        let chaos_time = run.seconds.map(|seconds| u64::from(seconds) * 1000 * MS);
-        let conditions = Conditions::draw(run.profile, run.seed, chaos_time);
-        record.borrow_mut().conditions = Some(conditions.without_dice());
-        let mut world = Self::new(run.seed, conditions, run.mutant, run.trace, record);
-        world.initial_map();
-        world.later(world.conditions.fault_every, Todo::Fault);
-        world.begin_clients();
-        world
-    }
-
-    /// A world that repeats all decisions of another run.
-    pub(crate) fn repeated(case: &Case, mutant: Option<Mutant>, print: bool, record: Rc<RefCell<Record>>) -> Self {
-        record.borrow_mut().conditions = Some(case.conditions.clone());
-        let mut world = Self::new(case.seed, case.conditions.clone(), mutant, print, record);
-        world.initial_map();
-        for decision in &case.faults {
-            world.later(decision.at_ns, Todo::Strike(decision.fault.clone()));
-        }
-        world.clients.plan(&case.operations);
-        for client in 0..world.clients.all.len() {
-            world.plan_next(client);
-        }
-        world
-    }
-
-    fn new(
-        seed: u64,
-        conditions: Conditions,
-        mutant: Option<Mutant>,
-        print: bool,
-        record: Rc<RefCell<Record>>,
-    ) -> Self {
-        let volumes = (0..MACHINES_MAX).map(|number| VolumeState {
-            wanted: number < conditions.members,
-            gone: number >= conditions.members,
-            ..VolumeState::default()
-        });
-        let machines = Machine::draw_all(seed, &conditions, volumes);
+    pub(crate) fn under(scenario: Scenario, run: Run) -> Self {
+        let seed = run.seed;
+        let conditions = &scenario.conditions;
+        let machines = Machine::draw_all(seed, conditions, scenario.machines());
         Self {
-            net: Network::new(seed, &conditions),
-            clients: Clients::new(seed, &conditions),
+            machine_numbers: machines.iter().map(|machine| machine.member).zip(0..).collect(),
+            loses: None,
+            sent: many_groups::Sent::default(),
+            schedules: true,
+            tears_state: true,
+            recovered_commits: 0,
+            suspects: Vec::new(),
+            net: Network::new(seed, &scenario.conditions),
             rng: Rng::split(seed, "nemesis", 0),
+            checker: Checker::default(),
+            trace: Trace::new(run.trace),
+            availability: Availability::new(conditions.members),
+            group_availability: GroupAvailability::new(),
+            clients: if scenario.has_shards() {
+                Clients::default()
+            } else {
+                Clients::new(seed, conditions)
+            },
             operator: Rng::split(seed, "operator", 0),
-            record,
-            invariants: Invariants::new(conditions.churn == Churn::Wipe),
-            leases: LeaseInvariants::default(),
-            availability: Availability::new(),
-            wild: conditions.wild(),
-            trace: Trace::new(print),
-            conditions,
-            mutant,
+            leases: BTreeMap::new(),
+            wanted_reads: ReadSpecData::FIRST,
+            cross_shard_calls: Vec::new(),
+            probed: BTreeSet::new(),
+            scenario,
+            mutant: run.mutant,
             now: 0,
-            sequence: 0,
+            sequence: nemesis::DECISIONS_MAX,
+            decisions: 0,
+            record: Rc::default(),
+            repeats: None,
             queue: BTreeMap::new(),
+            errands: Vec::new(),
+            ended: Vec::new(),
             machines,
+            group_invariants: BTreeMap::new(),
+            others: BTreeSet::new(),
             counts: Counts::default(),
             instant: Instant::default(),
+            violations: Vec::new(),
             calm_at: None,
-            probed: BTreeSet::new(),
+            last_reconfiguration: false,
+            clients_busy: 0,
+            watchers_busy: 0,
             done: false,
-            final_state: BTreeMap::new(),
         }
     }
 
-    fn initial_map(&mut self) {
-        let first = if self.conditions.born_together {
-            self.conditions.members
-        } else {
-            1
-        };
-        let members: Vec<MemberId> = self.machines[..first].iter().map(|machine| machine.member).collect();
-        for machine in &self.machines[..first] {
-            let (hard_state, entries) = machine::birth(&machine.disk, &self.conditions, &members);
-            self.invariants
-                .booted(machine.member, hard_state, LogPosition::default(), &entries);
-        }
-        self.invariants.born(ConfigState {
-            voters: members.into_iter().collect(),
-            ..ConfigState::default()
-        });
-        for machine in 0..self.conditions.members {
-            self.later(0, Todo::Start { machine });
-        }
-        self.later(500 * MS, Todo::Operate);
-        self.later(0, Todo::CheckAvailability);
-        self.later(self.conditions.chaos_time, Todo::Calm);
-    }
-
-    fn begin_clients(&mut self) {
-        for client in 0..self.clients.all.len() {
-            let think = self.clients.all[client].rng.below(self.conditions.think_max);
-            self.later(think, Todo::Client { client });
-        }
-    }
-
-    /// Whether this rule of the shell is broken on purpose.
-    fn breaks(&self, rule: Sabotage) -> bool {
+    pub(crate) fn breaks(&self, rule: Sabotage) -> bool {
         self.mutant == Some(Mutant::Shell(rule))
     }
 
-    fn later(&mut self, wait: u64, todo: Todo) {
+    pub(crate) fn later(&mut self, wait: u64, todo: Todo) {
         self.sequence += 1;
         self.queue.insert((self.now + wait, self.sequence), todo);
     }
 
     /// Has a machine's present process do something later.
-    fn process_later(&mut self, wait: u64, machine: usize, todo: ProcessTodo) {
+    pub(crate) fn process_later(&mut self, wait: u64, machine: usize, todo: ProcessTodo) {
         let boot = self.machines[machine].boot;
         self.later(wait, Todo::Process { machine, boot, todo });
     }
 
-    /// Runs to the end: until the cluster has recovered, an invariant is violated, or nothing is left to do.
-    pub(crate) fn run(mut self) -> Outcomes {
-        while self.step() {}
-        self.outcomes()
+    /// The invariant checks of a group.
+    pub(crate) fn invariants(&mut self, group: GroupId) -> &mut Invariants {
+        if self.suspects.last() != Some(&group) {
+            self.suspects.push(group);
+        }
+        self.group_invariants
+            .entry(group)
+            .or_insert_with(|| Invariants::new(self.scenario.conditions.churn == Churn::Wipe))
     }
 
-    /// Takes the next event; `false` if the run is over.
-    fn step(&mut self) -> bool {
-        if self.done || !self.invariants.violations().is_empty() {
-            return false;
-        }
+    pub(crate) fn violation(&mut self, text: String) {
+        self.violations.push(text);
+    }
+
+    pub(crate) fn broken(&mut self) -> bool {
+        self.suspects
+            .retain(|group| !self.group_invariants[group].violations().is_empty());
+        !self.violations.is_empty() || !self.suspects.is_empty()
+    }
+
+    /// Takes the next event; `false` if there is none.
+    pub(crate) fn advance(&mut self) -> bool {
         let Some(((at, _), todo)) = self.queue.pop_first() else {
             return false;
         };
         assert!(at >= self.now, "invariant: time does not go back");
         self.now = at;
+        self.record.borrow_mut().now = at;
         self.counts.events += 1;
         if let Err(stuck) = self.instant.event(at) {
-            self.invariants.violation(stuck);
+            self.violation(stuck);
         }
-        self.record.borrow_mut().now = at;
         self.take(todo);
         true
     }
 
-    /// The result of a run that is over; what clients saw is taken out.
-    fn outcomes(&mut self) -> Outcomes {
-        self.counts.elections = self.invariants.elections;
-        self.counts.truncations = self.invariants.truncations;
-        self.counts.rosters = self.leases.rosters();
-        let mut counts = self.counts;
-        let history = std::mem::take(&mut self.clients.recorder).finish(self.now);
-        for event in &history.events {
-            match event.outcome {
-                Outcome::Ok { .. } => counts.ok += 1,
-                Outcome::Failed { .. } => counts.failed += 1,
-                Outcome::Unknown { .. } => counts.unknown += 1,
+    pub(crate) fn outcomes(&mut self) -> Outcomes {
+        let has_shards = self.scenario.has_shards();
+        let of_groups = self.group_invariants.iter().flat_map(|(group, invariants)| {
+            let named = move |text: &String| {
+                if has_shards {
+                    format!("group {group}: {text}")
+                } else {
+                    text.clone()
+                }
+            };
+            invariants.violations().iter().map(named)
+        });
+        let mut violations: Vec<String> = self.violations.iter().cloned().chain(of_groups).collect();
+        let is_whole = self.done && violations.is_empty();
+        match self.scenario.kind {
+            ScenarioKind::OneGroup => violations.extend(self.check_history(is_whole)),
+            ScenarioKind::Shards => violations.extend(self.checker.verdict(self.done, self.now, &mut self.counts)),
+            ScenarioKind::CrossShard(_) => {
+                // The checker knows what was applied, but none of these clients' calls.
+                violations.extend(self.checker.verdict(self.done, self.now, &mut self.counts));
+                if is_whole {
+                    violations.extend(self.replay_cross_shard_calls().err());
+                }
             }
         }
+        self.counts.rosters = self.leases.values().map(LeaseInvariants::rosters).sum();
+        for invariants in self.group_invariants.values() {
+            self.counts.elections += invariants.elections;
+            self.counts.truncations += invariants.truncations;
+        }
         Outcomes {
-            violations: self.invariants.violations().to_vec(),
-            history,
-            state: std::mem::take(&mut self.final_state),
-            counts,
+            violations,
+            counts: self.counts,
             trace_hash: self.trace.hash(),
             simulated_ns: self.now,
-            wild: self.wild,
-            revisions_of_keys: self.conditions.leases.is_some_and(|leases| leases.revisions_of_keys),
         }
     }
 
-    /// Whether the process that a todo is meant for still runs.
-    fn alive(&self, machine: usize, boot: u64) -> bool {
+    pub(crate) fn alive(&self, machine: usize, boot: u64) -> bool {
         self.machines[machine].boot == boot && self.machines[machine].process.is_some()
     }
 
-    fn take(&mut self, todo: Todo) {
-        let concerned = match todo.receiver() {
-            Some(member) => self.machine_of(member),
-            None => todo.process(),
+    pub(crate) fn machine_of(&self, member: MemberId) -> Option<usize> {
+        self.machine_numbers.get(&member).copied()
+    }
+
+    /// The machine whose process leads a group in the highest term, if any.
+    pub(super) fn leader(&self, group: GroupId) -> Option<usize> {
+        let leading = |number: usize| {
+            let soft = self.view(number, group)?.raft.soft;
+            (soft.role == Role::Leader).then_some((soft.term, number))
         };
-        if let Some(until) = concerned
+        (0..self.machines.len())
+            .filter_map(leading)
+            .max()
+            .map(|(_, number)| number)
+    }
+
+    /// The machines whose processes run.
+    pub(super) fn running(&self) -> Vec<usize> {
+        let all = 0..self.machines.len();
+        all.filter(|machine| self.machines[*machine].process.is_some())
+            .collect()
+    }
+
+    fn take(&mut self, todo: Todo) {
+        if let Some(until) = todo
+            .process()
             .map(|machine| self.machines[machine].paused_until)
             .filter(|until| *until > self.now)
         {
             return self.later(until - self.now, todo);
         }
-        // Work that needs a frozen disk waits; the process continues.
+        // Work that needs a stalled volume waits; the process continues.
         let applies = matches!(
             todo,
             Todo::Process {
@@ -308,90 +334,42 @@ impl World {
                 }
             }
             Todo::Arrive { to, frame, .. } => self.arrive(to, frame),
-            Todo::Snapshot {
+            Todo::Snapshot(transfer) => self.snapshot_arrives(&transfer),
+            Todo::Call {
+                from, to, ask, reply, ..
+            } => self.called(from, to, ask, reply),
+            Todo::Reply {
                 from,
-                from_boot,
-                to,
-                term,
-                parcel,
-                lost,
-                again,
-                ..
+                boot,
+                answer,
+                reply,
             } => {
-                let origin = Origin {
-                    machine: from,
-                    boot: from_boot,
-                    term,
-                };
-                let origin = (!again).then_some(origin);
-                let taken = self.snapshot_arrives(from, to, term, &parcel, lost, origin);
-                if !again && self.alive(from, from_boot) {
-                    let covered = taken.then_some(parcel.meta.position.index);
-                    let group = GROUP;
-                    self.poll(from, vec![Event::SnapshotSent { group, to, covered }]);
+                if self.alive(from, boot) {
+                    reply.keep(answer);
                 }
             }
             Todo::Checkpointed {
                 machine,
                 boot,
-                store,
-                position,
+                engine,
+                number,
+                positions,
             } => {
                 if self.alive(machine, boot) {
-                    self.checkpointed(machine, store, position);
-                }
-            }
-            Todo::Serve {
-                machine,
-                boot,
-                client,
-                request,
-            } => {
-                let waits = self.clients.all[client].current.as_ref().is_some_and(|current| {
-                    (current.machine, current.boot, current.request) == (machine, boot, request)
-                });
-                if waits && self.alive(machine, boot) {
-                    self.read(client, machine);
+                    self.checkpointed(machine, engine, number, positions);
                 }
             }
             Todo::Start { machine } => self.start(machine),
-            Todo::Client { client } => self.client_acts(client),
-            Todo::Request {
-                machine,
-                boot,
-                client,
-                event,
-            } => {
-                if self.alive(machine, boot) {
-                    self.request(machine, client, event);
-                }
-            }
-            Todo::GiveUp { client, call } => {
-                let waiting = self.clients.all[client]
-                    .current
-                    .as_ref()
-                    .is_some_and(|current| current.call == call);
-                if waiting {
-                    self.client_ends(
-                        client,
-                        Outcome::Unknown {
-                            error: "the client timed out".to_owned(),
-                        },
-                    );
-                }
-            }
+            Todo::Timer { promise, .. } => promise.keep(()),
             Todo::Fault => self.fault(),
-            Todo::Strike(fault) => strike(self, fault),
-            Todo::FaultStep(step) => take_step(self, step),
-            Todo::CheckAvailability => {
-                self.check_availability();
-                if self.calm_at.is_none() {
-                    self.later(self.conditions.election_timeout_ns() / 2, Todo::CheckAvailability);
-                }
-            }
-            Todo::SetBack { machine, down_ns } => self.set_back(machine, down_ns),
-            Todo::Replace { machine } => self.replace(machine),
+            Todo::Strike(fault) => self.strike(fault),
+            Todo::FaultStep(step) => self.take_step(step),
+            Todo::CheckAvailability if self.scenario.has_shards() => self.check_availability(),
+            Todo::CheckAvailability => self.check_group_availability(),
+            Todo::Client { client } => self.client_acts(client),
+            Todo::GiveUp { client, call } => self.client_gives_up(client, call),
             Todo::Operate => self.operate(),
+            Todo::Reconfigure => self.draw_reshard(),
             Todo::Calm => self.calm(),
             Todo::Look => self.look(),
         }
@@ -405,6 +383,12 @@ impl World {
             ProcessTodo::SaidSynced(token) => self.poll(machine, vec![Event::Written(token)]),
             ProcessTodo::Worked => self.worked(machine),
             ProcessTodo::Checkpoint => self.checkpoint(machine),
+            ProcessTodo::Request { client, event } => self.request(machine, client, event),
+            ProcessTodo::Serve { client, request } => {
+                if self.client_waits(client, machine, request) {
+                    self.read(client, machine);
+                }
+            }
         }
     }
 
@@ -417,190 +401,5 @@ impl World {
             process.wake_at = None;
             self.poll(machine, Vec::new());
         }
-    }
-
-    /// The machine that holds a member's volume now; a wiped member has none.
-    fn machine_of(&self, member: MemberId) -> Option<usize> {
-        self.machines.iter().position(|machine| machine.member == member)
-    }
-
-    /// The machine whose process leads in the highest term, if any.
-    fn leader(&self) -> Option<usize> {
-        let leading = |number: usize| {
-            let process = self.machines[number].process.as_ref()?;
-            let soft = process.multi_raft.view(GROUP)?.raft.soft;
-            (soft.role == Role::Leader).then_some((soft.term, number))
-        };
-        (0..self.machines.len())
-            .filter_map(leading)
-            .max()
-            .map(|(_, number)| number)
-    }
-
-    fn client_acts(&mut self, client: usize) {
-        if self.clients.all[client].left == 0 || self.clients.all[client].current.is_some() {
-            return;
-        }
-        let running: Vec<usize> = (0..self.machines.len())
-            .filter(|&machine| self.machines[machine].process.is_some())
-            .collect();
-        let state = &mut self.clients.all[client];
-        let (machine, op) = match state.planned.front() {
-            Some(_) if running.is_empty() => return self.later(RETRY, Todo::Client { client }),
-            Some(_) => {
-                let planned = state.planned.pop_front().expect("invariant: just looked at");
-                state.left -= 1;
-                // The repeated run may have gone another way: then take a machine that runs.
-                let there = running.iter().find(|machine| **machine >= planned.machine);
-                (*there.unwrap_or(&running[0]), planned.op)
-            }
-            None => {
-                if !running.contains(&state.machine) || !state.rng.chance(self.conditions.sticky) {
-                    match state.rng.pick(&running) {
-                        Some(machine) => state.machine = *machine,
-                        None => return self.later(RETRY, Todo::Client { client }),
-                    }
-                }
-                (state.machine, self.clients.next_op(client))
-            }
-        };
-        self.record.borrow_mut().operations.push(Planned {
-            at_ns: self.now,
-            client,
-            machine,
-            op: op.clone(),
-        });
-        let call = self.clients.begin(client, op.clone(), self.now);
-        let patience = self.conditions.patience;
-        let deadline = Now(self.machines[machine].clock.local(self.now).0 + patience);
-        let boot = self.machines[machine].boot;
-        let process = self.machines[machine]
-            .process
-            .as_mut()
-            .expect("invariant: chosen among the running");
-        let request = process.request(Waiter::Client(client));
-        self.trace
-            .note(self.now, client as u64, "client", &[machine as u64, request.0], || {
-                format!("at {machine}: {op:?}")
-            });
-        let command = clients::command(&op);
-        self.clients.all[client].current = Some(Current {
-            call,
-            op: op.clone(),
-            machine,
-            boot,
-            request,
-            committed: self.invariants.last_committed(),
-            began: self.now,
-        });
-        self.later(patience + 1000 * MS, Todo::GiveUp { client, call });
-        let event = match command {
-            Some(command) => {
-                let mut bytes = Vec::new();
-                althing_store::codec::encode_command(&command, &mut bytes);
-                Event::Propose {
-                    request,
-                    group: GROUP,
-                    command: Bytes::from(bytes),
-                    deadline,
-                }
-            }
-            None => Event::Read {
-                request,
-                group: GROUP,
-                footprint: Footprint::key(Bytes::copy_from_slice(op.key().as_bytes())),
-                deadline,
-            },
-        };
-        self.later(
-            CLIENT_DELAY,
-            Todo::Request {
-                machine,
-                boot,
-                client,
-                event,
-            },
-        );
-    }
-
-    fn request(&mut self, machine: usize, client: usize, event: Event) {
-        if let Event::Read { request, .. } = event
-            && self.breaks(Sabotage::ReadWithoutIndex)
-        {
-            if let Some(process) = &mut self.machines[machine].process {
-                process.open.remove(&request);
-            }
-            return self.read(client, machine);
-        }
-        self.poll(machine, vec![event]);
-    }
-
-    fn client_ends(&mut self, client: usize, outcome: Outcome) {
-        let what = match &outcome {
-            Outcome::Ok { .. } => "ok",
-            Outcome::Failed { .. } => "failed",
-            Outcome::Unknown { .. } => "unknown",
-        };
-        self.trace
-            .note(self.now, client as u64, what, &[], || format!("{outcome:?}"));
-        if let Some(current) = &self.clients.all[client].current
-            && current.op.writes()
-        {
-            self.wrote(matches!(outcome, Outcome::Ok { .. }));
-        }
-        self.clients.end(client, outcome, self.now);
-        if !self.clients.all[client].planned.is_empty() {
-            self.plan_next(client);
-        } else if self.clients.all[client].left > 0 {
-            // Clients finish their operations quickly once the run is calm.
-            let rng = &mut self.clients.all[client].rng;
-            let longest = if self.calm_at.is_some() {
-                MS
-            } else if rng.chance(REST_PER_MILLE) {
-                self.conditions.rest_max
-            } else {
-                self.conditions.think_max
-            };
-            let think = rng.below(longest);
-            self.later(think, Todo::Client { client });
-        }
-    }
-
-    /// Schedules the next operation of a client in a repeated run.
-    fn plan_next(&mut self, client: usize) {
-        if let Some(planned) = self.clients.all[client].planned.front() {
-            let wait = planned.at_ns.saturating_sub(self.now);
-            self.later(wait, Todo::Client { client });
-        }
-    }
-
-    /// Answers a client's read from the present state of its machine.
-    fn read(&mut self, client: usize, machine: usize) {
-        let Some(current) = &self.clients.all[client].current else {
-            return;
-        };
-        let key = Bytes::copy_from_slice(current.op.key().as_bytes());
-        let Some(process) = &self.machines[machine].process else {
-            return;
-        };
-        let outcome = match process.mvcc.range(&Range::of(KeyRange::Single(key))) {
-            Ok(Ok((revision, result))) => {
-                let seen = result.kvs.first().map(clients::seen);
-                Outcome::Ok {
-                    reply: crate::history::Reply::Get {
-                        revision: revision.0,
-                        seen,
-                    },
-                }
-            }
-            Ok(Err(error)) => Outcome::Failed {
-                error: error.to_string(),
-            },
-            Err(error) => {
-                self.invariants.violation(format!("a read fails: {error}"));
-                return;
-            }
-        };
-        self.client_ends(client, outcome);
     }
 }

@@ -1,91 +1,287 @@
-//! Connects the world of one group to the nemesis, and has the faults that change its members and volumes.
+//! Carries faults out.
 
-use super::machine::{GROUP, Process, VolumeState};
-use super::{Todo, Waiter, World};
-use crate::mutant::Sabotage;
+use super::World;
+use super::process::Waiter;
+use super::todo::Todo;
+use crate::shards::errand::Errand;
 use crate::testbed::Fault;
-use crate::testbed::conditions::{Churn, MACHINES_MAX, MS};
-use crate::testbed::fault_choice::draw_faults;
-use crate::testbed::nemesis::{FaultStep, FaultTarget, Testbed, strike};
-use althing_raft::ids::{GroupId, Index, MemberId, Now};
-use althing_raft::io::RequestId;
+use crate::testbed::conditions::MS;
+use crate::testbed::decision::Decision;
+use althing_raft::ids::{GroupId, MemberId};
 use althing_shard::Event;
-use althing_store::MemStore;
-use althing_wal::sim_disk::SimDisk;
 
-impl FaultTarget for World {
-    type Process = Process;
-    type Volume = VolumeState;
-    const STALL_MS: Option<(u64, u64)> = None;
+/// How long a process is down in a storm of restarts: a supervisor that restarts it at once takes as long.
+const STORM_DOWN: u64 = 20 * MS;
+/// Decisions come before all other events of their instant, whose numbers begin here. So their order does not depend on
+/// whether they are drawn or repeated.
+pub(super) const DECISIONS_MAX: u64 = 1 << 24;
 
-    fn testbed(&mut self) -> Testbed<'_, Process, VolumeState> {
-        Testbed {
-            now: self.now,
-            is_calm: self.calm_at.is_some(),
-            conditions: &self.conditions,
-            machines: &mut self.machines,
-            net: &mut self.net,
-            rng: &mut self.rng,
-            counts: &mut self.counts,
-            trace: &mut self.trace,
-            record: &self.record,
+/// A later part of a fault.
+#[derive(Clone, Copy)]
+pub(crate) enum FaultStep {
+    /// The next crash in a storm of restarts.
+    Storm { machine: usize, times: u64, every_ns: u64 },
+    /// A flapping link fails or recovers.
+    Flap {
+        one: usize,
+        other: usize,
+        times: u64,
+        every_ns: u64,
+    },
+    /// A full disk has space again.
+    DiskFreed { machine: usize },
+    /// A frozen disk works again; its machine may have been restarted because of it.
+    Thaw { machine: usize, restarts: bool },
+    /// The peers of a machine that vanished connect to it again.
+    Reconnect { machine: usize },
+    /// Checks whether a volume can be set back to its copy.
+    SetBack { machine: usize, down_ns: u64 },
+    /// The operator replaces a member that has lost entries.
+    Replace { machine: usize },
+}
+
+impl World {
+    pub(super) fn decide(&mut self, at: u64, fault: Fault) {
+        self.decisions += 1;
+        self.queue.insert((at, self.decisions), Todo::Strike(fault));
+    }
+
+    pub(crate) fn pause(&mut self, machine: usize, for_ns: u64) {
+        self.strike(Fault::Pause {
+            machine,
+            for_ns,
+            clock_stops: false,
+        });
+    }
+
+    /// Records a fault and carries it out. In a repeated run the cluster may have gone another way: a fault that does not
+    /// apply then does nothing.
+    pub(crate) fn strike(&mut self, fault: Fault) {
+        let now = self.now;
+        self.trace.note(now, 0, "fault", &[], || format!("{fault:?}"));
+        self.record.borrow_mut().faults.push(Decision {
+            at_ns: now,
+            fault: fault.clone(),
+        });
+        match fault {
+            Fault::Crash { machine, down_ns } => self.restart(machine, down_ns),
+            Fault::CrashAtInstall { machine, down_ns } => self.machines[machine].dies_at_install = Some(down_ns),
+            Fault::Storm {
+                machine,
+                times,
+                every_ns,
+            } => {
+                self.counts.storms += 1;
+                self.take_step(FaultStep::Storm {
+                    machine,
+                    times,
+                    every_ns,
+                });
+            }
+            Fault::Pause {
+                machine,
+                for_ns,
+                clock_stops,
+            } => {
+                self.counts.pauses += 1;
+                let paused = &mut self.machines[machine];
+                paused.fall_mute(now, &self.scenario.conditions);
+                paused.paused_until = paused.paused_until.max(now + for_ns);
+                paused.clock.pause(now, paused.paused_until, clock_stops);
+                self.excuse(&[machine]);
+            }
+            Fault::Vanish {
+                machine,
+                down_ns,
+                deaf_ns,
+            } => {
+                self.counts.vanished += 1;
+                self.machines[machine].fall_mute(now, &self.scenario.conditions);
+                self.machines[machine].vanished = true;
+                (0..self.machines.len()).for_each(|other| self.net.cut(other, machine));
+                self.restart(machine, down_ns);
+                self.schedule(down_ns + deaf_ns, FaultStep::Reconnect { machine });
+            }
+            Fault::Split { side, noticed } => self.partition(side, noticed),
+            Fault::OneWay { from, to } => {
+                self.counts.cuts += 1;
+                self.net.cut(from, to);
+            }
+            Fault::IsolateLeader { noticed, group } => {
+                if let Some(leader) = self.leader(GroupId(group)) {
+                    self.partition(1 << leader, noticed);
+                }
+            }
+            Fault::Flap {
+                one,
+                other,
+                times,
+                every_ns,
+            } => {
+                self.counts.flaps += 1;
+                self.take_step(FaultStep::Flap {
+                    one,
+                    other,
+                    times,
+                    every_ns,
+                });
+            }
+            Fault::Heal => self.net.heal(),
+            Fault::Transfer { to, instead, group } => {
+                let to = to.map(|machine| self.machines[machine].member);
+                self.transfer(GroupId(group), to, instead);
+            }
+            Fault::SyncError { machine } => {
+                if let Some(process) = &mut self.machines[machine].process {
+                    process.sync_fails = true;
+                }
+            }
+            Fault::SlowSync {
+                machine,
+                sync_ns,
+                for_ns,
+            } => self.machines[machine].slow = (now + for_ns, sync_ns),
+            Fault::DiskFull { machine, for_ns } => {
+                self.machines[machine].disk.fill(true);
+                self.schedule(for_ns, FaultStep::DiskFreed { machine });
+            }
+            Fault::FreezeDisk {
+                machine,
+                for_ns,
+                restarts,
+            } => {
+                self.counts.frozen_disks += 1;
+                self.machines[machine].frozen_until = now + for_ns;
+                self.schedule(for_ns, FaultStep::Thaw { machine, restarts });
+            }
+            Fault::SlowStore {
+                machine,
+                apply_ns,
+                for_ns,
+            } => {
+                self.counts.slow_stores += 1;
+                self.machines[machine].slow_store = (now + for_ns, apply_ns);
+            }
+            Fault::StallStore { machine, for_ns } => {
+                self.counts.slow_stores += 1;
+                self.machines[machine].store_stands_until = now + for_ns;
+            }
+            Fault::ClockJump { machine, by_ns } => {
+                self.counts.clock_jumps += 1;
+                self.machines[machine].clock.offset += by_ns;
+                let is_awake = self.machines[machine].paused_until <= now;
+                self.group_availability.disturbed(now);
+                if is_awake {
+                    self.poll(machine, Vec::new());
+                }
+            }
+            Fault::Drift { machine, ppm } => {
+                self.counts.drifts += 1;
+                self.machines[machine].clock.change(now, ppm);
+            }
+            Fault::StraySnapshot { machine, group } => self.stray_snapshot(machine, GroupId(group)),
+            Fault::Scale { machine, join } => self.scale(machine, join),
+            Fault::Exchange { next } => self.exchange(next),
+            Fault::Wipe { machine, down_ns } => self.wipe(machine, down_ns),
+            Fault::FlipBit { machine, at, down_ns } => self.flip_bit(machine, at, down_ns),
+            Fault::SetBack { machine, down_ns } => self.copy_volumes(machine, down_ns),
+            Fault::Reads { wish, instead } => self.change_reads(wish, instead),
+            Fault::Reshard { choice } => self.errands.push(Errand::Reconfigure { choice }),
         }
     }
 
-    fn schedule(&mut self, wait: u64, step: FaultStep) {
-        self.later(wait, Todo::FaultStep(step));
-    }
-
-    fn restart(&mut self, machine: usize, down_ns: u64) {
-        self.crash(machine);
-        self.later(down_ns, Todo::Start { machine });
-    }
-
-    fn notify(&mut self, machine: usize, events: Vec<Event>) {
-        self.poll(machine, events);
-    }
-
-    fn fail_next_sync(&mut self, machine: usize) {
-        if let Some(process) = &mut self.machines[machine].process {
-            process.sync_fails = true;
-        }
-    }
-
-    fn members(&self) -> Vec<usize> {
-        (0..MACHINES_MAX)
-            .filter(|&machine| self.machines[machine].volume.wanted)
-            .collect()
-    }
-
-    fn leader_of(&self, _group: GroupId) -> Option<usize> {
-        self.leader()
-    }
-
-    fn draw_group(&mut self) -> GroupId {
-        GROUP
-    }
-
-    fn draw_membership(&mut self, machine: usize) -> Option<Fault> {
-        match self.conditions.churn {
-            Churn::Fixed => None,
-            Churn::Scale => self.draw_scale(),
-            Churn::Joint => self.draw_exchange(),
-            Churn::Wipe => {
-                let (down_ns, at) = (self.rng.between(1, 2000) * MS, self.rng.next_u64());
-                Some(if self.rng.chance(400) {
-                    Fault::FlipBit { machine, at, down_ns }
-                } else if self.conditions.leases.is_none() && self.rng.chance(400) {
-                    Fault::SetBack { machine, down_ns }
-                } else {
-                    Fault::Wipe { machine, down_ns }
-                })
+    pub(crate) fn take_step(&mut self, step: FaultStep) {
+        let is_calm = self.calm_at.is_some();
+        match step {
+            FaultStep::Storm {
+                machine,
+                times,
+                every_ns,
+            } => {
+                if let Some(times) = times.checked_sub(1)
+                    && !is_calm
+                {
+                    self.restart(machine, STORM_DOWN);
+                    self.schedule(
+                        STORM_DOWN + every_ns,
+                        FaultStep::Storm {
+                            machine,
+                            times,
+                            every_ns,
+                        },
+                    );
+                }
+            }
+            FaultStep::Flap {
+                one,
+                other,
+                times,
+                every_ns,
+            } => {
+                for (from, to) in [(one, other), (other, one)] {
+                    if times.is_multiple_of(2) && times > 0 && !is_calm {
+                        self.net.cut(from, to);
+                    } else {
+                        self.net.mend(from, to);
+                    }
+                }
+                self.excuse(&[one, other]);
+                if let Some(times) = times.checked_sub(1) {
+                    self.schedule(
+                        every_ns,
+                        FaultStep::Flap {
+                            one,
+                            other,
+                            times,
+                            every_ns,
+                        },
+                    );
+                }
+            }
+            FaultStep::SetBack { machine, down_ns } => self.set_back(machine, down_ns),
+            FaultStep::Replace { machine } => {
+                if self.machines[machine].volume.set_back {
+                    self.replace_volume(machine);
+                }
+            }
+            FaultStep::DiskFreed { machine } => self.machines[machine].disk.fill(false),
+            FaultStep::Thaw { machine, restarts } => {
+                if restarts && !is_calm {
+                    self.restart(machine, 0);
+                }
+            }
+            FaultStep::Reconnect { machine } => {
+                self.machines[machine].vanished = false;
+                (0..self.machines.len()).for_each(|other| self.net.mend(other, machine));
             }
         }
     }
 
-    fn transfer(&mut self, machine: usize, group: GroupId, to: Option<MemberId>) {
-        self.availability.disturbed(self.now);
-        self.ask(machine, |request, deadline| Event::Transfer {
+    /// Some machines notice at once that a peer is unreachable, because a connection breaks; others do not.
+    fn partition(&mut self, side: u64, noticed: u64) {
+        let now = self.now;
+        self.counts.cuts += 1;
+        self.net.split(side);
+        let count = self.machines.len();
+        for link in 0..count * count {
+            let (machine, other) = (link / count, link % count);
+            let notices = (noticed >> (link % 64)) & 1 == 1;
+            if notices && !self.net.reaches(machine, other) && self.machines[machine].paused_until <= now {
+                let peer = self.machines[other].member;
+                self.poll(machine, vec![Event::Unreachable(peer)]);
+            }
+        }
+    }
+
+    pub(super) fn schedule(&mut self, wait: u64, step: FaultStep) {
+        self.later(wait, Todo::FaultStep(step));
+    }
+
+    /// Asks a group's leader, or `instead` if there is none, to transfer its leadership.
+    pub(crate) fn transfer(&mut self, group: GroupId, to: Option<MemberId>, instead: usize) {
+        self.group_availability.disturbed(self.now);
+        let leader = self.leader(group).unwrap_or(instead);
+        self.ask_multi_raft(leader, Waiter::Nobody, |request, deadline| Event::Transfer {
             request,
             group,
             to,
@@ -93,246 +289,10 @@ impl FaultTarget for World {
         });
     }
 
-    fn excuse(&mut self, machines: Option<&[usize]>) {
-        match machines {
-            Some(machines) => self.availability.struck(machines, self.now),
-            None => self.availability.disturbed(self.now),
+    /// Tells the availability check of a fault that may be too brief for it to see. With shards, it meets only long ones.
+    fn excuse(&mut self, machines: &[usize]) {
+        if !self.scenario.has_shards() {
+            self.group_availability.struck(machines, self.now);
         }
-    }
-
-    #[expect(clippy::wildcard_enum_match_arm, reason = "`strike` names every fault")]
-    fn administer(&mut self, fault: Fault) {
-        match fault {
-            Fault::StraySnapshot { machine } => self.stray_snapshot(machine),
-            Fault::Scale { machine, join } => self.scale(machine, join),
-            Fault::Exchange { next } => self.exchange(next),
-            Fault::Wipe { machine, down_ns } => self.wipe(machine, down_ns),
-            Fault::FlipBit { machine, at, down_ns } => self.flip_bit(machine, at, down_ns),
-            Fault::SetBack { machine, down_ns } => self.copy_volumes(machine, down_ns),
-            Fault::Reads { wish, instead } => {
-                self.availability.disturbed(self.now);
-                let leader = self.leader().unwrap_or(instead);
-                let spec = self.spec(wish);
-                self.set_reads(leader, spec);
-            }
-            _ => {}
-        }
-    }
-}
-
-impl World {
-    /// Draws and carries out faults, and schedules the next ones.
-    pub(super) fn fault(&mut self) {
-        if self.calm_at.is_some() {
-            return;
-        }
-        let wait = self.rng.between(MS, 2 * self.conditions.fault_every);
-        self.later(wait, Todo::Fault);
-        for fault in draw_faults(self) {
-            strike(self, fault);
-        }
-    }
-
-    fn draw_scale(&mut self) -> Option<Fault> {
-        let all = 0..MACHINES_MAX;
-        let wanted: Vec<usize> = all
-            .clone()
-            .filter(|&machine| self.machines[machine].volume.wanted)
-            .collect();
-        let free: Vec<usize> = all.filter(|&machine| self.machines[machine].volume.gone).collect();
-        let join = wanted.len() <= 1 || (wanted.len() < MACHINES_MAX - 1 && self.rng.chance(500));
-        let choices = if join { &free } else { &wanted };
-        let machine = *self.rng.pick(choices)?;
-        Some(Fault::Scale { machine, join })
-    }
-
-    /// Another set of members: each current member and each spare machine belongs to it with an even chance.
-    fn draw_exchange(&mut self) -> Option<Fault> {
-        let (mut here, mut next) = (0_u64, 0);
-        for machine in 0..MACHINES_MAX {
-            let wanted = self.machines[machine].volume.wanted;
-            here |= u64::from(wanted) << machine;
-            let known = wanted || self.machines[machine].volume.gone;
-            next |= u64::from(self.rng.chance(500) && known) << machine;
-        }
-        // One machine stays free, as with single steps.
-        let possible = next != here && next != 0 && next.count_ones() < u32::try_from(MACHINES_MAX).unwrap_or(0);
-        possible.then_some(Fault::Exchange { next })
-    }
-
-    fn stray_snapshot(&mut self, machine: usize) {
-        let leader = self.leader().filter(|leader| *leader != machine);
-        let process = leader.and_then(|leader| self.machines[leader].process.as_ref());
-        let view = process.and_then(|process| process.multi_raft.view(GROUP));
-        if let (Some(leader), Some(view)) = (leader, view) {
-            self.counts.stray_snapshots += 1;
-            let to = self.machines[machine].member;
-            self.send_snapshot(leader, to, view.raft.soft.term, true);
-        }
-    }
-
-    /// Sends multi-Raft a request whose answer is ignored.
-    pub(super) fn ask(&mut self, number: usize, event: impl FnOnce(RequestId, Now) -> Event) {
-        self.ask_for(Waiter::Nobody, number, event);
-    }
-
-    /// Sends multi-Raft a request.
-    pub(super) fn ask_for(&mut self, waiter: Waiter, number: usize, event: impl FnOnce(RequestId, Now) -> Event) {
-        let machine = &mut self.machines[number];
-        if machine.paused_until > self.now {
-            return;
-        }
-        let deadline = Now(machine.clock.local(self.now).0 + 2000 * MS);
-        let Some(process) = &mut machine.process else {
-            return;
-        };
-        let request = process.request(waiter);
-        self.poll(number, vec![event(request, deadline)]);
-    }
-
-    /// Changes whether a member is wanted, once the previous change is complete.
-    fn scale(&mut self, chosen: usize, join: bool) {
-        let possible = if join {
-            self.machines[chosen].volume.gone
-        } else {
-            self.machines[chosen].volume.wanted
-                && self.machines.iter().filter(|machine| machine.volume.wanted).count() > 1
-        };
-        if !possible || !self.settled() {
-            return;
-        }
-        self.trace
-            .note(self.now, chosen as u64, "scale", &[u64::from(join)], || {
-                format!("{join}")
-            });
-        self.machines[chosen].volume.wanted = join;
-        self.machines[chosen].volume.gone = false;
-        if join {
-            // A member id is used only once: a machine comes back as a new member (pitfall P30).
-            self.new_volume(chosen, false);
-            self.later(0, Todo::Start { machine: chosen });
-        }
-    }
-
-    /// Wants another set of members (a bit each), once the previous change is complete: some members leave, some join,
-    /// perhaps all.
-    fn exchange(&mut self, next: u64) {
-        let comes_or_stays = |machine: usize| (next >> machine) & 1 == 1;
-        let possible = |machine: usize| self.machines[machine].volume.wanted || self.machines[machine].volume.gone;
-        let known = (0..MACHINES_MAX).all(|machine| possible(machine) || !comes_or_stays(machine));
-        if !known || next.count_ones() == 0 || !self.settled() {
-            return;
-        }
-        self.trace
-            .note(self.now, u64::from(next.count_ones()), "exchange", &[], || {
-                format!("{next:#b}")
-            });
-        for machine in 0..MACHINES_MAX {
-            let comes = comes_or_stays(machine) && !self.machines[machine].volume.wanted;
-            self.machines[machine].volume.wanted = comes_or_stays(machine);
-            if comes {
-                self.machines[machine].volume.gone = false;
-                // A member id is used only once: a machine comes back as a new member (pitfall P30).
-                self.new_volume(machine, false);
-                self.later(0, Todo::Start { machine });
-            }
-        }
-    }
-
-    /// Whether the cluster can tolerate the loss of this machine's copy: all other copies must be complete.
-    pub(super) fn can_lose(&self, chosen: usize) -> bool {
-        let config = self.invariants.config();
-        self.settled()
-            && config.voters.len() >= 3
-            && config.voters.contains(&self.machines[chosen].member)
-            && self.config_is_known()
-            && !self
-                .machines
-                .iter()
-                .any(|machine| machine.volume.damaged || machine.volume.set_back)
-    }
-
-    fn wipe(&mut self, chosen: usize, down_ns: u64) {
-        if !self.can_lose(chosen) {
-            return;
-        }
-        self.counts.wipes += 1;
-        self.crash(chosen);
-        self.trace.note(self.now, chosen as u64, "wipe", &[], || {
-            format!("{}", self.machines[chosen].member)
-        });
-        self.new_volume(chosen, self.breaks(Sabotage::SameIdAfterWipe));
-        self.later(down_ns, Todo::Start { machine: chosen });
-    }
-
-    /// Damages a sealed segment, where no torn write explains it (pitfall P18).
-    fn flip_bit(&mut self, chosen: usize, at: u64, down_ns: u64) {
-        if !self.can_lose(chosen) {
-            return;
-        }
-        let machine = &mut self.machines[chosen];
-        let mut segments: Vec<_> = machine
-            .disk
-            .paths()
-            .into_iter()
-            .filter(|path| path.extension().is_some_and(|kind| kind == "wal"))
-            .collect();
-        segments.sort_unstable();
-        let _active = segments.pop();
-        let sealed = segments.len() as u64;
-        if sealed == 0 {
-            return;
-        }
-        let segment = &segments[usize::try_from(at % sealed).expect("invariant: few segments")];
-        self.crash(chosen);
-        let machine = &mut self.machines[chosen];
-        // The first half of a sealed segment is always in use: it was sealed because it was full.
-        let offset = usize::try_from((at >> 8) % (self.conditions.segment_bytes / 2)).expect("invariant: small");
-        let bit = u8::try_from((at >> 4) % 8).expect("invariant: below eight");
-        if machine.disk.flip_bit(segment, offset, bit) {
-            machine.volume.damaged = true;
-            self.counts.flips += 1;
-        }
-        self.trace.note(self.now, chosen as u64, "flip", &[offset as u64], || {
-            format!("{} byte {offset} bit {bit}", segment.display())
-        });
-        self.later(down_ns, Todo::Start { machine: chosen });
-    }
-
-    /// A machine has found its log damaged: the operator gives it a new disk, as the log's error advises.
-    pub(super) fn replace_damaged(&mut self, number: usize) {
-        self.counts.flips_found += 1;
-        self.new_volume(number, false);
-        self.later(500 * MS, Todo::Start { machine: number });
-    }
-
-    pub(super) fn new_volume(&mut self, number: usize, same_id: bool) {
-        let machine = &mut self.machines[number];
-        let old = machine.member;
-        assert!(machine.process.is_none(), "invariant: a running machine keeps its disk");
-        machine.disk = SimDisk::new(machine.rng.next_u64());
-        machine.checkpoint = MemStore::default();
-        machine.volume.checkpoint_at = Index::ZERO;
-        machine.volume.damaged = false;
-        machine.volume.quiet_voted = false;
-        machine.frozen_until = 0;
-        machine.volume.copied = None;
-        machine.volume.set_back = false;
-        if !same_id {
-            machine.member = MemberId(machine.rng.next_u64() | 1);
-        }
-        self.invariants.wiped(old);
-    }
-
-    /// Whether the newest applied configuration is the wanted one.
-    fn settled(&self) -> bool {
-        let config = self.invariants.config();
-        let wanted = self
-            .machines
-            .iter()
-            .filter(|machine| machine.volume.wanted)
-            .map(|machine| machine.member)
-            .collect();
-        config.voters == wanted && config.learners.is_empty() && !config.is_joint()
     }
 }

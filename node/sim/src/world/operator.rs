@@ -2,12 +2,13 @@
 //! through the admin API, or exchanges several members at once by joint consensus. It may be wrong about the leader,
 //! and it may repeat a request.
 
-use super::Todo;
 use super::World;
-use super::machine::GROUP;
+use super::process::Waiter;
+use super::todo::Todo;
+use crate::shards::errand::Errand;
 use crate::testbed::conditions::{Churn, MS};
 use althing_raft::entry::{ConfigState, ConfigStep, JointTarget};
-use althing_raft::ids::MemberId;
+use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Role;
 use althing_shard::Event;
 use bytes::Bytes;
@@ -31,7 +32,9 @@ impl World {
     pub(super) fn operate(&mut self) {
         self.later(EVERY, Todo::Operate);
         self.stop_the_removed();
-        self.begin_leases();
+        if !self.scenario.has_shards() {
+            self.begin_leases();
+        }
         // It picks any member that believes to be the leader: the core must refuse what is wrong.
         let leaders: Vec<usize> = (0..self.machines.len())
             .filter(|&number| self.believes_to_lead(number))
@@ -43,13 +46,14 @@ impl World {
             return;
         };
         let me = self.machines[leader].member;
-        let wanted: BTreeSet<MemberId> = self
-            .machines
-            .iter()
-            .filter(|machine| machine.volume.wanted)
-            .map(|machine| machine.member)
-            .collect();
-        let planned = if self.conditions.churn == Churn::Joint {
+        let mut wanted = self.wanted_members();
+        if self.scenario.has_shards() {
+            let Some(draining) = self.drain_leaving(&config) else {
+                return;
+            };
+            wanted.extend(draining);
+        }
+        let planned = if self.scenario.conditions.churn == Churn::Joint {
             let demote = self.operator.chance(DEMOTE);
             plan_jointly(&config, &wanted, me, demote)
         } else {
@@ -62,9 +66,9 @@ impl World {
             .note(self.now, leader as u64, "operate", &[], || format!("{step:?}"));
         match step {
             Step::MoveLeadership => {
-                self.ask(leader, |request, deadline| Event::Transfer {
+                self.ask_multi_raft(leader, Waiter::Nobody, |request, deadline| Event::Transfer {
                     request,
-                    group: GROUP,
+                    group: GroupId::META,
                     to: None,
                     deadline,
                 });
@@ -72,9 +76,9 @@ impl World {
             Step::Change(step) => {
                 let expected = Some(config.index);
                 let context = Bytes::from_static(b"somewhere:2380");
-                self.ask(leader, |request, deadline| Event::Configure {
+                self.ask_multi_raft(leader, Waiter::Nobody, |request, deadline| Event::Configure {
                     request,
-                    group: GROUP,
+                    group: GroupId::META,
                     step,
                     context,
                     expected,
@@ -84,10 +88,21 @@ impl World {
         }
     }
 
+    /// As the admin API does, it removes a member only when no shard is placed on it. Returns those that must stay until
+    /// then; `None` if there is no shard map.
+    fn drain_leaving(&mut self, config: &ConfigState) -> Option<Vec<MemberId>> {
+        let (map, wanted) = (self.map().ok().filter(|map| map.version > 0)?, self.wanted_members());
+        let mut leaving: Vec<MemberId> = config.members().difference(&wanted).copied().collect();
+        leaving.retain(|member| !map.placed_on(*member).is_empty());
+        self.errands
+            .extend(leaving.iter().map(|&member| Errand::Drain { member }));
+        Some(leaving)
+    }
+
     /// Switches removed members off for good, once a leader confirms that they have left. That leader must know the
     /// newest configuration: otherwise a removed member's vote could still be needed.
     fn stop_the_removed(&mut self) {
-        let newest = self.invariants.config().index;
+        let newest = self.group_invariants[&GroupId::META].config().index;
         let leaders = (0..self.machines.len()).filter(|&number| self.believes_to_lead(number));
         let told = leaders
             .filter_map(|number| self.config_at(number))
@@ -102,23 +117,10 @@ impl World {
         }
     }
 
-    /// Whether every voter has applied the newest configuration durably. As in etcd, a configuration takes effect when
-    /// it is applied. Until then a survivor may act on the previous one, and need a vote of it.
-    pub(super) fn config_is_known(&self) -> bool {
-        let config = self.invariants.config();
-        self.machines
-            .iter()
-            .filter(|machine| config.voters.contains(&machine.member))
-            .all(|machine| {
-                let durable = althing_store::Mvcc::open(machine.checkpoint.fork(), GROUP);
-                durable.is_ok_and(|state| state.applied().position.index >= config.index)
-            })
-    }
-
     fn believes_to_lead(&self, number: usize) -> bool {
         let process = self.machines[number].process.as_ref();
         process
-            .and_then(|process| process.multi_raft.view(GROUP))
+            .and_then(|process| process.multi_raft.view(GroupId::META))
             .is_some_and(|view| view.raft.soft.role == Role::Leader)
     }
 
@@ -128,7 +130,7 @@ impl World {
                 .process
                 .as_ref()?
                 .multi_raft
-                .view(GROUP)?
+                .view(GroupId::META)?
                 .raft
                 .soft
                 .config,

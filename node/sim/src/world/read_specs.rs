@@ -1,10 +1,10 @@
 //! Random changes of how reads are answered.
 
 use super::World;
-use super::machine::GROUP;
+use super::process::Waiter;
 use crate::rng::Rng;
 use crate::testbed::conditions::MACHINES_MAX;
-use althing_raft::ids::{Index, MemberId};
+use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::roster::{ReadMode, ReadSpec, ResponderRange, Responders, Revisions, Span};
 use althing_shard::Event;
 use bytes::Bytes;
@@ -32,7 +32,7 @@ pub(crate) struct ReadSpecData {
 
 impl ReadSpecData {
     /// The specification with which runs with leases begin.
-    const FIRST: Self = Self {
+    pub(super) const FIRST: Self = Self {
         mode: Mode::Roster,
         beats: 8,
         parts: None,
@@ -64,7 +64,7 @@ pub(crate) fn draw_drift(rng: &mut Rng, most: u64) -> i64 {
 impl World {
     pub(super) fn spec(&self, wish: ReadSpecData) -> ReadSpec {
         let members = |bits: u64| -> std::collections::BTreeSet<MemberId> {
-            let chosen = (0..MACHINES_MAX).filter(|machine| bits & (1 << machine) != 0);
+            let chosen = (0..self.machines.len()).filter(|machine| bits & (1 << machine) != 0);
             chosen.map(|machine| self.machines[machine].member).collect()
         };
         let range = |start: &'static str, end: Option<&'static str>, bits| ResponderRange {
@@ -74,7 +74,11 @@ impl World {
             },
             members: members(bits),
         };
-        let of_keys = self.conditions.leases.is_some_and(|leases| leases.revisions_of_keys);
+        let of_keys = self
+            .scenario
+            .conditions
+            .leases
+            .is_some_and(|leases| leases.revisions_of_keys);
         ReadSpec {
             mode: match wish.mode {
                 Mode::Index => ReadMode::ReadIndex,
@@ -90,14 +94,29 @@ impl World {
                 None => Responders::All,
             },
             revisions: if of_keys { Revisions::OfKeys } else { Revisions::Current },
-            lease: self.conditions.heartbeat_interval * wish.beats,
+            lease: self.scenario.conditions.heartbeat_interval * wish.beats,
         }
     }
 
-    pub(super) fn set_reads(&mut self, leader: usize, spec: ReadSpec) {
-        self.ask(leader, |request, deadline| Event::SetReads {
+    /// With shards, the scheduler carries the change out.
+    pub(super) fn change_reads(&mut self, wish: ReadSpecData, instead: usize) {
+        if self.scenario.has_shards() {
+            self.wanted_reads = wish;
+        } else {
+            self.group_availability.disturbed(self.now);
+            self.set_reads(self.leader(GroupId::META).unwrap_or(instead), self.spec(wish));
+        }
+    }
+
+    /// How the keyspace is to answer reads, in a run with shards and read leases.
+    pub(crate) fn keyspace_reads(&self) -> Option<ReadSpec> {
+        self.scenario.conditions.leases.map(|_| self.spec(self.wanted_reads))
+    }
+
+    fn set_reads(&mut self, leader: usize, spec: ReadSpec) {
+        self.ask_multi_raft(leader, Waiter::Nobody, |request, deadline| Event::SetReads {
             request,
-            group: GROUP,
+            group: GroupId::META,
             spec,
             deadline,
         });
@@ -105,13 +124,16 @@ impl World {
 
     /// Turns leases on as soon as there is a leader.
     pub(super) fn begin_leases(&mut self) {
-        let Some(leader) = self.leader().filter(|_| self.conditions.leases.is_some()) else {
+        let Some(leader) = self
+            .leader(GroupId::META)
+            .filter(|_| self.scenario.conditions.leases.is_some())
+        else {
             return;
         };
         let unset = self.machines[leader]
             .process
             .as_ref()
-            .and_then(|process| process.multi_raft.view(GROUP))
+            .and_then(|process| process.multi_raft.view(GroupId::META))
             .is_some_and(|view| view.raft.lease.reads.index == Index::ZERO);
         if unset {
             let spec = self.spec(ReadSpecData::FIRST);

@@ -1,11 +1,14 @@
 //! Sets a volume back to an earlier copy, and handles the consequences.
 
-use super::{Todo, World};
+use super::World;
+use super::nemesis::FaultStep;
+use super::todo::Todo;
 use crate::testbed::conditions::MS;
-use althing_raft::ids::{Index, MemberId, Term};
+use althing_raft::ids::{GroupId, Index, MemberId, Term};
 use althing_raft::io::LostEntries;
 use althing_store::MemStore;
 use althing_wal::sim_disk::SimDisk;
+use std::collections::BTreeMap;
 
 /// How often, and for how long, the world looks for a moment at which a volume may be set back.
 const LOOK: u64 = 10 * MS;
@@ -15,10 +18,8 @@ const LOOK_FOR: u64 = 5_000 * MS;
 pub(crate) struct Copied {
     disk: SimDisk,
     checkpoint: MemStore,
-    checkpoint_at: Index,
-    of: Durable,
-    /// Index of the newest configuration at that time.
-    config: Index,
+    /// Of each group at that time: what the member had, and the index of the newest configuration.
+    groups: BTreeMap<GroupId, (Durable, Index)>,
     at: u64,
 }
 
@@ -39,14 +40,16 @@ impl World {
         let copied = Copied {
             disk: machine.disk.copy(),
             checkpoint: machine.checkpoint.fork(),
-            checkpoint_at: machine.volume.checkpoint_at,
-            of: self.invariants.durable(machine.member),
-            config: self.invariants.config().index,
+            groups: self
+                .group_invariants
+                .iter()
+                .map(|(group, invariants)| (*group, (invariants.durable(machine.member), invariants.config().index)))
+                .collect(),
             at: self.now,
         };
         self.machines[number].volume.copied = Some(copied);
         let machine = number;
-        self.later(LOOK, Todo::SetBack { machine, down_ns });
+        self.schedule(LOOK, FaultStep::SetBack { machine, down_ns });
     }
 
     /// Sets a volume back, so that its member loses entries that it acknowledged, as soon as the cluster can tolerate
@@ -60,62 +63,61 @@ impl World {
             return;
         }
         let member = self.machines[number].member;
-        let (now, committed) = (self.invariants.durable(member), self.invariants.last_committed());
-        let config = self.invariants.config();
-        let bearable = self.can_lose(number)
-            && copied.config == config.index
-            && copied.of.vote == now.vote
-            && copied.of.last < now.last
-            && now.last <= committed
-            && config
+        let mut loses = false;
+        let bearable = self.group_invariants.iter().all(|(group, invariants)| {
+            let Some((then, config_then)) = copied.groups.get(group) else {
+                return false;
+            };
+            let (now, committed, config) = (
+                invariants.durable(member),
+                invariants.last_committed(),
+                invariants.config(),
+            );
+            let is_everywhere = config
                 .voters
                 .iter()
-                .all(|voter| self.invariants.durable(*voter).last >= committed);
-        if !bearable {
+                .all(|voter| invariants.durable(*voter).last >= committed);
+            loses |= then.last < now.last;
+            *config_then == config.index
+                && then.vote == now.vote
+                && (then.last == now.last || then.last < now.last && now.last <= committed && is_everywhere)
+        });
+        if !(bearable && loses && self.can_lose(number)) {
             self.machines[number].volume.copied = Some(copied);
             let machine = number;
-            return self.later(LOOK, Todo::SetBack { machine, down_ns });
+            return self.schedule(LOOK, FaultStep::SetBack { machine, down_ns });
         }
         self.crash(number);
         self.counts.set_back += 1;
-        self.trace
-            .note(self.now, number as u64, "set back", &[copied.of.last.0], || {
-                format!("{member} from entry {} to {}", now.last, copied.of.last)
-            });
+        self.trace.note(self.now, number as u64, "set back", &[copied.at], || {
+            format!("{member} to {:?}", copied.groups)
+        });
         let machine = &mut self.machines[number];
         copied.disk.crash();
         copied.disk.fill(machine.disk.is_full());
         machine.disk = copied.disk;
         machine.checkpoint = copied.checkpoint;
-        machine.volume.checkpoint_at = copied.checkpoint_at;
         machine.volume.set_back = true;
-        self.invariants.wiped(member);
+        self.group_invariants
+            .values_mut()
+            .for_each(|invariants| invariants.wiped(member));
         self.later(down_ns, Todo::Start { machine: number });
     }
 
     /// A member reports lost entries, its own or those of another member: the operator gives the loser a new volume.
-    pub(super) fn entries_lost(&mut self, number: usize, lost: LostEntries) {
+    pub(super) fn entries_lost(&mut self, number: usize, group: GroupId, lost: LostEntries) {
         let Some(loser) = self.machine_of(lost.member) else {
             return;
         };
         if !self.machines[loser].volume.set_back {
             let member = self.machines[number].member;
-            return self.invariants.violation(format!(
+            return self.invariants(group).violation(format!(
                 "{member} says that entries were lost, and no disk lost any: {lost:?}"
             ));
         }
         if loser == number {
             self.counts.losses_found += 1;
-            self.later(0, Todo::Replace { machine: number });
-        }
-    }
-
-    /// Gives the machine a new volume, and its member a new id.
-    pub(super) fn replace(&mut self, number: usize) {
-        if self.machines[number].volume.set_back {
-            self.crash(number);
-            self.new_volume(number, false);
-            self.later(500 * MS, Todo::Start { machine: number });
+            self.schedule(0, FaultStep::Replace { machine: number });
         }
     }
 }

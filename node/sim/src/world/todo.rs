@@ -1,19 +1,22 @@
-//! Scheduled events of a world.
+//! Scheduled events, and the machine that each needs.
 
-use super::machine::Parcel;
+use super::links::SnapshotTransfer;
+use super::nemesis::FaultStep;
+use super::task::Promise;
 use crate::history::CallId;
-use crate::process_todo::ProcessTodo;
+use crate::shards::call::Reply;
 use crate::testbed::Fault;
-use crate::testbed::nemesis::FaultStep;
-use althing_raft::ids::{LogPosition, MemberId, Term};
+use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::io::RequestId;
-use althing_shard::Event;
+use althing_routing::message::{ShardRequest, ShardResponse};
+use althing_routing::platform::CallError;
+use althing_shard::{Event, WriteToken};
 use althing_store::MemStore;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// Something that happens at a later time.
-pub(super) enum Todo {
-    /// What a process does, in both worlds.
+pub(crate) enum Todo {
     Process {
         machine: usize,
         boot: u64,
@@ -21,64 +24,60 @@ pub(super) enum Todo {
     },
     /// A message frame arrives, which was sent at that time.
     Arrive {
-        to: MemberId,
+        to: usize,
         sent: u64,
         frame: Bytes,
     },
     /// A snapshot arrives, or its sender learns that it did not.
-    Snapshot {
+    Snapshot(SnapshotTransfer),
+    /// A call arrives.
+    Call {
         from: usize,
-        from_boot: u64,
-        to: MemberId,
+        to: usize,
         sent: u64,
-        term: Term,
-        parcel: Parcel,
-        lost: bool,
-        /// Whether it is a repetition, whose result the sender does not learn.
-        again: bool,
+        ask: ShardRequest,
+        reply: Reply,
+    },
+    /// The answer to a call arrives.
+    Reply {
+        from: usize,
+        boot: u64,
+        answer: Result<ShardResponse, CallError>,
+        reply: Reply,
     },
     /// A checkpoint is durable.
     Checkpointed {
         machine: usize,
         boot: u64,
-        store: MemStore,
-        position: LogPosition,
+        engine: MemStore,
+        number: u64,
+        positions: BTreeMap<GroupId, (u64, LogPosition)>,
     },
     /// A crashed machine starts again.
     Start {
         machine: usize,
     },
-    /// A client does its next operation.
-    Client {
-        client: usize,
+    /// The wait of a task ends.
+    Timer {
+        machine: Option<usize>,
+        promise: Promise<()>,
     },
-    /// A client's request reaches its machine.
-    Request {
-        machine: usize,
-        boot: u64,
-        client: usize,
-        event: Event,
-    },
-    /// A client's operation times out.
-    GiveUp {
-        client: usize,
-        call: CallId,
-    },
-    /// Faults are drawn.
+    /// A fault is drawn.
     Fault,
-    /// A fault of a repeated run.
     Strike(Fault),
     FaultStep(FaultStep),
     /// Checks that a working majority serves writes.
     CheckAvailability,
-    /// Checks whether a volume can be set back to its copy.
-    SetBack {
-        machine: usize,
-        down_ns: u64,
+    /// The wanted shards or members change.
+    Reconfigure,
+    /// A client of the one group does its next operation.
+    Client {
+        client: usize,
     },
-    /// The operator replaces a member that has lost entries.
-    Replace {
-        machine: usize,
+    /// Its operation times out.
+    GiveUp {
+        client: usize,
+        call: CallId,
     },
     /// The operator checks the cluster.
     Operate,
@@ -86,43 +85,28 @@ pub(super) enum Todo {
     Calm,
     /// Checks whether the cluster has recovered.
     Look,
-    /// A client's read reaches the state.
-    Serve {
-        machine: usize,
-        boot: u64,
-        client: usize,
-        request: RequestId,
-    },
 }
 
 impl Todo {
-    /// The member that a message is for.
-    pub(super) fn receiver(&self) -> Option<MemberId> {
-        if let Self::Arrive { to, .. } | Self::Snapshot { to, .. } = self {
-            Some(*to)
-        } else {
-            None
-        }
-    }
-
-    /// The machine whose process the event is for; `None` for messages.
-    pub(super) fn process(&self) -> Option<usize> {
+    /// The machine whose process the event needs.
+    pub(crate) fn process(&self) -> Option<usize> {
         match self {
             Self::Process { machine, .. }
-            | Self::Serve { machine, .. }
-            | Self::Request { machine, .. }
-            | Self::Checkpointed { machine, .. } => Some(*machine),
-            Self::Arrive { .. }
-            | Self::Snapshot { .. }
+            | Self::Checkpointed { machine, .. }
+            | Self::Timer {
+                machine: Some(machine), ..
+            } => Some(*machine),
+            Self::Arrive { to, .. } | Self::Snapshot(SnapshotTransfer { to, .. }) | Self::Call { to, .. } => Some(*to),
+            Self::Reply { from, .. } => Some(*from),
+            Self::Timer { machine: None, .. }
             | Self::Start { .. }
-            | Self::Client { .. }
-            | Self::GiveUp { .. }
             | Self::Fault
             | Self::Strike(_)
             | Self::FaultStep(_)
             | Self::CheckAvailability
-            | Self::SetBack { .. }
-            | Self::Replace { .. }
+            | Self::Reconfigure
+            | Self::Client { .. }
+            | Self::GiveUp { .. }
             | Self::Operate
             | Self::Calm
             | Self::Look => None,
@@ -138,6 +122,36 @@ impl Todo {
             Some(*machine)
         } else {
             None
+        }
+    }
+}
+
+/// Something that a process does later, if it still runs then.
+pub(crate) enum ProcessTodo {
+    /// Multi-Raft's deadline has come.
+    Wake,
+    /// Multi-Raft gets an event.
+    Tell(Event),
+    /// The log's thread has finished a sync.
+    Synced,
+    /// The log's thread reports a sync that has not ended ([`crate::mutant::Sabotage::AckBeforeSync`]).
+    SaidSynced(WriteToken),
+    /// The state machines' thread has finished a job.
+    Worked,
+    /// A checkpoint begins.
+    Checkpoint,
+    /// The request of a client of the one group arrives.
+    Request { client: usize, event: Event },
+    /// Its read reaches the state.
+    Serve { client: usize, request: RequestId },
+}
+
+impl ProcessTodo {
+    /// Whether it waits while the machine's disk does not answer.
+    pub(crate) fn needs_disk(&self) -> bool {
+        match self {
+            Self::Synced | Self::SaidSynced(_) | Self::Worked => true,
+            Self::Wake | Self::Tell(_) | Self::Checkpoint | Self::Request { .. } | Self::Serve { .. } => false,
         }
     }
 }

@@ -9,8 +9,13 @@ mod replay;
 mod requests;
 
 use crate::mutant::{Broken, Mutant};
+use crate::{Profile, Report};
 use althing_raft::mutant::Mutant as CoreMutant;
+use serde::{Deserialize, Serialize};
 use std::fmt;
+
+pub(crate) use cluster::RequestChoice;
+pub(crate) use replay::CallRecord;
 
 /// A rule of the protocol that can be broken on purpose.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -79,7 +84,8 @@ impl Rule {
 }
 
 /// The requests that clients make.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Workload {
     /// Requests of all kinds.
     Mixed,
@@ -98,6 +104,17 @@ pub enum Workload {
 impl Workload {
     /// All of them.
     pub const ALL: [Self; 5] = [Self::Mixed, Self::LongFork, Self::IdleRead, Self::Mutex, Self::HotPair];
+
+    /// Runs one seed. The report's case can be [repeated](crate::repeat) and [shrunk](crate::shrink()).
+    #[must_use]
+    pub fn report(self, seed: u64, mutant: Option<Mutant>, trace: bool) -> Report {
+        let run = crate::Run {
+            mutant,
+            trace,
+            ..crate::Run::of(Profile::Shards, seed)
+        };
+        crate::run::judge(run, self.scenario(seed), None)
+    }
 }
 
 /// What to run.

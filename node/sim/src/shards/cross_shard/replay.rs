@@ -4,7 +4,7 @@
 //! state machine says at the revision in its header.
 
 use super::requests::Request;
-use crate::shards::machine::Store;
+use crate::world::process::Store;
 use althing_raft::ids::GroupId;
 use althing_store::ops::{
     Command, KeyRange, KeyValue, OpResult, Range, Revision, RevisionSource, ShardCommand, ShardRange,
@@ -25,7 +25,7 @@ pub(super) enum CallOutcome {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct CallRecord {
+pub(crate) struct CallRecord {
     pub(super) request: Request,
     pub(super) invoked: u64,
     pub(super) returned: u64,

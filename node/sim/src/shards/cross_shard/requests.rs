@@ -1,8 +1,8 @@
 //! The next request of a client, in each workload.
 
 use super::Workload;
+use crate::one_group::clients::put;
 use crate::rng::Rng;
-use crate::world::clients::put;
 use althing_store::ops::{Command, Compare, CompareOp, CompareTarget, Delete, KeyRange, Op, OpResult, Put, Range, Txn};
 use bytes::Bytes;
 

@@ -3,9 +3,9 @@
 use super::{KEYS, SECOND, SEED, ScriptedCluster, put};
 use crate::history::Op;
 use crate::shards::checker::Ask;
-use crate::shards::conditions::ShardConditions;
 use crate::shards::replica_steps::ZONES;
 use crate::shards::{Simulation, World};
+use crate::world::scenario::Scenario;
 use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_shard::map::{KeyspaceId, MemberState};
@@ -21,7 +21,7 @@ const SETTLE_SECONDS_MAX: u32 = 600;
 impl ScriptedCluster {
     /// With production's timers.
     fn of_size(members: usize, voters: usize) -> Self {
-        let staged = ShardConditions::scripted(SEED, members);
+        let staged = Scenario::scripted(SEED, members);
         let mut world = World::under(staged, Run::of(Profile::Shards, SEED));
         world.found_with(voters);
         Self::of(world)
@@ -65,7 +65,7 @@ impl ScriptedCluster {
         });
     }
 
-    fn voters(&self, group: GroupId) -> Vec<usize> {
+    pub(super) fn voters(&self, group: GroupId) -> Vec<usize> {
         let leader = self.leader(group);
         let world = self.world();
         let voters = world.view(leader, group).unwrap().raft.soft.config.voting();
@@ -178,14 +178,14 @@ fn of_eleven_members_five_vote_and_one_that_is_drained_hands_its_vote_on() {
 /// Runs of the profile `shards`, with more members. All begin as voters, so votes move under faults.
 fn survive_random_faults(seeds: std::ops::Range<u64>) {
     for seed in seeds {
-        let mut drawn = ShardConditions::draw(Profile::Shards, seed, None);
+        let mut drawn = Scenario::draw(Profile::Shards, seed, None);
         drawn.conditions.members = 11 + usize::try_from(seed % 4).unwrap();
         // So that voters are replaced within the short faults of a run.
         drawn.limits.reach = Duration::from_millis(1_500);
         let simulation = Simulation::new(World::under(drawn, Run::of(Profile::Shards, seed)), seed);
         simulation.world.borrow_mut().initial_map();
-        simulation.begin_clients();
-        simulation.drive(&Cell::new(0));
+        simulation.begin_shard_clients();
+        simulation.drive();
         simulation.end();
         let violations = simulation.world.borrow_mut().outcomes().violations;
         assert!(violations.is_empty(), "seed {seed}: {violations:?}");

@@ -7,11 +7,11 @@ use super::{SECOND, SEED, ScriptedCluster, put};
 use crate::history::{Op, Reply};
 use crate::rng::Rng;
 use crate::shards::checker::{Ask, End, Told};
-use crate::shards::conditions::ShardConditions;
 use crate::shards::layout::ShardLayout;
 use crate::shards::replica_steps::ZONES;
 use crate::shards::{World, client};
 use crate::testbed::conditions::MS;
+use crate::world::scenario::Scenario;
 use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
@@ -60,7 +60,7 @@ fn layout(members: usize) -> ShardLayout {
 
 impl ScriptedCluster {
     fn hibernating(members: usize) -> Self {
-        let mut scripted = ShardConditions::scripted(SEED, members);
+        let mut scripted = Scenario::scripted(SEED, members);
         scripted.conditions.segment_bytes = 64 << 10;
         // After the end: a simulated checkpoint is one more copy of the engine in memory.
         scripted.conditions.checkpoint_every = 60 * SECOND;

@@ -4,11 +4,10 @@
 use super::{ROUND_TRIPS, SECOND, SEED, ScriptedCluster, TaskResult, put};
 use crate::history::Reply;
 use crate::shards::checker::{Ask, End, Told};
-use crate::shards::conditions::ShardConditions;
 use crate::shards::layout::ShardLayout;
 use crate::shards::{Todo, World};
 use crate::testbed::Fault;
-use crate::testbed::nemesis::strike;
+use crate::world::scenario::Scenario;
 use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_raft::mutant::Mutant;
@@ -38,7 +37,7 @@ const DRIVER: usize = 9;
 
 impl ScriptedCluster {
     fn with_separate_groups() -> Self {
-        let mut scripted = ShardConditions::scripted(SEED, DRIVER + 1);
+        let mut scripted = Scenario::scripted(SEED, DRIVER + 1);
         scripted.conditions.hibernate_after = None;
         let mut world = World::under(scripted, Run::of(Profile::Shards, SEED));
         world.schedules = false;
@@ -109,14 +108,11 @@ impl ScriptedCluster {
     }
 
     fn move_leader(&self, shard: &PlacedShard, to: usize) {
-        strike(
-            &mut *self.world(),
-            Fault::Transfer {
-                to: Some(to),
-                instead: to,
-                group: shard.group.0,
-            },
-        );
+        self.world().strike(Fault::Transfer {
+            to: Some(to),
+            instead: to,
+            group: shard.group.0,
+        });
         self.pass(ROUND_TRIPS);
         assert_eq!(self.leader(shard.group), to);
     }
@@ -161,14 +157,11 @@ fn a_deposed_leader_answers_no_stale_range() {
     for other in others {
         cluster.world().net.cut(other, deposed);
     }
-    strike(
-        &mut *cluster.world(),
-        Fault::Pause {
-            machine: deposed,
-            for_ns: 6 * SECOND,
-            clock_stops: true,
-        },
-    );
+    cluster.world().strike(Fault::Pause {
+        machine: deposed,
+        for_ns: 6 * SECOND,
+        clock_stops: true,
+    });
     cluster.pass(5 * SECOND);
     let written = cluster.revision(&cluster.request(others[0], put(PARTICIPANT.key, "new")));
     cluster.pass(SECOND);

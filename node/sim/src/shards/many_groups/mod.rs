@@ -7,13 +7,13 @@ mod scenes;
 
 pub use scenes::{SCENES, Scene, failing_scenes};
 
-use super::conditions::ShardConditions;
 use super::layout::GroupState;
-use super::machine::{Process, Said};
 use super::member::nanos;
-use super::{World, task};
+use crate::one_group::clients::put;
 use crate::testbed::conditions::{Conditions, MS};
-use crate::world::clients::put;
+use crate::world::process::{Process, Said, Waiter};
+use crate::world::scenario::Scenario;
+use crate::world::{World, task};
 use crate::{Profile, Run};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::RequestId;
@@ -55,7 +55,7 @@ pub struct Sent {
 }
 
 impl Sent {
-    pub(super) fn add(&mut self, messages: &[Message], frames: &[Bytes]) {
+    pub(crate) fn add(&mut self, messages: &[Message], frames: &[Bytes]) {
         let alive = |message: &&Message| matches!(message.body, Body::Alive { .. });
         self.sends += 1;
         self.messages += messages.len() as u64;
@@ -89,7 +89,7 @@ pub enum Answer {
 }
 
 /// Whether a message is lost.
-pub(super) type Loses = fn(&Message) -> bool;
+pub(crate) type Loses = fn(&Message) -> bool;
 
 struct PendingRequest {
     at: MemberId,
@@ -129,7 +129,7 @@ impl Cluster {
     #[must_use]
     pub fn new(members: u64, groups: u64) -> Self {
         let voters: Vec<_> = (1..=members).map(MemberId).collect();
-        let mut scripted = ShardConditions::scripted(SEED, voters.len());
+        let mut scripted = Scenario::scripted(SEED, voters.len());
         scripted.patience = nanos(PATIENCE);
         scripted.conditions = Conditions {
             net_delay: (MS / 2, MS / 2),
@@ -272,7 +272,8 @@ impl Cluster {
                 answer,
             },
         );
-        self.world.ask_multi_raft(self.machine(at), Some(promise), event);
+        self.world
+            .ask_multi_raft(self.machine(at), Waiter::Task(promise), event);
         request
     }
 

@@ -10,7 +10,6 @@ use althing_routing::platform::Env as _;
 use althing_routing::request_layer::RequestLayer;
 use althing_shard::meta::MetaChange;
 use althing_shard::scheduler::{Limits, META_VOTERS, Observed, schedule};
-use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 const IDLE_SECONDS: u32 = 2;
@@ -86,10 +85,9 @@ fn fastest<T>(inputs: &[T], work: impl Fn(&T)) -> Duration {
 impl ScriptedCluster {
     pub(super) fn idle_traffic(&self) -> IdleTraffic {
         let members = self.world().machines.len();
-        let now = Cell::new(self.world().now);
-        let end = now.get() + u64::from(IDLE_SECONDS) * SECOND;
+        let end = self.world().now + u64::from(IDLE_SECONDS) * SECOND;
         let (mut received, mut busy) = (vec![0; members], vec![Duration::ZERO; members]);
-        while now.get() < end {
+        while self.world().now < end {
             let next = self.world().queue.values().next().and_then(|todo| {
                 Some((
                     todo.process()?,
@@ -97,7 +95,7 @@ impl ScriptedCluster {
                 ))
             });
             let start = Instant::now();
-            assert!(self.simulation.step(&now));
+            assert!(self.simulation.step());
             self.simulation.settle();
             if let Some((machine, is_message)) = next {
                 received[machine] += usize::from(is_message);

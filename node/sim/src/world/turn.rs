@@ -1,41 +1,62 @@
-//! The I/O layer around multi-Raft of many groups, simulated: the work of its threads, and how long it takes.
+//! The I/O layer around multi-Raft, simulated: the work of its threads, and how long it takes.
 
 use super::io_layer::Io;
-use super::machine::{self, NoStart, Said, Started, Writes};
-use super::{Errand, Todo, World};
+use super::process::{NoStart, Process, Said, Started, Waiter, Writes};
+use super::todo::{ProcessTodo, Todo};
+use super::turn_checks::{applied_groups, touch};
+use super::{World, process};
 use crate::mutant::Sabotage;
-use crate::process_todo::ProcessTodo;
+use crate::shards::errand::Errand;
 use crate::testbed::conditions::MS;
-use althing_raft::ids::{GroupId, LogPosition};
-use althing_raft::io::Role;
+use althing_raft::ids::{GroupId, LogPosition, Now};
+use althing_raft::io::RequestId;
 use althing_routing::apply;
 use althing_routing::effects::carry_out;
 use althing_shard::multi_raft::GroupView;
-use althing_shard::{Effect, Event};
+use althing_shard::{Done, Event};
 use althing_store::MemStore;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Under [`Sabotage::AckBeforeSync`], how much longer a sync takes than in production: long enough for a crash.
 const SABOTAGED_SYNC: u64 = 200 * MS;
 /// How long a process is down that ended because of an error.
-pub(super) const DOWN: u64 = 500 * MS;
+pub(crate) const DOWN: u64 = 500 * MS;
+/// Largest value of a process's clock when it starts.
+const FIRST_TIME_MAX: u64 = 20_000 * MS;
 
 impl World {
     /// Starts a machine's process from its disks.
-    pub(super) fn start(&mut self, number: usize) {
+    pub(crate) fn start(&mut self, number: usize) {
+        let forget_vote = self.breaks(Sabotage::ForgetVote);
         let machine = &mut self.machines[number];
-        if machine.process.is_some() {
+        if machine.process.is_some() || machine.volume.gone {
             return;
         }
         machine.boot += 1;
         let (boot, member) = (machine.boot, machine.member);
-        match machine::start(machine, &self.shard_conditions.conditions, self.now) {
-            Err(NoStart::Broken(error)) => self.violation(format!("{member} cannot start: {error}")),
+        if self.scenario.conditions.leases.is_some() {
+            // The clock of a new process starts at a random value, so times read by an earlier process mean nothing.
+            let before = machine.clock.local(self.now);
+            machine.clock.offset = machine.rng.below(FIRST_TIME_MAX);
+            machine.clock.since = self.now;
+            for leases in self.leases.values_mut() {
+                leases.rebased(member, before, machine.clock.local(self.now));
+            }
+        }
+        match process::start(machine, &self.scenario, self.now, forget_vote) {
+            Err(NoStart::Damaged(_)) if machine.volume.damaged => {
+                self.counts.flips_found += 1;
+                self.replace_volume(number);
+            }
+            Err(NoStart::Damaged(error) | NoStart::Broken(error)) => {
+                self.violation(format!("{member} cannot start: {error}"))
+            }
             Err(NoStart::DiskFull) => {
                 self.counts.disk_full += 1;
                 self.later(DOWN, Todo::Start { machine: number });
             }
             Ok(Started { process, found, closed }) => {
+                machine.volume.damaged = false;
                 for found in &found {
                     let invariants = self.invariants(found.group);
                     invariants.booted(member, found.hard_state, found.log_start, &found.entries);
@@ -50,17 +71,20 @@ impl World {
                     });
                 let groups: Vec<GroupId> = process.groups.keys().copied().collect();
                 self.machines[number].process = Some(process);
-                let every = self.shard_conditions.conditions.checkpoint_every;
+                let every = self.scenario.conditions.checkpoint_every;
                 self.process_later(every, number, ProcessTodo::Checkpoint);
                 let facts = groups.iter().flat_map(|group| self.facts(number, *group)).collect();
                 self.poll(number, facts);
-                self.errands.push(Errand::Started { machine: number, boot });
+                if self.scenario.has_shards() {
+                    self.errands.push(Errand::Started { machine: number, boot });
+                }
             }
         }
     }
 
     /// Kills a process. What was not synced may be lost; callers that wait for it learn that the connection broke.
-    pub(super) fn crash(&mut self, number: usize) {
+    pub(crate) fn crash(&mut self, number: usize) {
+        self.count_reads(number);
         let machine = &mut self.machines[number];
         let Some(mut process) = machine.process.take() else {
             return;
@@ -79,109 +103,67 @@ impl World {
         drop(process);
         machine.disk.crash();
         self.ended.push(number);
+        self.leases.values_mut().for_each(|leases| leases.stopped(number));
+        self.disconnect_clients(number);
+    }
+
+    pub(super) fn restart(&mut self, machine: usize, down_ns: u64) {
+        self.crash(machine);
+        self.later(down_ns, Todo::Start { machine });
+    }
+
+    /// Adds the reads of a process to the counts, at its end or that of the run.
+    pub(super) fn count_reads(&mut self, number: usize) {
+        let Some(Process { multi_raft, .. }) = &self.machines[number].process else {
+            return;
+        };
+        for view in multi_raft.groups().filter_map(|group| multi_raft.view(group)) {
+            self.counts.add_reads(view.raft.lease.counts);
+        }
     }
 
     /// A process that cannot write ends (pitfall P19), and restarts when there is space.
     pub(super) fn full(&mut self, number: usize) {
         self.counts.disk_full += 1;
-        self.crash(number);
-        self.later(DOWN, Todo::Start { machine: number });
+        self.restart(number, DOWN);
     }
 
     /// What multi-Raft has to know of a group's state.
-    pub(super) fn facts(&self, number: usize, group: GroupId) -> Vec<Event> {
+    pub(crate) fn facts(&self, number: usize, group: GroupId) -> Vec<Event> {
         let process = self.machines[number].process.as_ref();
         let store = process.and_then(|process| process.groups.get(&group));
         store.map_or_else(Vec::new, |store| apply::facts(group, store).into())
     }
 
-    pub(super) fn view(&self, number: usize, group: GroupId) -> Option<GroupView> {
+    pub(crate) fn view(&self, number: usize, group: GroupId) -> Option<GroupView> {
         self.machines[number].process.as_ref()?.multi_raft.view(group)
     }
 
     /// Passes events to multi-Raft, and carries out its effects.
-    pub(super) fn poll(&mut self, number: usize, events: Vec<Event>) {
+    pub(crate) fn poll(&mut self, number: usize, events: Vec<Event>) {
         let machine = &mut self.machines[number];
         let (member, local) = (machine.member, machine.clock.local(self.now));
         let Some(process) = &mut machine.process else {
             return;
         };
-        let applied = events.iter().filter_map(|event| match event {
-            Event::Applied { group, .. } | Event::Installed { group, .. } => Some(*group),
-            Event::Propose { .. }
-            | Event::Read { .. }
-            | Event::Confirm { .. }
-            | Event::SetReads { .. }
-            | Event::Configure { .. }
-            | Event::Transfer { .. }
-            | Event::Resolve { .. }
-            | Event::Sequenced { .. }
-            | Event::Stamped { .. }
-            | Event::Retire { .. }
-            | Event::Campaign { .. }
-            | Event::Messages(_)
-            | Event::PeerSeen { .. }
-            | Event::Unreachable(_)
-            | Event::StoreStands(_)
-            | Event::Written(_)
-            | Event::Members { .. }
-            | Event::Checkpointed { .. }
-            | Event::SnapshotBegun { .. }
-            | Event::Forgotten { .. }
-            | Event::SnapshotSent { .. }
-            | Event::SnapshotReceived { .. } => None,
-        });
-        let mut touched: BTreeSet<GroupId> = applied.collect();
+        let mut touched = applied_groups(&events);
         let news = process
             .stall_watch
-            .news(self.now, self.shard_conditions.conditions.election_timeout);
-        process
-            .multi_raft
-            .set_busy(self.shard_conditions.is_busy(number, self.now));
+            .news(self.now, self.scenario.conditions.election_timeout);
+        process.multi_raft.set_busy(self.scenario.is_busy(number, self.now));
         let effects = match process.multi_raft.poll(local, news.into_iter().chain(events)) {
             Ok(effects) => effects,
             Err(error) => return self.violation(format!("{member} stops: {error}")),
         };
-        // The invariant checks hear of writes first: messages of this turn may only promise what was durable before it,
-        // and the log with which a new leader begins must be known.
-        for effect in &effects {
-            if let Effect::Write { writes, .. } = effect {
-                for write in writes {
-                    let view = self.view(number, write.group).map(|view| view.raft);
-                    let invariants = self.invariants(write.group);
-                    invariants.wrote(member, write);
-                    if let Some(view) = view.filter(|view| view.soft.role == Role::Leader) {
-                        invariants.leader_commits(member, view.soft.term, view.commit);
-                        invariants.changes(member, &view.soft, write);
-                    }
-                }
-            }
-        }
+        self.check_writes(number, &effects);
         effects.iter().for_each(|effect| touch(effect, &mut touched));
         let late = carry_out(effects, &mut Io { world: self, number });
         assert!(late.is_empty(), "invariant: no entry is applied within the turn");
-        self.after_turn(number, &touched);
+        self.check_replicas(number, touched);
+        self.set_timer(number);
     }
 
-    fn after_turn(&mut self, number: usize, touched: &BTreeSet<GroupId>) {
-        let machine = &self.machines[number];
-        let member = machine.member;
-        let Some(process) = &machine.process else {
-            return;
-        };
-        let views: Vec<(GroupId, GroupView)> = touched
-            .iter()
-            .filter_map(|group| Some((*group, process.multi_raft.view(*group)?)))
-            .collect();
-        for (group, view) in views {
-            let invariants = self.invariants(group);
-            invariants.commits(member, view.raft.commit);
-            let soft = &view.raft.soft;
-            invariants.holds(member, &soft.config, view.applied.index);
-            if soft.role == Role::Leader {
-                invariants.leader_commits(member, soft.term, view.raft.commit);
-            }
-        }
+    fn set_timer(&mut self, number: usize) {
         let machine = &mut self.machines[number];
         let Some(process) = &mut machine.process else {
             return;
@@ -199,7 +181,7 @@ impl World {
     }
 
     /// The log's thread appends all waiting writes, and syncs once.
-    pub(super) fn sync(&mut self, number: usize) {
+    pub(crate) fn sync(&mut self, number: usize) {
         let early = self.breaks(Sabotage::AckBeforeSync);
         let machine = &mut self.machines[number];
         let member = machine.member;
@@ -221,7 +203,7 @@ impl World {
                 Err(error) => return self.violation(format!("{member} cannot append to its log: {error}")),
             }
         }
-        let (soonest, latest) = self.shard_conditions.conditions.sync_time;
+        let (soonest, latest) = self.scenario.conditions.sync_time;
         let mut wait = machine.rng.between(soonest, latest);
         let (slow_until, slow) = machine.slow;
         if slow_until > self.now {
@@ -240,6 +222,7 @@ impl World {
     }
 
     pub(super) fn synced(&mut self, number: usize) {
+        let lies = self.breaks(Sabotage::LyingDisk);
         let machine = &mut self.machines[number];
         let member = machine.member;
         let Some(process) = &mut machine.process else {
@@ -248,11 +231,10 @@ impl World {
         if std::mem::take(&mut process.sync_fails) {
             machine.disk.fail_syncs(true);
         }
-        if process.wal.sync().is_err() {
+        if !lies && process.wal.sync().is_err() {
             // Pitfall P19: after a failed sync the state of the disk is unknown, so the process ends.
             self.counts.sync_errors += 1;
-            self.crash(number);
-            return self.later(DOWN, Todo::Start { machine: number });
+            return self.restart(number, DOWN);
         }
         let mut last = None;
         for writes in std::mem::take(&mut process.syncing) {
@@ -280,7 +262,7 @@ impl World {
     }
 
     /// Makes the engine's present state durable.
-    pub(super) fn make_durable(&mut self, number: usize) {
+    pub(crate) fn make_durable(&mut self, number: usize) {
         let machine = &mut self.machines[number];
         if let Some(process) = &machine.process {
             machine.checkpoint = process.engine.fork();
@@ -301,7 +283,7 @@ impl World {
         }
         let engine = process.engine.fork();
         machine.volume.copies += 1;
-        let wait = machine.rng.below(self.shard_conditions.conditions.checkpoint_time);
+        let wait = machine.rng.below(self.scenario.conditions.checkpoint_time);
         let done = Todo::Checkpointed {
             machine: number,
             boot,
@@ -310,7 +292,7 @@ impl World {
             positions,
         };
         self.later(wait, done);
-        let every = self.shard_conditions.conditions.checkpoint_every;
+        let every = self.scenario.conditions.checkpoint_every;
         self.process_later(every, number, ProcessTodo::Checkpoint);
     }
 
@@ -338,42 +320,33 @@ impl World {
         self.poll(number, events);
     }
 
-    /// Every request is answered exactly once.
-    pub(super) fn close(
+    pub(crate) fn ask_multi_raft(
         &mut self,
         number: usize,
-        request: althing_raft::io::RequestId,
-    ) -> Option<super::task::Promise<Said>> {
+        waiter: Waiter,
+        event: impl FnOnce(RequestId, Now) -> Event,
+    ) {
+        let (now, patience) = (self.now, self.scenario.patience);
+        let machine = &mut self.machines[number];
+        let deadline = Now(machine.clock.local(now).0 + patience);
+        let Some(process) = &mut machine.process else { return };
+        let event = event(process.request(waiter), deadline);
+        self.process_later(0, number, ProcessTodo::Tell(event));
+    }
+
+    /// Passes an answer to what waits for it. Every request is answered exactly once.
+    pub(super) fn answer(&mut self, number: usize, request: RequestId, said: Said) {
         let machine = &mut self.machines[number];
         let member = machine.member;
-        match machine.process.as_mut()?.open.remove(&request) {
-            Some(promise) => promise,
-            None => {
-                self.violation(format!("{member} answers {request:?} a second time"));
-                None
-            }
+        let Some(process) = &mut machine.process else { return };
+        self.counts.transfers += u64::from(matches!(said, Said::Host(Ok(Done::Transferred { .. }))));
+        match (process.open.remove(&request), said) {
+            (None, _) => self.violation(format!("{member} answers {request:?} a second time")),
+            (Some(Waiter::Task(promise)), said) => promise.keep(said),
+            (Some(Waiter::Client(client)), said) => self.answer_client(client, number, request, said),
+            (Some(Waiter::Vigil), Said::Applied(_)) => self.wrote(true),
+            (Some(Waiter::Probe { term, leader }), Said::Host(result)) => self.probed(number, (term, leader), result),
+            (Some(Waiter::Nobody | Waiter::Vigil | Waiter::Probe { .. }), _) => {}
         }
-    }
-}
-
-/// Adds the groups whose commit index, configuration or role an effect may have changed.
-fn touch(effect: &Effect, touched: &mut BTreeSet<GroupId>) {
-    match effect {
-        Effect::Write { writes, .. } => touched.extend(writes.iter().map(|write| write.group)),
-        Effect::Apply { group, .. } | Effect::Install { group, .. } | Effect::Changed { group, .. } => {
-            touched.insert(*group);
-        }
-        Effect::Compact { .. }
-        | Effect::SendStored(_)
-        | Effect::Send { .. }
-        | Effect::Complete { .. }
-        | Effect::SendSnapshot { .. }
-        | Effect::Discard { .. }
-        | Effect::Stamp { .. }
-        | Effect::Retired { .. }
-        | Effect::Kept { .. }
-        | Effect::LostEntries { .. }
-        | Effect::Distrust { .. }
-        | Effect::Peers(_) => {}
     }
 }

@@ -1,13 +1,16 @@
 //! The state machines' thread: it runs one job after another, and each takes a while.
 
-use super::checker::{self, Keys};
-use super::machine::{self, Job, Said};
+use super::World;
+use super::links::Origin;
+use super::process::{Job, Said, Store};
+use super::todo::ProcessTodo;
 use super::turn::DOWN;
-use super::{Errand, Todo, World};
-use crate::process_todo::ProcessTodo;
-use crate::testbed::nemesis::FaultTarget as _;
+use crate::mutant::Sabotage;
+use crate::shards::checker;
+use crate::shards::checker::Keys;
+use crate::shards::errand::Errand;
 use althing_raft::entry::SnapshotMeta;
-use althing_raft::ids::GroupId;
+use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::apply::{Applied, Batch, SplitOff, cut};
 use althing_routing::recover::clear;
 use althing_shard::{EntryWork, Event, Item};
@@ -21,9 +24,12 @@ const TORN_PER_MILLE: u64 = 100;
 /// In a cluster of more machines, only splits and merges cause a look at the owners of all keys.
 const OWNERS_CHECKED_OFTEN_MAX: usize = 16;
 
+/// Under [`Sabotage::SkipCommand`], one entry in so many is skipped.
+const SKIP_EVERY: u64 = 20;
+
 impl World {
     /// The state machines' thread takes the next job.
-    pub(super) fn work(&mut self, number: usize) {
+    pub(crate) fn work(&mut self, number: usize) {
         let machine = &mut self.machines[number];
         let Some(process) = &mut machine.process else {
             return;
@@ -34,8 +40,11 @@ impl World {
         process.working = true;
         let applies = matches!(process.jobs.front(), Some(Job::Apply(..)));
         process.stall_watch.begin(self.now, applies);
-        let (soonest, latest) = self.shard_conditions.conditions.apply_time;
+        let (soonest, latest) = self.scenario.conditions.apply_time;
         let mut wait = machine.rng.between(soonest, latest);
+        if matches!(process.jobs.front(), Some(Job::Install(..))) {
+            wait += self.scenario.conditions.snapshot_time.1 / 4;
+        }
         let (slow_until, slow) = machine.slow_store;
         if slow_until > self.now {
             wait = wait.max(slow);
@@ -45,13 +54,13 @@ impl World {
 
     pub(super) fn worked(&mut self, number: usize) {
         let machine = &mut self.machines[number];
-        let torn = machine.rng.chance(TORN_PER_MILLE);
+        let torn = self.tears_state && machine.rng.chance(TORN_PER_MILLE);
         let Some(process) = &mut machine.process else {
             return;
         };
         process.working = false;
         process.stall_watch.end();
-        if torn && self.tears_state {
+        if torn {
             machine.volume.copies += 1;
             process.torn = Some((machine.volume.copies, process.engine.fork()));
         }
@@ -76,7 +85,17 @@ impl World {
         self.work(number);
     }
 
-    fn apply_all(&mut self, number: usize, group: GroupId, items: Vec<Item>) {
+    fn apply_all(&mut self, number: usize, group: GroupId, mut items: Vec<Item>) {
+        if self.breaks(Sabotage::SkipCommand) && number == 0 {
+            for item in items
+                .iter_mut()
+                .filter(|item| item.position.index.0.is_multiple_of(SKIP_EVERY))
+            {
+                if matches!(item.work, EntryWork::Command { .. }) {
+                    item.work = EntryWork::Noop;
+                }
+            }
+        }
         // The checker must read each write before a later seal or compaction hides it, and the keys before and after a
         // transaction is finished. So each of these has a batch of its own.
         let apart = |item: &Item| match &item.work {
@@ -143,9 +162,10 @@ impl World {
             },
         );
         let born = split_off.as_ref().map(SplitOff::store);
-        let stores: Vec<&machine::Store> = std::iter::once(&*store).chain(born).collect();
+        let stores: Vec<&Store> = std::iter::once(&*store).chain(born).collect();
         let mut reshapes = false;
         for (((item, work), waiter), result) in items.iter().zip(&batch.items).zip(&batch.waiters).zip(results) {
+            self.counts.read_changes += u64::from(matches!(item.work, EntryWork::Reads { .. }));
             if let EntryWork::Configure { state, .. } = &item.work {
                 self.counts.config_changes += 1;
                 self.counts.joint_changes += u64::from(state.is_joint());
@@ -156,9 +176,9 @@ impl World {
             reshapes |= matches!(&result.result, Ok(OpResult::Shard(_)))
                 && (self.machines.len() <= OWNERS_CHECKED_OFTEN_MAX || work.ends_batch());
             self.judge_result(group, &stores, work, &result, before.as_ref());
-            if let Some(promise) = waiter.and_then(|request| self.close(number, request)) {
+            if let Some(request) = waiter {
                 self.recovered_commits += u64::from(finds_commit(work, &result));
-                promise.keep(Said::Applied(result));
+                self.answer(number, *request, Said::Applied(result));
             }
         }
         if let Some(split_off) = split_off {
@@ -179,8 +199,7 @@ impl World {
                 Err(_) => {
                     // An empty replica is in the way. As in production, the process ends, and its next start clears one
                     // of the two.
-                    self.crash(number);
-                    self.later(DOWN, Todo::Start { machine: number });
+                    self.restart(number, DOWN);
                     return Ok(Vec::new());
                 }
             }
@@ -198,7 +217,7 @@ impl World {
     fn judge_result(
         &mut self,
         group: GroupId,
-        stores: &[&machine::Store],
+        stores: &[&Store],
         item: &ApplyItem,
         result: &CommandResult,
         before: Option<&Keys>,
@@ -212,6 +231,18 @@ impl World {
             && let Some(text) = self.checker.applied(group, stores, revision, before, now)
         {
             self.violation(text);
+        }
+    }
+
+    /// Checks a second snapshot that one leader sent to a running member. The first one is enough, unless the leader's
+    /// log had no room for the entries after it.
+    fn second_snapshot(&mut self, member: MemberId, origin: Option<Origin>) {
+        let leader = origin.map(|origin| &self.machines[origin.machine]);
+        let process = leader.and_then(|leader| leader.process.as_ref());
+        if process.is_some_and(|process| process.wal.stats().let_go == 0) {
+            self.violation(format!(
+                "{member} needs a second snapshot: the log was truncated beyond the first one while it travelled"
+            ));
         }
     }
 
@@ -231,6 +262,14 @@ impl World {
             Ok(found) if found == meta => {
                 process.feeds.applied(group);
                 self.counts.installs += 1;
+                let origin = process.received_from.remove(&group).flatten();
+                // A shard's log is also truncated for splits, merges and removals, whoever needs it.
+                if group == GroupId::META
+                    && origin.is_some()
+                    && std::mem::replace(&mut process.installed_from, origin) == origin
+                {
+                    self.second_snapshot(member, origin);
+                }
                 // An installation is durable by the store's contract.
                 self.make_durable(number);
                 self.trace.note(

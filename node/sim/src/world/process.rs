@@ -1,38 +1,67 @@
-//! One machine with many groups: its disks, which survive a crash, and its process, which does not.
+//! A machine's process, and how it starts from the disks.
 
+use super::links::Origin;
+use super::machine::Machine;
+use super::scenario::Scenario;
+use super::stall_watch::StallWatch;
 use super::task::Promise;
-use crate::stall_watch::StallWatch;
 use crate::testbed::conditions::Conditions;
-use althing_raft::entry::{Entry, HardState, SnapshotMeta};
-use althing_raft::ids::{GroupId, LogPosition, MemberId};
+use althing_raft::entry::{Entry, HardState, ReadLeaseState, SnapshotMeta};
+use althing_raft::ids::{Epoch, GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::{Config, RequestId};
+use althing_raft::roster::Ballot;
 use althing_routing::group_status::GroupStatus;
 use althing_routing::lifecycle::ReplicaRegister;
 use althing_routing::lock_queues::LockQueues;
-use althing_routing::recover::{self, FoundGroup, RecoverError};
+use althing_routing::recover;
+use althing_routing::recover::{FoundGroup, RecoverError};
 use althing_routing::snapshot_imports::SnapshotImports;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::envelope::BootNonce;
-use althing_shard::log_truncation::TruncationPolicy;
 use althing_shard::multi_raft::{APPLY_BACKLOG_BYTES_MAX, REQUEST_BYTES_MAX};
 use althing_shard::{Done, GroupStart, Item, MultiRaft, MultiRaftConfig, Refusal, WriteToken};
 use althing_store::{CommandResult, MemStore, Mvcc, StoreError};
 use althing_wal::{GroupWrite, Options, Wal, WalError};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A group that voted once and then stays silent: its vote must survive the deletion of every segment that held it.
+const QUIET: GroupId = GroupId(7_777);
+const QUIET_STATE: HardState = HardState {
+    term: Term(3),
+    vote: Some(MemberId(1)),
+    commit: Index::ZERO,
+    lease: ReadLeaseState {
+        incarnation: 0,
+        adopted: Ballot {
+            term: Term(0),
+            epoch: Epoch(0),
+        },
+        promise_max: Duration::ZERO,
+        config: Index::ZERO,
+    },
+};
 
 /// A group's state machine.
 pub(crate) type Store = Mvcc<MemStore>;
 
-pub(crate) type Machine = crate::testbed::machine::Machine<Process, EngineCopies>;
-
-/// Numbers the copies of an engine, so that an older one never replaces a newer one.
-#[derive(Default)]
-pub(crate) struct EngineCopies {
-    pub(crate) checkpoint_number: u64,
-    pub(crate) copies: u64,
+/// What waits for a request's answer.
+pub(crate) enum Waiter {
+    Task(Promise<Said>),
+    /// A client of the one group, by number.
+    Client(usize),
+    /// The operator or a fault: the answer is ignored, but there must be one.
+    Nobody,
+    /// The availability check of the one group, with a write.
+    Vigil,
+    /// The end of the run: a read at a member that follows this leader in this term.
+    Probe {
+        term: Term,
+        leader: Option<MemberId>,
+    },
 }
 
 /// Answer to a request of this process.
@@ -72,9 +101,18 @@ pub(crate) struct Process {
     pub(crate) working: bool,
     pub(crate) stall_watch: StallWatch,
     pub(crate) imports: SnapshotImports<MemStore>,
+    /// Origins of the snapshots that wait for their installation.
+    pub(crate) received_from: BTreeMap<GroupId, Option<Origin>>,
+    /// Origin of the meta group's last installed snapshot.
+    pub(crate) installed_from: Option<Origin>,
+    /// Groups that hibernated after the last turn.
+    pub(crate) asleep: BTreeSet<GroupId>,
+    /// Applied index and last log index of the followers that had too large an apply backlog after the last turn.
+    pub(crate) lagged: BTreeMap<GroupId, (Index, Index)>,
+    /// When multi-Raft is woken next, in true time.
     pub(crate) wake_at: Option<u64>,
     /// Requests without an answer yet.
-    pub(crate) open: BTreeMap<RequestId, Option<Promise<Said>>>,
+    pub(crate) open: BTreeMap<RequestId, Waiter>,
     pub(crate) next_request: u64,
     pub(crate) sync_fails: bool,
     /// The process's nonce, in the ids of its requests and transactions.
@@ -85,6 +123,15 @@ pub(crate) struct Process {
     pub(crate) feeds: Arc<Feeds>,
     /// The keyspaces that share the node.
     pub(crate) tenants: Arc<Tenants>,
+}
+
+impl Process {
+    pub(crate) fn request(&mut self, waiter: Waiter) -> RequestId {
+        self.next_request += 1;
+        let request = RequestId(self.next_request);
+        self.open.insert(request, waiter);
+        request
+    }
 }
 
 /// A process that has started, and what it found.
@@ -105,18 +152,27 @@ pub(crate) struct Found {
 
 /// Why a process did not start.
 pub(crate) enum NoStart {
+    /// The log reports damage to durable bytes.
+    Damaged(String),
     /// There is no space for a new segment.
     DiskFull,
-    /// A violation.
+    /// Anything else is a violation.
     Broken(String),
 }
 
 impl From<WalError> for NoStart {
     fn from(error: WalError) -> Self {
-        if error.is_no_space() {
-            Self::DiskFull
-        } else {
-            Self::Broken(format!("the log cannot be opened: {error}"))
+        match error {
+            WalError::Corrupt { .. } | WalError::Version { .. } => Self::Damaged(error.to_string()),
+            error if error.is_no_space() => Self::DiskFull,
+            WalError::Io { .. }
+            | WalError::NoSpace { .. }
+            | WalError::Locked { .. }
+            | WalError::Failed { .. }
+            | WalError::Misuse { .. }
+            | WalError::TooLarge { .. }
+            | WalError::TooManyGroups { .. }
+            | WalError::SegmentSize { .. } => Self::Broken(format!("the log cannot be opened: {error}")),
         }
     }
 }
@@ -145,7 +201,7 @@ pub(crate) fn core_config(conditions: &Conditions, member: MemberId, group: Grou
         inflight_appends_max: conditions.inflight_appends_max,
         inflight_bytes_max: conditions.inflight_bytes_max,
         uncommitted_bytes_max: conditions.uncommitted_bytes_max,
-        apply_backlog_bytes_max: 4 * conditions.uncommitted_bytes_max,
+        apply_backlog_bytes_max: conditions.apply_backlog_bytes_max(),
         drift_ppm: conditions.drift_bound_ppm(),
         demote_after: conditions.demote_after(),
         hibernate_after: conditions.hibernate_after,
@@ -154,12 +210,23 @@ pub(crate) fn core_config(conditions: &Conditions, member: MemberId, group: Grou
 }
 
 /// Starts a process from its machine's disks.
-pub(crate) fn start(machine: &mut Machine, conditions: &Conditions, now: u64) -> Result<Started, NoStart> {
+pub(crate) fn start(
+    machine: &mut Machine,
+    scenario: &Scenario,
+    now: u64,
+    forget_vote: bool,
+) -> Result<Started, NoStart> {
+    let conditions = &scenario.conditions;
     let nonce = machine.rng.next_u64() >> 2;
     let options = Options {
         segment_bytes: conditions.segment_bytes,
     };
-    let (mut wal, recovered) = Wal::open(Arc::new(machine.disk.clone()), Path::new("/wal"), options)?;
+    let (mut wal, mut recovered) = Wal::open(Arc::new(machine.disk.clone()), Path::new("/wal"), options)?;
+    // Among shards, groups fall quiet by themselves.
+    if !scenario.has_shards() {
+        let quiet = recovered.groups.remove(&QUIET).map(|group| group.hard_state);
+        keep_quiet_vote(machine, &mut wal, quiet)?;
+    }
     let engine = machine.checkpoint.fork();
     let local = machine.clock.local(now);
     let mut multi_raft = MultiRaft::new(MultiRaftConfig {
@@ -167,10 +234,7 @@ pub(crate) fn start(machine: &mut Machine, conditions: &Conditions, now: u64) ->
         nonce: BootNonce(nonce),
         heartbeat_interval: conditions.heartbeat_interval,
         silence: conditions.hibernate_after.map(|_| conditions.election_timeout),
-        cut: TruncationPolicy {
-            behind_removals: true,
-            ..conditions.cut()
-        },
+        cut: conditions.cut(),
         request_bytes_max: REQUEST_BYTES_MAX,
         apply_backlog_bytes_max: APPLY_BACKLOG_BYTES_MAX,
         needs_stamp: althing_store::codec::needs_stamp,
@@ -178,14 +242,33 @@ pub(crate) fn start(machine: &mut Machine, conditions: &Conditions, now: u64) ->
     })
     .serving_without_vote();
     let states = recover::open_states(&engine)?;
-    let all = recover::judge_all::<_, NoStart>(&engine, states, recovered.groups)?;
+    let mut all = recover::judge_all::<_, NoStart>(&engine, states, recovered.groups)?;
+    if all.here.is_empty() {
+        // A member has the meta group from the moment it joins, also while it has no entry of it.
+        let (start, first) = recover::empty_replica(GroupId::META, None);
+        all.repairs.extend(first);
+        let store = Arc::new(Mvcc::open(engine.clone(), GroupId::META)?);
+        all.here.insert(GroupId::META, FoundGroup { store, start });
+    }
     if !all.repairs.is_empty() {
         wal.append(&all.repairs).and_then(|()| wal.sync())?;
     }
     let closed = all.retired.keys().copied().collect();
     let register = ReplicaRegister::new(all.retired);
     let (mut groups, mut found) = (BTreeMap::new(), Vec::new());
-    for (group, FoundGroup { store, start }) in all.here {
+    for (group, FoundGroup { store, mut start }) in all.here {
+        let applied = start.applied.position;
+        let fits = start.entries.iter().any(|entry| entry.position() == applied);
+        // As if the last process had truncated its log just before it ended.
+        if conditions.compact_at_boot > 0 && machine.rng.chance(conditions.compact_at_boot) && fits {
+            wal.compact(group, applied).and_then(|()| wal.sync())?;
+            start.entries.retain(|entry| entry.index > applied.index);
+            start.log_start = applied;
+        }
+        if forget_vote {
+            start.hard_state.term = start.log_start.term;
+            start.hard_state.vote = None;
+        }
         groups.insert(group, store);
         register.started(group, machine.rng.next_u64());
         found.push(Found {
@@ -211,6 +294,10 @@ pub(crate) fn start(machine: &mut Machine, conditions: &Conditions, now: u64) ->
         working: false,
         stall_watch: StallWatch::default(),
         imports: SnapshotImports::default(),
+        received_from: BTreeMap::new(),
+        installed_from: None,
+        asleep: BTreeSet::new(),
+        lagged: BTreeMap::new(),
         wake_at: None,
         open: BTreeMap::new(),
         next_request: 0,
@@ -221,4 +308,22 @@ pub(crate) fn start(machine: &mut Machine, conditions: &Conditions, now: u64) ->
         tenants: Arc::default(),
     };
     Ok(Started { process, found, closed })
+}
+
+/// Writes the vote of [`QUIET`] to a new log, and checks that an older log still has it.
+fn keep_quiet_vote(machine: &mut Machine, wal: &mut Wal, quiet: Option<HardState>) -> Result<(), NoStart> {
+    if machine.volume.quiet_voted && quiet != Some(QUIET_STATE) {
+        return Err(NoStart::Broken(format!("the vote of a quiet group became {quiet:?}")));
+    }
+    if !machine.volume.quiet_voted {
+        let vote = GroupWrite {
+            group: QUIET,
+            hard_state: Some(QUIET_STATE),
+            reset_to: None,
+            entries: Vec::new(),
+        };
+        wal.append(&[vote]).and_then(|()| wal.sync())?;
+        machine.volume.quiet_voted = true;
+    }
+    Ok(())
 }

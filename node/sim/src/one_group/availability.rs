@@ -4,9 +4,11 @@
 //! The check begins when a client's write waits too long or fails: it then proposes writes at every working member
 //! until one is acknowledged. So the result depends neither on the clients' load nor on their timeouts.
 
-use super::World;
-use super::machine::{GROUP, Waiter};
+use super::GROUP;
 use crate::testbed::conditions::{Conditions, MACHINES_MAX, MS};
+use crate::world::World;
+use crate::world::process::Waiter;
+use crate::world::todo::Todo;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{Index, MemberId, Now};
 use althing_shard::Event;
@@ -30,7 +32,7 @@ type Machines = usize;
 
 /// Since when which machines work, and since when there is no write.
 #[derive(Debug)]
-pub(super) struct Availability {
+pub(crate) struct GroupAvailability {
     /// For each set of machines: since when all of them and the links between them have worked without interruption.
     since: Vec<u64>,
     /// Of each machine, at the last check.
@@ -42,8 +44,8 @@ pub(super) struct Availability {
     waited: u64,
 }
 
-impl Availability {
-    pub(super) fn new() -> Self {
+impl GroupAvailability {
+    pub(crate) fn new() -> Self {
         Self {
             since: vec![0; 1 << MACHINES_MAX],
             boots: [0; MACHINES_MAX],
@@ -55,12 +57,12 @@ impl Availability {
 
     /// Restarts all clocks of the check, after an event that delays writes wherever it happens: a leadership transfer,
     /// or a change of how reads are answered.
-    pub(super) fn disturbed(&mut self, now: u64) {
+    pub(crate) fn disturbed(&mut self, now: u64) {
         self.since.fill(now);
     }
 
     /// Records a fault of these machines, or of the link between two.
-    pub(super) fn struck(&mut self, machines: &[usize], now: u64) {
+    pub(crate) fn struck(&mut self, machines: &[usize], now: u64) {
         let struck = machines.iter().fold(0, |set, machine| set | 1 << machine);
         for (set, since) in self.since.iter_mut().enumerate() {
             if set & struck == struck {
@@ -72,19 +74,25 @@ impl Availability {
 
 impl World {
     /// Checks which machines work, and whether a working majority serves writes.
-    pub(super) fn check_availability(&mut self) {
-        let Some(limit) = limit(&self.conditions) else {
+    pub(crate) fn check_group_availability(&mut self) {
+        if self.calm_at.is_none() {
+            self.later(
+                self.scenario.conditions.election_timeout_ns() / 2,
+                Todo::CheckAvailability,
+            );
+        }
+        let Some(limit) = limit(&self.scenario.conditions) else {
             return;
         };
-        let config = self.invariants.config();
-        if config.index != self.availability.config {
-            self.availability.config = config.index;
-            self.availability.disturbed(self.now);
+        let config = self.group_invariants[&GROUP].config();
+        if config.index != self.group_availability.config {
+            self.group_availability.config = config.index;
+            self.group_availability.disturbed(self.now);
         }
         if self.write_waits() {
-            self.availability.in_vain.get_or_insert(self.now);
+            self.group_availability.in_vain.get_or_insert(self.now);
         }
-        let works = set_of(|number| self.works(number));
+        let works = set_of(|number| self.has_worked(number));
         let reached = std::array::from_fn::<_, MACHINES_MAX, _>(|from| {
             set_of(|to| from == to || self.net.reaches(from, to) && self.net.reaches(to, from))
         });
@@ -95,21 +103,21 @@ impl World {
                 && (0..MACHINES_MAX).all(|number| !has(number) || set & reached[number] == set)
                 && is_majority(&config, |voter| self.machine_of(voter).is_some_and(has));
             if !able {
-                self.availability.since[set] = self.now;
-            } else if let Some(in_vain) = self.availability.in_vain {
-                longest = longest.max(Some((self.now - in_vain.max(self.availability.since[set]), set)));
+                self.group_availability.since[set] = self.now;
+            } else if let Some(in_vain) = self.group_availability.in_vain {
+                longest = longest.max(Some((self.now - in_vain.max(self.group_availability.since[set]), set)));
             }
         }
         if let Some((waited, set)) = longest {
-            self.availability.waited = self.availability.waited.max(waited);
+            self.group_availability.waited = self.group_availability.waited.max(waited);
             if waited > limit {
-                return self.invariants.violation(format!(
+                return self.violation(format!(
                     "liveness: the machines in {set:#b}, a majority, and their links have worked for {} ms, and acknowledge no write",
                     waited / MS
                 ));
             }
         }
-        if self.availability.in_vain.is_some() {
+        if self.group_availability.in_vain.is_some() {
             (0..MACHINES_MAX)
                 .filter(|number| (works >> number) & 1 == 1)
                 .for_each(|number| self.ask_for_write(number));
@@ -117,15 +125,15 @@ impl World {
     }
 
     /// Records that a client's write has ended.
-    pub(super) fn wrote(&mut self, acknowledged: bool) {
+    pub(crate) fn wrote(&mut self, acknowledged: bool) {
         if !acknowledged {
-            self.availability.in_vain.get_or_insert(self.now);
-        } else if self.availability.in_vain.take().is_some() {
-            let waited = std::mem::take(&mut self.availability.waited);
+            self.group_availability.in_vain.get_or_insert(self.now);
+        } else if self.group_availability.in_vain.take().is_some() {
+            let waited = std::mem::take(&mut self.group_availability.waited);
             self.counts.droughts += u64::from(waited > 0);
             self.trace.note(self.now, 0, "served", &[waited], || {
-                let timeout = self.conditions.election_timeout_ns();
-                let limit = limit(&self.conditions).unwrap_or_default();
+                let timeout = self.scenario.conditions.election_timeout_ns();
+                let limit = limit(&self.scenario.conditions).unwrap_or_default();
                 format!(
                     "a majority that works was without writes for {} ms: {} election timeouts, {} % of the limit",
                     waited / MS,
@@ -138,7 +146,7 @@ impl World {
 
     /// Whether a client's write has waited too long.
     fn write_waits(&self) -> bool {
-        let patience = PATIENCE * self.conditions.election_timeout_ns();
+        let patience = PATIENCE * self.scenario.conditions.election_timeout_ns();
         self.clients.all.iter().any(|client| {
             let current = client.current.as_ref();
             current.is_some_and(|current| current.op.writes() && self.now - current.began > patience)
@@ -151,7 +159,7 @@ impl World {
         let asked = machine
             .process
             .as_ref()
-            .is_some_and(|process| process.open.values().any(|waiter| *waiter == Waiter::Vigil));
+            .is_some_and(|process| process.open.values().any(|waiter| matches!(waiter, Waiter::Vigil)));
         if asked {
             return;
         }
@@ -161,9 +169,9 @@ impl World {
         });
         let mut command = Vec::new();
         encode_command(&delete, &mut command);
-        let patience = 2 * PATIENCE * self.conditions.election_timeout_ns();
+        let patience = 2 * PATIENCE * self.scenario.conditions.election_timeout_ns();
         let deadline = Now(machine.clock.local(self.now).0 + patience);
-        self.ask_for(Waiter::Vigil, number, |request, _| Event::Propose {
+        self.ask_multi_raft(number, Waiter::Vigil, |request, _| Event::Propose {
             request,
             group: GROUP,
             command: Bytes::from(command),
@@ -172,25 +180,10 @@ impl World {
     }
 
     /// Whether a machine has no fault, and had none since the last check.
-    fn works(&mut self, number: usize) -> bool {
+    fn has_worked(&mut self, number: usize) -> bool {
         let machine = &self.machines[number];
-        let boot = std::mem::replace(&mut self.availability.boots[number], machine.boot);
-        let serves = machine
-            .process
-            .as_ref()
-            .is_some_and(|process| process.multi_raft.view(GROUP).is_some());
-        let (slow_log, _) = machine.slow;
-        let (slow_store, _) = machine.slow_store;
-        let hindered_until = machine
-            .paused_until
-            .max(machine.frozen_until)
-            .max(slow_log)
-            .max(slow_store);
-        boot == machine.boot
-            && serves
-            && hindered_until <= self.now
-            && !machine.disk.is_full()
-            && !machine.volume.set_back
+        let boot = std::mem::replace(&mut self.group_availability.boots[number], machine.boot);
+        boot == machine.boot && machine.works(self.now)
     }
 }
 

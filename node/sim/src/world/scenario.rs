@@ -1,22 +1,41 @@
-//! One run's numbers, drawn from the seed.
+//! What runs in the world, and its numbers, drawn from the seed.
 
-use super::availability::PROBERS;
-use super::many_groups::{ELECTION, HEARTBEAT, HIBERNATE_AFTER};
-use super::waiting::HOT_KEYS;
+use super::volume_loss::TOLERANT_VOTERS_MIN;
+use crate::cross_shard::Workload;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::run::Run;
+use crate::shards::availability::PROBERS;
+use crate::shards::many_groups::{ELECTION, HEARTBEAT, HIBERNATE_AFTER};
+use crate::shards::waiting::HOT_KEYS;
 use crate::stage::Cast;
-use crate::testbed::conditions::{Churn, Conditions, MS, Weights};
+use crate::testbed::Case;
+use crate::testbed::conditions::{Churn, Conditions, LeaseConditions, MACHINES_MAX, MS, Weights};
 use althing_shard::scheduler::Limits;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// How much longer than its node a client waits.
 const PATIENCE_MORE: u64 = 1000 * MS;
+/// The bound on clock drift with shards and read leases. The checks of clients' leases allow for no more.
+const DRIFT_BOUND_PPM: u32 = 20_000;
+
+/// What members run, and which clients and checks go with it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ScenarioKind {
+    /// The meta group alone, without the request layer.
+    OneGroup,
+    /// The request layer and the scheduler.
+    Shards,
+    /// The request layer over shards that stay in place.
+    CrossShard(Workload),
+}
 
 /// Times in nanoseconds, chances in a thousand.
-pub(crate) struct ShardConditions {
+pub(crate) struct Scenario {
+    pub(crate) kind: ScenarioKind,
+    /// Whether a network that duplicates messages also delivers snapshots a second time.
+    pub(crate) repeats_snapshots: bool,
     /// Of machines, network and the core.
     pub(crate) conditions: Conditions,
     /// Mean time between two changes of the wanted shards.
@@ -57,11 +76,13 @@ pub(crate) struct ShardConditions {
     pub(crate) requests_per_second: Option<u32>,
 }
 
-/// What a case keeps of [`ShardConditions`]: the run that they were drawn for, and the clients that shrinking may drop.
+/// What a case keeps of [`Scenario`]: the run that they were drawn for, and the clients that shrinking may drop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ShardSetup {
     pub(crate) profile: Profile,
+    #[serde(default)]
+    workload: Option<Workload>,
     seed: u64,
     seconds: Option<u32>,
     pub(crate) watchers: usize,
@@ -71,9 +92,14 @@ pub(crate) struct ShardSetup {
 }
 
 impl ShardSetup {
-    pub(super) fn draw(run: Run) -> Self {
-        let drawn = ShardConditions::of(run);
-        Self {
+    pub(crate) fn of(run: Run, drawn: &Scenario) -> Option<Self> {
+        let workload = match drawn.kind {
+            ScenarioKind::OneGroup => return None,
+            ScenarioKind::Shards => None,
+            ScenarioKind::CrossShard(workload) => Some(workload),
+        };
+        Some(Self {
+            workload,
             profile: run.profile,
             seed: run.seed,
             seconds: run.seconds,
@@ -81,38 +107,152 @@ impl ShardSetup {
             lease_holders: drawn.lease_holders,
             user_admins: drawn.user_admins,
             loads: drawn.loads,
-        }
+        })
     }
 
-    pub(super) fn conditions(self) -> ShardConditions {
+    fn scenario(self) -> Scenario {
+        if let Some(workload) = self.workload {
+            return workload.scenario(self.seed);
+        }
         let run = Run {
             seconds: self.seconds,
             ..Run::of(self.profile, self.seed)
         };
-        ShardConditions {
+        Scenario {
             watchers: self.watchers,
             lease_holders: self.lease_holders,
             user_admins: self.user_admins,
             loads: self.loads,
-            ..ShardConditions::of(run)
+            ..Scenario::of(run)
         }
     }
 }
 
-impl ShardConditions {
-    pub(super) fn of(run: Run) -> Self {
+impl Scenario {
+    pub(crate) fn of(run: Run) -> Self {
         let chaos_time = run.seconds.map(|seconds| u64::from(seconds) * 1000 * MS);
-        Self::draw(run.profile, run.seed, chaos_time)
+        let mut drawn = Self::draw(run.profile, run.seed, chaos_time);
+        if run.profile == Profile::Shards {
+            drawn.draw_churn(&mut Rng::split(run.seed, "churn with shards", 0));
+            drawn.draw_read_leases(&mut Rng::split(run.seed, "read leases with shards", 0));
+            drawn.draw_late_snapshots(&mut Rng::split(run.seed, "late snapshots with shards", 0));
+        }
+        drawn
+    }
+
+    /// In some runs, volumes are lost, or members come and go.
+    fn draw_churn(&mut self, rng: &mut Rng) {
+        let conditions = &mut self.conditions;
+        conditions.churn = match rng.below(10) {
+            0 | 1 => Churn::Wipe,
+            2 => Churn::Scale,
+            _ => return,
+        };
+        conditions.faults.membership = rng.between(15, 40);
+        conditions.fault_every = rng.between(200, 800) * MS;
+        // A volume may be lost only when configurations are checkpointed, and bits flip only in sealed segments.
+        conditions.checkpoint_every = rng.between(100, 800) * MS;
+        conditions.segment_bytes = 16 << 10;
+    }
+
+    fn draw_read_leases(&mut self, rng: &mut Rng) {
+        if !rng.chance(150) {
+            return;
+        }
+        let conditions = &mut self.conditions;
+        conditions.leases = Some(LeaseConditions {
+            drift_bound_ppm: DRIFT_BOUND_PPM,
+            revisions_of_keys: false,
+            drift_ppm: u64::from(DRIFT_BOUND_PPM) * 99 / 100,
+            demote_after: conditions.demote_after(),
+            reads_per_mille: 0,
+            serve_time: (0, 0),
+        });
+        conditions.clock_drift_ppm = 0;
+        conditions.faults = Weights {
+            reads: rng.between(1, 4),
+            drift: rng.between(1, 8),
+            // A jump would be unbounded drift.
+            clock_jump: 0,
+            ..conditions.faults
+        };
+    }
+
+    fn draw_late_snapshots(&mut self, rng: &mut Rng) {
+        if rng.chance(150) {
+            self.repeats_snapshots = true;
+            self.conditions.faults.stray_snapshot = rng.between(1, 20);
+        }
+    }
+
+    /// Fewest replicas that a keyspace may want.
+    pub(crate) fn replicas_min(&self) -> u64 {
+        if self.conditions.churn == Churn::Wipe {
+            TOLERANT_VOTERS_MIN as u64
+        } else {
+            1
+        }
+    }
+
+    pub(crate) fn of_case(case: &Case) -> Self {
+        let conditions = case.conditions.clone();
+        match case.shards {
+            Some(setup) => Self {
+                conditions,
+                ..setup.scenario()
+            },
+            None => Self::one_group(conditions),
+        }
+    }
+
+    pub(crate) fn one_group(conditions: Conditions) -> Self {
+        Self {
+            kind: ScenarioKind::OneGroup,
+            repeats_snapshots: true,
+            conditions,
+            reconfigure_every: 0,
+            shards_max: 0,
+            hashed: false,
+            patience: 2_000 * MS,
+            serve_max: 0,
+            transactions: false,
+            hot: false,
+            contended: false,
+            busy: false,
+            everywhere: true,
+            watched: false,
+            watchers: 0,
+            lease_holders: 0,
+            user_admins: 0,
+            loads: false,
+            limits: Limits::PRODUCTION,
+            retention: None,
+            requests_per_second: None,
+        }
+    }
+
+    pub(crate) fn has_shards(&self) -> bool {
+        self.kind != ScenarioKind::OneGroup
+    }
+
+    /// Number of machines, with the spare ones.
+    pub(crate) fn machines(&self) -> usize {
+        if self.has_shards() && self.conditions.churn != Churn::Scale {
+            self.conditions.members
+        } else {
+            MACHINES_MAX
+        }
     }
 
     pub(crate) fn draw(profile: Profile, seed: u64, chaos_time: Option<u64>) -> Self {
-        let shard_conditions = Self::swarm(seed, chaos_time);
+        let scenario = Self::swarm(seed, chaos_time);
         let drawn = match profile {
-            Profile::HotKeys => shard_conditions.hot(&mut Rng::split(seed, "hot keys", 0)),
-            Profile::ShardStalls => shard_conditions.stalls(&mut Rng::split(seed, "shard stalls", 0), chaos_time),
-            Profile::Shards if Rng::split(seed, "contended", 0).chance(150) => shard_conditions.contended(),
-            Profile::Calm | Profile::Swarm | Profile::LeaseHeavy | Profile::WildClocks | Profile::Shards => {
-                shard_conditions
+            Profile::HotKeys => scenario.hot(&mut Rng::split(seed, "hot keys", 0)),
+            Profile::ShardStalls => scenario.stalls(&mut Rng::split(seed, "shard stalls", 0), chaos_time),
+            Profile::Shards if Rng::split(seed, "contended", 0).chance(150) => scenario.contended(),
+            Profile::Shards => scenario,
+            Profile::Calm | Profile::Swarm | Profile::LeaseHeavy | Profile::WildClocks => {
+                return Self::one_group(Conditions::draw(profile, seed, chaos_time));
             }
         };
         let mut rng = Rng::split(seed, "watches and leases", 0);
@@ -227,6 +367,8 @@ impl ShardConditions {
                 ..drawn
             },
             reconfigure_every: rng.between(300, 1500) * MS,
+            kind: ScenarioKind::Shards,
+            repeats_snapshots: false,
             shards_max: 5,
             hashed: false,
             // Production's.
@@ -249,7 +391,7 @@ impl ShardConditions {
     }
 
     /// For a person to follow: everything works, and slowly enough.
-    pub(super) fn staged(seed: u64, cast: Cast) -> Self {
+    pub(crate) fn staged(seed: u64, cast: Cast) -> Self {
         let drawn = Self::swarm(seed, None);
         Self {
             conditions: Conditions {
@@ -291,7 +433,7 @@ impl ShardConditions {
     }
 
     /// Production's timers on a good network, without clients or faults.
-    pub(super) fn scripted(seed: u64, members: usize) -> Self {
+    pub(crate) fn scripted(seed: u64, members: usize) -> Self {
         let mut staged = Self::staged(seed, Cast { members, clients: 0 });
         staged.conditions = Conditions {
             members,
@@ -349,6 +491,8 @@ impl ShardConditions {
                 ..Weights::NONE
             },
             leases: None,
+            compact_at_boot: 0,
+            snapshot_time: (0, 0),
             ..drawn
         };
         // Of numbers of its own, so that all other runs stay what they were.
@@ -363,6 +507,8 @@ impl ShardConditions {
         // The checker takes automatic compactions for those of the default keyspace.
         let loads = retention.is_none() && Rng::split(seed, "loads", 0).chance(150);
         Self {
+            kind: ScenarioKind::Shards,
+            repeats_snapshots: false,
             loads,
             retention,
             requests_per_second,

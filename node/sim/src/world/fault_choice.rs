@@ -1,13 +1,18 @@
 //! Draws what fails, and for how long. A repeated run skips this.
 
-use super::Fault;
-use super::conditions::{MS, Weights};
-use super::nemesis::FaultTarget;
+use super::World;
+use super::read_specs::{ReadSpecData, draw_drift};
+use super::todo::Todo;
 use crate::rng::Rng;
-use crate::world::{ReadSpecData, draw_drift};
+use crate::testbed::Fault;
+use crate::testbed::conditions::{Churn, MACHINES_MAX, MS, Weights};
+use althing_raft::ids::GroupId;
 
 /// Behind a slow store, jobs queue up that production would combine.
 const SLOW_STORE_MS_MAX: u64 = 10_000;
+/// Length of any stall with shards: from unnoticed by clients to a volume whose server is restarted, or on which an
+/// administrator has to free space.
+const SHARD_STALL_MS: (u64, u64) = (1_000, 70_000);
 
 /// The kinds of faults, to draw from.
 #[derive(Clone, Copy, Debug)]
@@ -75,16 +80,94 @@ fn draw_kind(weights: &Weights, rng: &mut Rng) -> Kind {
     Kind::Heal
 }
 
+impl World {
+    /// Draws faults, and schedules the next draw.
+    pub(super) fn fault(&mut self) {
+        if self.calm_at.is_some() {
+            return;
+        }
+        let wait = self.rng.between(MS, 2 * self.scenario.conditions.fault_every);
+        self.later(wait, Todo::Fault);
+        if self.scenario.probers() > 0 && !self.can_spare_one() {
+            return;
+        }
+        for fault in draw_faults(self) {
+            self.decide(self.now + 1, fault);
+        }
+    }
+
+    /// Draws a change of the wanted shards, and schedules the next draw.
+    pub(super) fn draw_reshard(&mut self) {
+        if self.calm_at.is_none() {
+            let choice = self.rng.next_u64();
+            self.decide(self.now + 1, Fault::Reshard { choice });
+            let wait = self.rng.between(MS, 2 * self.scenario.reconfigure_every);
+            self.later(wait, Todo::Reconfigure);
+        }
+    }
+
+    fn draw_group(&mut self) -> GroupId {
+        if !self.scenario.has_shards() {
+            return GroupId::META;
+        }
+        let groups: Vec<GroupId> = self.group_invariants.keys().copied().collect();
+        self.rng.pick(&groups).copied().unwrap_or(GroupId::META)
+    }
+
+    fn draw_membership(&mut self, machine: usize) -> Option<Fault> {
+        match self.scenario.conditions.churn {
+            Churn::Fixed => None,
+            Churn::Scale => self.draw_scale(),
+            Churn::Joint => self.draw_exchange(),
+            Churn::Wipe => {
+                let (down_ns, at) = (self.rng.between(1, 2000) * MS, self.rng.next_u64());
+                Some(if self.rng.chance(400) {
+                    Fault::FlipBit { machine, at, down_ns }
+                } else if self.scenario.conditions.leases.is_none() && self.rng.chance(400) {
+                    Fault::SetBack { machine, down_ns }
+                } else {
+                    Fault::Wipe { machine, down_ns }
+                })
+            }
+        }
+    }
+
+    fn draw_scale(&mut self) -> Option<Fault> {
+        let all = 0..self.machines.len();
+        let wanted: Vec<usize> = all
+            .clone()
+            .filter(|&machine| self.machines[machine].volume.wanted)
+            .collect();
+        let free: Vec<usize> = all.filter(|&machine| self.machines[machine].volume.gone).collect();
+        let join = wanted.len() <= 1 || (wanted.len() < MACHINES_MAX - 1 && self.rng.chance(500));
+        let choices = if join { &free } else { &wanted };
+        let machine = *self.rng.pick(choices)?;
+        Some(Fault::Scale { machine, join })
+    }
+
+    /// Another set of members: each current member and each spare machine belongs to it with an even chance.
+    fn draw_exchange(&mut self) -> Option<Fault> {
+        let (mut here, mut next) = (0_u64, 0);
+        for machine in 0..MACHINES_MAX {
+            let wanted = self.machines[machine].volume.wanted;
+            here |= u64::from(wanted) << machine;
+            let known = wanted || self.machines[machine].volume.gone;
+            next |= u64::from(self.rng.chance(500) && known) << machine;
+        }
+        // One machine stays free, as with single steps.
+        let possible = next != here && next != 0 && next.count_ones() < u32::try_from(MACHINES_MAX).unwrap_or(0);
+        possible.then_some(Fault::Exchange { next })
+    }
+}
+
 /// The faults of one moment.
-pub(crate) fn draw_faults<W: FaultTarget>(world: &mut W) -> Vec<Fault> {
-    let members = world.members();
-    let testbed = world.testbed();
-    let (rng, count) = (testbed.rng, testbed.machines.len());
-    let (timeout, leases) = (testbed.conditions.election_timeout_ns(), testbed.conditions.leases);
-    let kind = draw_kind(&testbed.conditions.faults, rng);
-    let running: Vec<usize> = (0..count)
-        .filter(|&machine| testbed.machines[machine].process.is_some())
+fn draw_faults(world: &mut World) -> Vec<Fault> {
+    let (running, count, conditions) = (world.running(), world.machines.len(), &world.scenario.conditions);
+    let members: Vec<usize> = (0..count)
+        .filter(|machine| world.machines[*machine].volume.wanted)
         .collect();
+    let (rng, timeout, leases) = (&mut world.rng, conditions.election_timeout_ns(), conditions.leases);
+    let kind = draw_kind(&conditions.faults, rng);
     let Some(&machine) = rng.pick(&running) else {
         return Vec::new();
     };
@@ -105,7 +188,10 @@ pub(crate) fn draw_faults<W: FaultTarget>(world: &mut W) -> Vec<Fault> {
             machine,
             down_ns: rng.between(1, 3000) * MS,
         },
-        Kind::StraySnapshot => Fault::StraySnapshot { machine },
+        Kind::StraySnapshot => Fault::StraySnapshot {
+            machine,
+            group: world.draw_group().0,
+        },
         Kind::Storm => Fault::Storm {
             machine,
             times: rng.between(2, 8),
@@ -160,15 +246,15 @@ pub(crate) fn draw_faults<W: FaultTarget>(world: &mut W) -> Vec<Fault> {
         Kind::FreezeDisk => Fault::FreezeDisk {
             machine: leader_or(world, machine),
             for_ns: draw_stall(world, (200, 60_000)),
-            restarts: world.testbed().rng.chance(300),
+            restarts: world.rng.chance(300),
         },
         Kind::SlowStore => Fault::SlowStore {
-            machine: if W::STALL_MS.is_some() {
+            machine: if world.scenario.has_shards() {
                 leader_or(world, machine)
             } else {
                 machine
             },
-            apply_ns: world.testbed().rng.between(100, 2000) * MS,
+            apply_ns: world.rng.between(100, 2000) * MS,
             for_ns: draw_stall(world, (500, SLOW_STORE_MS_MAX)).min(SLOW_STORE_MS_MAX * MS),
         },
         Kind::StallStore => Fault::StallStore {
@@ -180,12 +266,12 @@ pub(crate) fn draw_faults<W: FaultTarget>(world: &mut W) -> Vec<Fault> {
             machine: leader_or(world, machine),
             for_ns: draw_stall(world, (2000, 15_000)),
             // Leases rely on clocks that do not stop.
-            clock_stops: leases.is_none() && world.testbed().rng.chance(500),
+            clock_stops: leases.is_none() && world.rng.chance(500),
         },
         Kind::Vanish => Fault::Vanish {
             machine: leader_or(world, machine),
             down_ns: draw_stall(world, (1, 10_000)),
-            deaf_ns: world.testbed().rng.below(2 * timeout),
+            deaf_ns: world.rng.below(2 * timeout),
         },
         Kind::ClockJump => Fault::ClockJump {
             machine,
@@ -206,13 +292,17 @@ pub(crate) fn draw_faults<W: FaultTarget>(world: &mut W) -> Vec<Fault> {
 }
 
 /// The leader of some group in half of the cases: faults of a follower cost its group little.
-fn leader_or(world: &mut impl FaultTarget, machine: usize) -> usize {
+fn leader_or(world: &mut World, machine: usize) -> usize {
     let group = world.draw_group();
-    let leader = world.leader_of(group).filter(|_| world.testbed().rng.chance(500));
+    let leader = world.leader(group).filter(|_| world.rng.chance(500));
     leader.unwrap_or(machine)
 }
 
-fn draw_stall<W: FaultTarget>(world: &mut W, usual_ms: (u64, u64)) -> u64 {
-    let (shortest, longest) = W::STALL_MS.unwrap_or(usual_ms);
-    world.testbed().rng.between(shortest, longest) * MS
+fn draw_stall(world: &mut World, usual_ms: (u64, u64)) -> u64 {
+    let (shortest, longest) = if world.scenario.has_shards() {
+        SHARD_STALL_MS
+    } else {
+        usual_ms
+    };
+    world.rng.between(shortest, longest) * MS
 }

@@ -44,8 +44,10 @@ pub(crate) struct Client {
 }
 
 /// All clients, and the recorder that they share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Clients {
+    /// The keys of the cluster once it has converged.
+    pub(crate) final_state: BTreeMap<String, Seen>,
     pub(crate) all: Vec<Client>,
     pub(crate) recorder: Recorder,
     keys: u64,
@@ -66,6 +68,7 @@ impl Clients {
         Self {
             all: (0..conditions.clients).map(client).collect(),
             recorder: Recorder::default(),
+            final_state: BTreeMap::new(),
             keys: conditions.keys,
             reads_per_mille: conditions.leases.map_or(0, |leases| leases.reads_per_mille),
         }

@@ -1,0 +1,139 @@
+//! Members that leave or are lost while replicas move. A test with `should_panic` shows an open bug: its fix removes the
+//! attribute.
+
+use super::{KEYS, MEMBERS, ROUND_TRIPS, SECOND, SEED, ScriptedCluster, put};
+use crate::many_groups::{ELECTION, HIBERNATE_AFTER};
+use crate::world::World;
+use crate::world::scenario::Scenario;
+use crate::world::todo::Todo;
+use crate::{Profile, Run};
+use althing_auth::AuthCommand;
+use althing_raft::entry::ConfigStep;
+use althing_raft::ids::GroupId;
+use althing_routing::message::ShardRequest;
+use althing_routing::platform::{GroupRequest, Replicas as _};
+use althing_shard::map::MemberState;
+use bytes::Bytes;
+use std::time::Duration;
+
+const SHARD: GroupId = GroupId::FIRST_SHARD;
+/// Enough for a move, and for the checkpoint that it may wait for.
+const MOVE_TIME: u64 = 30 * SECOND;
+
+impl ScriptedCluster {
+    /// Machine 0 leads the meta group, and machine 1 the shard.
+    fn with_leaders_apart(members: usize, hibernate_after: Duration) -> Self {
+        let mut scenario = Scenario::scripted(SEED, members);
+        scenario.conditions.hibernate_after = Some(hibernate_after);
+        let mut world = World::under(scenario, Run::of(Profile::Shards, SEED));
+        world.initial_map();
+        let cluster = Self::of(world);
+        for (machine, group) in [(0, GroupId::META), (1, SHARD)] {
+            let member = cluster.world().machines[machine].member;
+            cluster.world().transfer(group, Some(member), machine);
+        }
+        cluster.pass(5 * SECOND);
+        assert_eq!([GroupId::META, SHARD].map(|group| cluster.leader(group)), [0, 1]);
+        cluster
+    }
+
+    fn set_state(&self, machine: usize, state: MemberState) {
+        let member = self.world().machines[machine].member;
+        self.change_map(|map| map.set_member_state(member, state).unwrap());
+    }
+
+    fn drain(&self, machine: usize) {
+        self.set_state(machine, MemberState::Draining);
+        self.until("the drain", || self.world().view(machine, SHARD).is_none());
+    }
+
+    fn is_moving(&self) -> bool {
+        !self.world().map().unwrap().operations.is_empty()
+    }
+}
+
+#[test]
+#[should_panic(expected = "the move waits for a lost member")]
+fn a_move_ends_when_a_voter_that_it_needs_is_lost() {
+    let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
+    cluster.set_state(0, MemberState::Draining);
+    cluster.until("the move", || cluster.is_moving());
+    cluster.lose(&[2]);
+    // The scheduler takes its next step only when the loss shows.
+    cluster.world().pause(0, 5 * SECOND);
+    cluster.pass(MOVE_TIME);
+    cluster.set_state(0, MemberState::Active);
+    cluster.set_state(2, MemberState::Draining);
+    cluster.pass(3 * MOVE_TIME);
+    cluster.response(&cluster.request(1, put(KEYS[0], "new")));
+    assert!(!cluster.is_moving(), "the move waits for a lost member");
+}
+
+#[test]
+#[should_panic(expected = "a voter may be removed from the cluster")]
+fn a_member_whose_promotion_is_under_way_does_not_count_as_drained() {
+    let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
+    cluster.drain(2);
+    cluster.set_state(2, MemberState::Active);
+    let promotion = cluster.intercept(|todo| {
+        let Todo::Call {
+            ask: ShardRequest::Control(json),
+            ..
+        } = todo
+        else {
+            return false;
+        };
+        String::from_utf8_lossy(json).contains("Promote")
+    });
+    cluster.set_state(2, MemberState::Draining);
+    let member = cluster.world().machines[2].member;
+    cluster.until("the map lets the member go", || {
+        cluster.world().map().unwrap().placed_on(member).is_empty()
+    });
+    cluster.world().later(0, promotion);
+    cluster.pass(ROUND_TRIPS / 2);
+    assert!(
+        !cluster.voters(SHARD).contains(&2),
+        "a voter may be removed from the cluster"
+    );
+}
+
+#[test]
+#[should_panic(expected = "the shard takes no new replica")]
+fn a_shard_that_hibernates_soon_takes_a_new_replica_while_a_voter_is_lost() {
+    let cluster = ScriptedCluster::with_leaders_apart(MEMBERS, ELECTION / 4);
+    cluster.lose(&[4]);
+    cluster.pass(5 * SECOND);
+    cluster.drain(3);
+    cluster.set_state(3, MemberState::Active);
+    cluster.pass(MOVE_TIME);
+    assert!(cluster.voters(SHARD).contains(&3), "the shard takes no new replica");
+}
+
+#[test]
+#[should_panic(expected = "it relies on outdated users")]
+fn a_member_that_was_just_removed_does_not_miss_a_change_of_users() {
+    let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
+    cluster.drain(2);
+    let (leader, removed) = (cluster.shell(0), cluster.shell(2));
+    let known = cluster.join(&cluster.spawn(async move {
+        removed.keyspace.users().await.unwrap();
+        let removal = GroupRequest::Configure {
+            step: ConfigStep::Remove(removed.node.me()),
+            context: Bytes::new(),
+            expected: leader.node.soft(GroupId::META).unwrap().config.index,
+        };
+        leader.node.ask(GroupId::META, removal).await.unwrap();
+        leader.node.pause(ROUND_TRIPS).await;
+        let add = AuthCommand::AddUser {
+            name: "new".to_owned(),
+            password: None,
+        };
+        leader.keyspace.change_users(None, &add).await.unwrap().unwrap();
+        removed.keyspace.users().await
+    }));
+    assert!(
+        known.ok().is_none_or(|known| known.users().contains_key("new")),
+        "it relies on outdated users"
+    );
+}
