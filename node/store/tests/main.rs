@@ -19,6 +19,7 @@ mod saved_index;
 mod semantics;
 mod shard;
 mod shards;
+mod small_ranges;
 mod snapshot;
 mod split;
 mod txns;

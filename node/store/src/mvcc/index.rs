@@ -264,6 +264,11 @@ impl Index {
         }
     }
 
+    /// Whether a range lies in one bucket, and has few keys there.
+    pub(crate) fn has_at_most(&self, keys: &KeyRange, count: usize) -> bool {
+        self.only_bucket(keys).is_some() && self.range(keys).nth(count).is_none()
+    }
+
     /// The bucket that has all keys of a range, if one does.
     fn only_bucket(&self, keys: &KeyRange) -> Option<u32> {
         match self.partitioning {

@@ -197,7 +197,30 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// As of `range`.
     pub fn try_range_with(&self, range: &Range, locks: Locks) -> Result<Option<RangeAnswer>, StoreError> {
-        let Some(state) = free(self.state.try_read()) else {
+        self.try_range_if(range, locks, |_| true)
+    }
+
+    /// As `try_range_with`, and `None` also if the range takes longer to read than to hand to another thread.
+    ///
+    /// # Errors
+    /// As of `range`.
+    pub fn try_small_range(&self, range: &Range, locks: Locks) -> Result<Option<RangeAnswer>, StoreError> {
+        self.try_range_if(range, locks, |state| state.is_small_range(range))
+    }
+
+    /// Whether a range is small in that sense. `false` also while the state is locked.
+    #[must_use]
+    pub fn is_small_range(&self, range: &Range) -> bool {
+        free(self.state.try_read()).is_some_and(|state| state.is_small_range(range))
+    }
+
+    fn try_range_if(
+        &self,
+        range: &Range,
+        locks: Locks,
+        is_wanted: impl FnOnce(&State) -> bool,
+    ) -> Result<Option<RangeAnswer>, StoreError> {
+        let Some(state) = free(self.state.try_read()).filter(|state| is_wanted(state)) else {
             return Ok(None);
         };
         match self.look(&self.store.without_waiting(), state, range, locks, false, None) {

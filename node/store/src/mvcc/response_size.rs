@@ -17,12 +17,20 @@ pub(super) const EVENT_BYTES: usize = 384;
 /// The allocator rounds a size up by about one part in so many.
 const ROUNDING_SHARE: u64 = 8;
 
+/// Most keys of a small range, deleted ones included, and its most memory: some dozen microseconds of reading.
+const SMALL_RANGE_KEYS_MAX: usize = 32;
+const SMALL_RANGE_BYTES_MAX: u64 = 64 << 10;
+
 /// Memory of a row of so many bytes in a response.
 pub(super) fn returned_bytes(row: u64) -> u64 {
     RETURNED_BYTES + row + row / ROUNDING_SHARE
 }
 
 impl State {
+    pub(super) fn is_small_range(&self, range: &Range) -> bool {
+        self.index.has_at_most(&range.keys, SMALL_RANGE_KEYS_MAX) && self.range_bytes(range) <= SMALL_RANGE_BYTES_MAX
+    }
+
     /// Memory that a range takes while it is read.
     pub(super) fn range_bytes(&self, range: &Range) -> u64 {
         let wanted = rows_wanted(range) as u64;
