@@ -539,7 +539,8 @@ pub(crate) fn judge(what: &str, workload: Workload, gap_max: Duration) -> Summar
         .iter()
         .max_by_key(|(_, gap)| gap.length)
         .expect("a sound history has keys");
-    println!("{what}: key {key} waited longest, {gap}");
+    let wait = summary.longest_key_wait().expect("a sound history has requests");
+    println!("{what}: longest wait for a key {wait}; key {key} went unwritten for {gap}");
     assert!(gap.length <= gap_max, "{what}: key {key} could not be written: {gap}");
     summary
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use althing_lincheck::lin::{self, Options, Verdict, Violation};
-use althing_lincheck::{History, Outcome, Seen};
+use althing_lincheck::{Event, History, Op, Outcome, Seen};
 
 use super::operation;
 
@@ -60,6 +60,27 @@ impl Summary {
             .into_iter()
             .filter_map(|number| Some((number, gap(number)?)))
             .collect()
+    }
+
+    /// The longest wait for a key: from a request until its response. After a failure the wait goes on until a later read, or write, of
+    /// that key is answered. Unlike a write gap, it leaves out the time in which no client asked.
+    pub fn longest_key_wait(&self) -> Option<WriteGap> {
+        let mut events: Vec<&Event> = self.history.events.iter().collect();
+        events.sort_by_key(|event| event.invoked_ns);
+        let end = events.iter().map(|event| event.returned_ns).max()?;
+        let mut next_responses = BTreeMap::new();
+        let waits = events.iter().rev().map(|event| {
+            let kind = (operation::number_of(event.op.key()), matches!(event.op, Op::Get { .. }));
+            let next_response = next_responses.entry(kind).or_insert(end);
+            if event.reply().is_some() {
+                *next_response = event.returned_ns.min(*next_response);
+            }
+            WriteGap {
+                length: Duration::from_nanos(event.returned_ns.max(*next_response) - event.invoked_ns),
+                begun: Duration::from_nanos(event.invoked_ns),
+            }
+        });
+        waits.max_by_key(|wait| wait.length)
     }
 
     fn gap_among(&self, counts: impl Fn(&str) -> bool) -> Option<WriteGap> {
@@ -157,7 +178,7 @@ impl fmt::Display for WriteGap {
 
 #[cfg(test)]
 mod tests {
-    use althing_lincheck::{ClientId, Event, Op, Reply};
+    use althing_lincheck::{ClientId, Reply};
 
     use super::*;
 
@@ -189,6 +210,15 @@ mod tests {
             last_seen: Some(BTreeMap::new()),
             judge: Options::default(),
         }
+    }
+
+    #[test]
+    fn a_wait_counts_slow_and_failed_requests_but_no_idle_time() {
+        let wait = |events| summary(events).longest_key_wait().unwrap().length.as_nanos();
+        assert_eq!(wait(vec![put(0, 2, Some(2)), put(90, 91, Some(3))]), 2);
+        assert_eq!(wait(vec![put(0, 50, Some(3)), put(1, 2, Some(2))]), 50);
+        assert_eq!(wait(vec![put(0, 1, None), put(5, 6, None), put(9, 10, Some(2))]), 10);
+        assert_eq!(wait(vec![put(0, 1, None), put(70, 71, None)]), 71);
     }
 
     #[test]
