@@ -53,8 +53,13 @@ fn key(number: usize) -> Bytes {
     vec![0x80 + (number % KEYS) as u8, b'k'].into()
 }
 
+async fn send(kv: &mut KvClient<Channel>, kind: RequestKind, number: usize, value: &Bytes) -> Result<(), Status> {
+    while !try_send(kv, kind, number, value).await? {}
+    Ok(())
+}
+
 /// Returns whether the request was served.
-async fn send(kv: &mut KvClient<Channel>, kind: RequestKind, number: usize, value: &Bytes) -> Result<bool, Status> {
+async fn try_send(kv: &mut KvClient<Channel>, kind: RequestKind, number: usize, value: &Bytes) -> Result<bool, Status> {
     let put = |number: usize| PutRequest {
         key: key(number),
         value: value.clone(),
@@ -106,10 +111,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         connections.push(KvClient::new(endpoint.connect().await?));
     }
     if matches!(flags.kind, RequestKind::Get | RequestKind::Mixed) {
-        let fill = async |number: usize| {
-            while !send(&mut connections[0].clone(), RequestKind::Put, number, &value).await? {}
-            Ok::<_, Status>(())
-        };
+        let fill = async |number: usize| send(&mut connections[0].clone(), RequestKind::Put, number, &value).await;
         try_join_all((0..KEYS).map(&fill)).await?;
     }
     let (sent, begun) = (Cell::new(0), Instant::now());
@@ -118,7 +120,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         while sent.get() < flags.total.get() {
             // Consecutive requests go to different shards.
             let (number, begun) = (sent.replace(sent.get() + 1) * 37, Instant::now());
-            while !send(&mut kv, flags.kind, number, &value).await? {}
+            send(&mut kv, flags.kind, number, &value).await?;
             latencies.push(begun.elapsed());
         }
         Ok::<_, Status>(latencies)
