@@ -95,7 +95,7 @@ async fn update_map(
     }
 }
 
-fn no_map_yet() -> ApiError {
+pub(super) fn no_map_yet() -> ApiError {
     refuse(
         ProblemReason::Unavailable,
         "the first shard map is still being made; ask again in a moment",

@@ -264,6 +264,10 @@ async fn leave(context: &Context, member: MemberId, expected: Option<u64>) -> Re
         return Err(failed(context, ReplicaError::Refused(Refusal::ChangeInvalid)));
     }
     let state = context.scheduler.state().await.map_err(|error| conducted(&error))?;
+    if state.version == 0 {
+        // It may vote in the first shard, which no map says yet.
+        return Err(super::layout::no_map_yet());
+    }
     if state.placed_on(member).is_empty() {
         return Ok(());
     }

@@ -146,10 +146,22 @@ impl<'a> PlanBuilder<'a> {
             newcomer && (leaves || !self.view.reachable(*member))
         });
         if let Some(member) = hopeless {
-            return self.end(
-                id,
-                format!("shard {group} goes elsewhere: member {member} leaves or does not answer"),
-            );
+            if self.stop_aligning(*group, |learner| learner == member) {
+                self.end(
+                    id,
+                    format!("shard {group} goes elsewhere: member {member} leaves or does not answer"),
+                );
+            }
+            return;
+        }
+        if self.has_better_target(operation, *group, &target) {
+            if self.stop_aligning(*group, |_| true) {
+                self.end(
+                    id,
+                    format!("shard {group} goes elsewhere: too few of its future voters answer"),
+                );
+            }
+            return;
         }
         if let Some(member) = self.without_replica(*group, &target, operation) {
             return self.move_elsewhere(id, operation, *group, member);
@@ -165,6 +177,21 @@ impl<'a> PlanBuilder<'a> {
                 self.end(id, format!("the replicas of shard {group} are where they should be"));
             }
         }
+    }
+
+    /// Whether the voters after a move would have no quorum, and the shard would now be placed otherwise.
+    fn has_better_target(&self, operation: &Operation, group: GroupId, target: &BTreeSet<MemberId>) -> bool {
+        let reachable = target.iter().filter(|member| self.view.reachable(**member)).count();
+        let wanted = self
+            .state
+            .keyspaces
+            .get(&operation.keyspace)
+            .and_then(|keyspace| keyspace.replicas);
+        2 * reachable <= target.len()
+            && self
+                .view
+                .leader(group)
+                .is_some_and(|leader| self.placement.desired(group, &leader.seen.config.voters, wanted) != *target)
     }
 
     /// Whether the present phase of an operation has lasted longer than any step at one member should take.
@@ -247,7 +274,10 @@ impl<'a> PlanBuilder<'a> {
 
     fn merge_align(&mut self, merge: &Merge<'_>) {
         if let Some(why) = self.objection(merge) {
-            return self.end(merge.id, format!("{merge} is given up: {why}"));
+            if self.stop_aligning(merge.right, |_| true) {
+                self.end(merge.id, format!("{merge} is given up: {why}"));
+            }
+            return;
         }
         let target: BTreeSet<MemberId> = merge.left_record.replicas.iter().copied().collect();
         if let Some(member) = self.without_replica(merge.right, &target, merge.operation) {
