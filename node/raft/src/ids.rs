@@ -103,6 +103,13 @@ impl Index {
 pub struct Now(pub u64);
 
 impl Now {
+    /// The next multiple of an interval. Timers that use it fire together, and their messages share frames.
+    #[must_use]
+    pub fn next_tick(self, interval: std::time::Duration) -> Self {
+        let nanos = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX).max(1);
+        Self(self.0 - self.0 % nanos).after(interval)
+    }
+
     /// This moment plus `wait`.
     #[must_use]
     pub fn after(self, wait: std::time::Duration) -> Self {

@@ -47,6 +47,7 @@ pub mod mark;
 mod membership;
 pub mod message;
 pub mod mutant;
+pub mod pacing;
 mod progress;
 mod raft;
 mod read;

@@ -120,7 +120,7 @@ marks! {
     NodeRestarted,
     /// A node kept a proposal that the core had not taken, to try it again.
     ProposalHeldAgain,
-    /// A leader lost leadership while a request was in progress, so the outcome of the request is unknown.
+    /// A leader lost leadership while a request was in progress.
     RequestLostWithLeader,
     /// A received snapshot was discarded.
     SnapshotDiscarded,

@@ -70,6 +70,7 @@ pub struct Raft {
     pub(crate) election_deadline: Option<Now>,
     pub(crate) last_contact: Option<Now>,
     pub(crate) heartbeat_deadline: Now,
+    pub(crate) is_busy: bool,
     pub(crate) quorum_deadline: Now,
     /// At a leader: when to tell followers the commit index, unless an append does so before.
     pub(crate) news_at: Option<Now>,
@@ -191,6 +192,7 @@ impl Raft {
             election_deadline: None,
             last_contact: None,
             heartbeat_deadline: now,
+            is_busy: false,
             quorum_deadline: now,
             news_at: None,
             ballots: BTreeMap::new(),
@@ -373,11 +375,7 @@ impl Raft {
     /// Time of the next heartbeat. All groups of a node beat at the same moments, so that their messages to one peer
     /// leave together.
     pub(crate) fn next_beat(&self) -> Now {
-        let interval = u64::try_from(self.config.heartbeat_interval.as_nanos())
-            .unwrap_or(u64::MAX)
-            .max(1);
-        let passed = Now(self.now.0 - self.now.0 % interval);
-        passed.after(self.config.heartbeat_interval)
+        self.now.next_tick(self.heartbeat_interval())
     }
 
     pub(crate) fn writes_under_way(&self) -> bool {

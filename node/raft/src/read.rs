@@ -174,7 +174,7 @@ impl Raft {
 
     /// Whether reads should wait for more reads, with this many rounds or requests open.
     fn gathers(&self, under_way: usize) -> bool {
-        under_way >= ROUNDS_MAX || (under_way > 0 && self.now < self.reads.began.after(ROUND_GAP))
+        under_way >= ROUNDS_MAX || (under_way > 0 && self.now < self.reads.began.after(self.round_gap()))
     }
 
     /// When collected reads must start even if nothing else happens. If the maximum of rounds is open, the next one
@@ -193,7 +193,16 @@ impl Raft {
             ),
             Role::PreCandidate | Role::Candidate => return None,
         };
-        (may && waits && (1..ROUNDS_MAX).contains(&under_way)).then(|| self.reads.began.after(ROUND_GAP))
+        (may && waits && (1..ROUNDS_MAX).contains(&under_way)).then(|| self.reads.began.after(self.round_gap()))
+    }
+
+    /// On a busy member hardly any round ends within [`ROUND_GAP`].
+    fn round_gap(&self) -> Duration {
+        if self.is_busy {
+            self.config.heartbeat_interval / 2
+        } else {
+            ROUND_GAP
+        }
     }
 
     fn start_round(&mut self) {
@@ -254,7 +263,7 @@ impl Raft {
         self.reads.widens_at = Some(self.now);
         // If an earlier round is still open, the members that it asked are slow: then all members are asked at once.
         if self.reads.rounds.len() == 1 {
-            self.reads.widens_at = Some(self.now.after(ROUND_GAP));
+            self.reads.widens_at = Some(self.now.after(self.round_gap()));
             for peer in self.quickest_majority() {
                 self.heartbeat_to(peer);
             }

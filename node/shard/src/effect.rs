@@ -420,7 +420,7 @@ pub enum Done {
 /// Why a request was refused or ended without a result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
-    /// No leader appeared in time; nothing was proposed.
+    /// No leader appeared in time, or it was replaced before it committed the request; that has no effect.
     #[error("no leader is known; a quorum of voters may be down")]
     NoLeader,
     /// Only the leader accepts this request.

@@ -1,6 +1,6 @@
 //! Requests under way at this member, and their deadlines.
 
-use althing_raft::ids::{GroupId, MemberId, Now};
+use althing_raft::ids::{GroupId, MemberId, Now, Term};
 use althing_raft::io::RequestId;
 use althing_raft::mutant::Mutant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +12,10 @@ pub(crate) enum Stage {
     Held,
     /// A proposal that waits at this leader for its revision. It certainly had no effect.
     Stamping,
-    /// A proposal or configuration change that was handed to this leader. It may have taken effect; another leader ends
-    /// the wait.
+    /// A proposal that was handed to the leader of this term. The log tells whether it took effect.
+    Proposed(Term),
+    /// A configuration change that was handed to this leader, or a proposal that a snapshot may hide. It may have taken
+    /// effect; another leader ends the wait.
     Sent(MemberId),
     /// Committed; the state machine answers.
     Committed,

@@ -312,19 +312,73 @@ fn without_a_quorum_requests_end_at_their_deadline_and_say_why() {
 }
 
 #[test]
-fn a_forwarded_write_is_not_repeated_and_its_client_hears_of_the_change() {
+fn a_write_that_was_lost_with_its_leader_is_refused_as_one_without_effect() {
     let mut cluster = Cluster::of(&[1, 2, 3]);
     let leader = cluster.leader();
     let survivor = cluster.follower();
     cluster.cut.insert(leader);
     let put = cluster.propose(survivor, "once");
-    assert_eq!(cluster.answer(survivor, put), Err(Refusal::LeaderChanged));
+    assert_eq!(cluster.answer(survivor, put), Err(Refusal::NoLeader));
     cluster.cut.clear();
     cluster.run(ELECTION * 3);
     assert!(
         cluster.nodes.values().all(|node| node.state.is_empty()),
         "a retry could have applied it twice"
     );
+}
+
+#[test]
+fn a_write_that_the_next_leader_commits_is_answered() {
+    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let leader = cluster.leader();
+    let put = cluster.propose(leader, "once");
+    for (_, to, append) in std::mem::take(&mut cluster.wire) {
+        cluster.turn(to, vec![append]);
+    }
+    cluster.cut.insert(leader);
+    cluster.run(ELECTION * 3);
+    assert_ne!(cluster.leader(), leader);
+    cluster.cut.clear();
+    cluster.run(HEARTBEAT * 2);
+    assert!(cluster.applied_at(leader, put));
+}
+
+#[test]
+fn refusing_a_write_before_the_log_has_decided_is_noticed() {
+    assert!(althing_raft::mutant::Mutant::LostMeansRefused.fails(a_write_that_the_next_leader_commits_is_answered));
+}
+
+#[test]
+fn a_write_that_a_snapshot_hides_has_an_unknown_outcome() {
+    let mut cluster = Cluster::of(&[1, 2, 3]);
+    let old = cluster.leader();
+    let proposal = |cluster: &mut Cluster, command: &'static str| Event::Propose {
+        request: cluster.request().0,
+        group: GROUP,
+        command: command.into(),
+        deadline: cluster.now.after(KEEP_FOR + ELECTION * 60),
+    };
+    let hidden = proposal(&mut cluster, "hidden");
+    let put = RequestId(cluster.next_request);
+    cluster.turn(old, vec![hidden]);
+    for (_, to, append) in std::mem::take(&mut cluster.wire) {
+        cluster.turn(to, vec![append]);
+    }
+    cluster.cut.insert(old);
+    cluster.run(ELECTION * 3);
+    let new = cluster.leader();
+    for _ in 0..8 {
+        let proposals = (0..1000).map(|_| proposal(&mut cluster, "x")).collect();
+        cluster.turn(new, proposals);
+        cluster.run(HEARTBEAT);
+    }
+    cluster.run(KEEP_FOR);
+    let position = cluster.nodes[&new].applied.position;
+    cluster.turn(new, vec![Event::Checkpointed { group: GROUP, position }]);
+    cluster.cut.clear();
+    assert_eq!(cluster.answer(old, put), Err(Refusal::LeaderChanged));
+    assert_eq!(cluster.nodes[&new].snapshots, 1);
+    assert_eq!(cluster.nodes[&old].state[0], "hidden");
 }
 
 #[test]

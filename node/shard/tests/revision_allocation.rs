@@ -601,8 +601,8 @@ fn a_leader_that_falls_uses_no_stamp_and_its_own_commands_go_to_the_next_one() {
     assert!(cluster.applied_at(old, own));
     assert_eq!(
         cluster.answer(follower, other),
-        Err(Refusal::LeaderChanged),
-        "it cannot know"
+        Err(Refusal::NoLeader),
+        "the next leader's log lacks it"
     );
     assert!(matches!(cluster.answer(old, request), Err(Refusal::NotLeader { .. })));
     let expected = [(Bytes::from_static(b"own"), Revision(20))];

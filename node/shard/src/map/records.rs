@@ -66,8 +66,10 @@ pub struct FeatureLevel(u32);
 impl FeatureLevel {
     /// Batches of cross-shard transactions and of forwarded requests.
     pub const BATCHES: Self = Self(1);
+    /// Forwarded batches also have ranges, and writes whose responses have keys.
+    pub const BATCHED_RANGES: Self = Self(2);
     /// That of this release.
-    pub const CURRENT: Self = Self::BATCHES;
+    pub const CURRENT: Self = Self::BATCHED_RANGES;
 
     fn is_first(&self) -> bool {
         *self == Self::default()

@@ -1,6 +1,7 @@
 //! The commands and reads that have gathered for a group, on their way into its Raft core.
 
 use super::group::Gate;
+use super::revision_allocation::BUSY_GATHER_TIME_MAX;
 use super::{GATE_TIME_MAX, GROUP_TURN_BYTES_MAX, MultiRaft, PROPOSE_BYTES_MAX};
 use crate::pending::Stage;
 use althing_raft::ids::{GroupId, Now};
@@ -71,8 +72,7 @@ impl MultiRaft {
 
     fn flush_proposals(&mut self, now: Now, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
-        let Some(leader) = group.soft.leader else { return };
-        if group.hold_until > now {
+        if group.soft.leader.is_none() || group.hold_until > now {
             return;
         }
         group.held_bytes = 0;
@@ -84,7 +84,7 @@ impl MultiRaft {
             while let Some((request, command)) =
                 held.next_if(|(_, command)| batch.is_empty() || bytes + command.len() <= PROPOSE_BYTES_MAX)
             {
-                if self.requests.stage(request, Stage::Sent(leader)) {
+                if self.requests.contains(request) {
                     bytes += command.len();
                     batch.push((request, command));
                 }
@@ -95,6 +95,11 @@ impl MultiRaft {
         }
         let Some(group) = self.groups.get_mut(&id) else { return };
         held.for_each(|(request, command)| group.hold(request, command));
+        let has_forwarded_little = group.soft.role != Role::Leader && (1..PROPOSE_BYTES_MAX).contains(&total);
+        if self.is_busy && has_forwarded_little && group.revision_allocation.on {
+            // Its leader gathers commands too. The wait ends when one of these commits.
+            group.hold_until = now.after(BUSY_GATHER_TIME_MAX);
+        }
     }
 
     /// Hands commands to the core. Those that the core does not take are held again, in the form given by `as_it_was`.
@@ -105,6 +110,10 @@ impl MultiRaft {
         batch: Vec<(RequestId, Bytes)>,
         as_it_was: Vec<(RequestId, Bytes)>,
     ) {
+        let Some(group) = self.groups.get(&id) else { return };
+        for (request, _) in &batch {
+            self.requests.stage(*request, Stage::Proposed(group.soft.term));
+        }
         self.turn.proposing = true;
         self.step(now, id, Input::Propose(batch));
         self.turn.proposing = false;

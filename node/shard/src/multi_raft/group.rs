@@ -6,7 +6,7 @@ use crate::envelope::Envelope;
 use crate::log_truncation::{LogFacts, TruncationPolicy, compact_to, needed_after};
 use althing_raft::Raft;
 use althing_raft::entry::{ConfigState, ConfigStep, Entry, Payload, SnapshotMeta};
-use althing_raft::ids::{Index, LogPosition, Now};
+use althing_raft::ids::{Index, LogPosition, Now, Term};
 use althing_raft::io::{RequestId, Role, SoftState};
 use althing_raft::message::Message;
 use althing_raft::mutant::Mutant;
@@ -116,6 +116,11 @@ impl Group {
         last.unwrap_or_default().max(self.applied.index)
     }
 
+    /// The term of that entry.
+    pub(super) fn handed_term(&self) -> Term {
+        self.applying.back().map_or(self.applied.term, |(last, ..)| last.term)
+    }
+
     /// Records a batch that goes to the state machine.
     pub(super) fn handed(&mut self, last: LogPosition, answers: Vec<RequestId>, bytes: usize) {
         self.applying.push_back((last, answers, bytes));
@@ -168,7 +173,7 @@ impl Group {
         let slowest_active = view
             .progress
             .iter()
-            .filter(|peer| peer.recent_active)
+            .filter(|peer| peer.recent_active && !view.absent.contains(&peer.member))
             .map(|peer| peer.matched)
             .min();
         let facts = LogFacts {

@@ -3,6 +3,7 @@
 mod coalesce;
 mod flush;
 mod group;
+mod leader_change;
 mod peer_liveness;
 mod removal;
 mod requests;
@@ -197,7 +198,7 @@ impl MultiRaft {
         self
     }
 
-    /// Says whether this member is short of CPU. Its sequenced shards then make fewer and larger batches.
+    /// Says whether this member is short of CPU. Its groups then make fewer and larger batches, and send fewer heartbeats.
     pub fn set_busy(&mut self, is_busy: bool) {
         self.is_busy = is_busy;
     }
@@ -261,7 +262,12 @@ impl MultiRaft {
                 Stage::Held => Refusal::NoLeader,
                 Stage::Read if !led => Refusal::NoLeader,
                 Stage::Stamping => Refusal::NoStamp,
-                Stage::Sent(_) | Stage::Read | Stage::Confirm | Stage::Transfer | Stage::Resolve => Refusal::Timeout,
+                Stage::Proposed(_)
+                | Stage::Sent(_)
+                | Stage::Read
+                | Stage::Confirm
+                | Stage::Transfer
+                | Stage::Resolve => Refusal::Timeout,
                 Stage::Committed => unreachable!("invariant: what is committed has no deadline"),
             };
             if let Some(group) = self.groups.get_mut(&pending.group) {
@@ -427,6 +433,7 @@ impl MultiRaft {
             Event::Installed { group, meta } => {
                 if let Some(found) = self.groups.get_mut(&group) {
                     found.installed(&meta);
+                    self.snapshot_hides_proposals(group);
                     self.step(now, group, Input::Installed(meta.clone()));
                     self.applied(now, group, meta.position);
                 }

@@ -17,6 +17,7 @@ use althing_raft::ids::{GroupId, MemberId, Now, Term};
 use althing_raft::io::{Input, Role};
 use althing_raft::mark::Mark;
 use althing_raft::message::{Body, Message};
+use althing_raft::pacing::busy_heartbeat_interval;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -233,7 +234,12 @@ impl MultiRaft {
                 Mark::NodeSilent.hit();
                 self.tell_groups_of(peer, News::Silent);
             }
-            self.peer_liveness.beat_at = now.after(self.config.heartbeat_interval);
+            let interval = self.config.heartbeat_interval;
+            self.peer_liveness.beat_at = now.next_tick(if self.is_busy {
+                busy_heartbeat_interval(interval, silence)
+            } else {
+                interval
+            });
             let neighbours: Vec<_> = self.peer_liveness.all.keys().copied().collect();
             for peer in neighbours {
                 self.say_alive(peer);

@@ -7,6 +7,14 @@ use althing_raft::entry::{ConfigState, HardState};
 use althing_raft::ids::{GroupId, Index, LogPosition, Now};
 use althing_raft::io::Role;
 
+/// Only a request that certainly had no effect gets `retriable`, which lets a client repeat it elsewhere.
+fn refusal_at(stage: Stage, retriable: Refusal) -> Refusal {
+    match stage {
+        Stage::Committed | Stage::Proposed(_) | Stage::Sent(_) => Refusal::LeaderChanged,
+        Stage::Held | Stage::Stamping | Stage::Read | Stage::Confirm | Stage::Transfer | Stage::Resolve => retriable,
+    }
+}
+
 impl MultiRaft {
     /// A replica that has left its group hears no more from the leader, so its requests would wait until it is deleted. A member
     /// that leaves the meta group stops instead.
@@ -17,21 +25,16 @@ impl MultiRaft {
         }
         let requests: Vec<_> = self.requests.of_group(id).collect();
         for (request, stage) in requests {
-            let refusal = match stage {
-                Stage::Committed => continue,
-                Stage::Sent(_) => Refusal::LeaderChanged,
-                Stage::Held | Stage::Stamping | Stage::Read | Stage::Confirm | Stage::Transfer | Stage::Resolve => {
-                    Refusal::NotMember
-                }
-            };
+            if stage == Stage::Committed {
+                continue;
+            }
             self.requests.remove(request);
             group.forget(request);
-            self.turn.complete(request, Err(refusal));
+            self.turn.complete(request, Err(refusal_at(stage, Refusal::NotMember)));
         }
     }
 
-    /// Removes a group; its hard state goes into an effect. Requests that may have taken effect are answered by
-    /// `LeaderChanged` and not by `NoGroup`, because a client may retry the latter elsewhere.
+    /// Removes a group; its hard state goes into an effect.
     pub(super) fn retire(&mut self, now: Now, id: GroupId, ends_at: Option<LogPosition>) {
         let Some(group) = self.groups.get(&id) else { return };
         if ends_at.is_some_and(|end| end != group.raft.view().last) {
@@ -73,14 +76,9 @@ impl MultiRaft {
         let requests: Vec<_> = self.requests.of_group(id).collect();
         for (request, stage) in requests {
             self.requests.remove(request);
-            let refusal = match stage {
-                Stage::Committed if answered_by_apply.contains(&request) => continue,
-                Stage::Committed | Stage::Sent(_) => Refusal::LeaderChanged,
-                Stage::Held | Stage::Stamping | Stage::Read | Stage::Confirm | Stage::Transfer | Stage::Resolve => {
-                    Refusal::NoGroup
-                }
-            };
-            self.turn.complete(request, Err(refusal));
+            if stage != Stage::Committed || !answered_by_apply.contains(&request) {
+                self.turn.complete(request, Err(refusal_at(stage, Refusal::NoGroup)));
+            }
         }
         self.addresses.retired(id);
         self.turn.peers = true;

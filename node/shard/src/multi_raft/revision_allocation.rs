@@ -32,7 +32,7 @@ pub const ALLOCATIONS_MAX: usize = 4;
 /// is little beside a round trip.
 const GATHER_TIME: Duration = Duration::from_millis(5);
 /// On a busy member commands gather until the batch before them is applied, but no longer than this.
-const BUSY_GATHER_TIME_MAX: Duration = Duration::from_millis(200);
+pub(super) const BUSY_GATHER_TIME_MAX: Duration = Duration::from_millis(200);
 /// Most revisions that one allocation requests: one for each request of a whole node.
 pub const REVISIONS_PER_ALLOCATION_MAX: u32 = 16_384;
 /// Most commands of one group that wait for revisions: all that this node's clients may have under way, and as many
@@ -73,7 +73,7 @@ struct Resolve {
 /// What the leader of a sequenced group remembers.
 #[derive(Default)]
 pub(super) struct RevisionAllocation {
-    on: bool,
+    pub(super) on: bool,
     /// Ordered by arrival, so `since` rises.
     waiting: VecDeque<Waiting>,
     bytes: usize,
@@ -337,10 +337,9 @@ impl MultiRaft {
             next.0 += 1;
             revision
         };
-        let me = self.config.me;
         let (mut plain, mut own) = (Vec::new(), Vec::new());
         for (request, envelope) in batch.own {
-            if self.requests.stage(request, Stage::Sent(me)) {
+            if self.requests.contains(request) {
                 own.push((request, stamp(&envelope, revision())));
                 plain.push((request, envelope));
             }

@@ -43,6 +43,7 @@ impl MultiRaft {
     /// Steps the core of a group and handles its output.
     pub(super) fn step(&mut self, now: Now, id: GroupId, input: Input) {
         let Some(group) = self.groups.get_mut(&id) else { return };
+        group.raft.set_busy(self.is_busy);
         let output = group.raft.step(now, input);
         self.absorb(now, id, output);
     }
@@ -131,24 +132,6 @@ impl MultiRaft {
         }
         let Some(group) = self.groups.get_mut(&id) else { return };
         if let Some(leader) = soft.leader {
-            // A request that was sent to another leader may never get an answer: only the log knows its outcome.
-            let lost: Vec<_> = self
-                .requests
-                .of_group(id)
-                .filter(|(_, stage)| matches!(stage, Stage::Sent(sent) if *sent != leader))
-                .map(|(request, _)| request)
-                .collect();
-            for request in lost {
-                Mark::RequestLostWithLeader.hit();
-                self.requests.remove(request);
-                let refused = Mutant::LostMeansRefused.active();
-                let refusal = if refused {
-                    Refusal::NoLeader
-                } else {
-                    Refusal::LeaderChanged
-                };
-                self.turn.complete(request, Err(refusal));
-            }
             if leader != self.config.me {
                 for request in std::mem::take(&mut group.transfers) {
                     if self.requests.remove(request).is_some() {
@@ -158,6 +141,7 @@ impl MultiRaft {
             }
             group.hold_until = Now::default();
             group.read_hold_until = Now::default();
+            self.end_requests_to_other_leaders(id, leader, soft.term);
         }
         self.turn.effects.push(Effect::Changed { group: id, soft });
     }
@@ -237,9 +221,16 @@ impl MultiRaft {
             bytes += item.bytes();
             items.push(item);
         }
-        if let Some(last) = items.last() {
-            group.handed(last.position, answers, bytes);
+        if let Some(last) = items.last().map(|item| item.position) {
+            let begins_term = last.term > group.handed_term();
+            if !answers.is_empty() && group.soft.role != Role::Leader {
+                group.hold_until = Now::default();
+            }
+            group.handed(last, answers, bytes);
             self.turn.effects.push(Effect::Apply { group: id, items });
+            if begins_term {
+                self.refuse_proposals_before(id, last.term);
+            }
         }
     }
 
