@@ -79,16 +79,25 @@ async fn clients_of_a_member_without_replicas_read_their_writes_large_and_small(
             let key = format!("{}/{member}/{client}", ["a", "x"][client % 2]);
             clients.spawn(async move {
                 for round in 0..15 {
-                    // More than a batch of reads may return.
-                    let value = vec![round; if client == 0 { 300_000 } else { 10 }];
+                    // More than a batch may return.
+                    let value = vec![round; if client == 0 && round % 3 != 0 { 300_000 } else { 10 }];
                     let put = PutRequest {
                         key: key.clone().into(),
                         value: value.clone().into(),
+                        prev_kv: true,
                         ..PutRequest::default()
                     };
-                    let revision = kv.put(put).await.unwrap().into_inner().header.unwrap().revision;
+                    let written = kv.put(put).await.unwrap().into_inner();
+                    assert_eq!(written.prev_kv.map(|before| before.value[0]), round.checked_sub(1));
+                    let revision = written.header.unwrap().revision;
                     let range = RangeRequest {
                         key: key.clone().into(),
+                        range_end: if round % 2 == 0 {
+                            String::new()
+                        } else {
+                            format!("{key}!")
+                        }
+                        .into(),
                         ..RangeRequest::default()
                     };
                     let found = kv.range(range).await.unwrap().into_inner();

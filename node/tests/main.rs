@@ -22,6 +22,7 @@ mod hot_prefix;
 mod identity;
 mod inspect;
 mod keyspaces;
+mod leader_transfers;
 mod leases;
 mod loads;
 mod lost_quorum;

@@ -1,10 +1,11 @@
 //! What an allocation costs the sequencer's leader, from which the manual derives its ceiling.
 
-use crate::support::{Node, cluster_of, lay_out};
+use crate::support::{Node, cluster_of, lay_out, metric};
 use althing_admin::{KeyspaceRequest, Partitioning, ShardKind, ShardStatus};
 use althing_api::pb::etcdserverpb::PutRequest;
 use std::time::Duration;
 
+const CALLS: &str = "althing_calls_answered_total";
 const MEMBERS: u32 = 9;
 const PUTS: u64 = 5_000;
 const MICROSECONDS_PER_TICK: u64 = 10_000;
@@ -12,14 +13,6 @@ const MICROSECONDS_PER_TICK: u64 = 10_000;
 async fn led_sequencer(node: &Node) -> Option<ShardStatus> {
     let mut groups = node.status().await.shards.into_iter();
     groups.find(|group| group.kind == Some(ShardKind::Sequencer) && group.role == "Leader")
-}
-
-async fn calls_answered(node: &Node) -> u64 {
-    let metrics = node.metrics().await;
-    let line = metrics
-        .lines()
-        .find(|line| line.starts_with("althing_calls_answered_total"));
-    line.unwrap().rsplit_once(' ').unwrap().1.parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,13 +53,13 @@ async fn long_a_put_takes_one_call_to_the_sequencer() {
         ..PutRequest::default()
     };
 
-    let (calls_before, ticks_before) = (calls_answered(leader).await, leader.cpu_ticks());
+    let (calls_before, ticks_before) = (metric(leader, CALLS).await, leader.cpu_ticks());
     for _ in 0..PUTS {
         kv.put(put.clone()).await.unwrap();
     }
     let (ticks, calls) = (
         leader.cpu_ticks() - ticks_before,
-        calls_answered(leader).await - calls_before,
+        metric(leader, CALLS).await - calls_before,
     );
     assert!((PUTS..PUTS + PUTS / 10).contains(&calls), "{calls} calls");
     println!("CPU time per allocation: {} µs", ticks * MICROSECONDS_PER_TICK / PUTS);

@@ -25,6 +25,7 @@ struct Known {
     /// The groups whose leader this member does not know. There are mostly none, so that thousands of streams can ask for
     /// their leaders every second.
     leaderless: BTreeSet<GroupId>,
+    member_removals: u64,
 }
 
 impl Known {
@@ -117,7 +118,17 @@ impl GroupStatus {
         } else {
             known.leaderless.insert(group);
         }
+        let has_shrunk = |before: &SoftState| !before.config.members().is_subset(&soft.config.members());
+        if group == GroupId::META && known.soft.get(&group).is_some_and(has_shrunk) {
+            known.member_removals += 1;
+        }
         known.soft.insert(group, soft)
+    }
+
+    /// How often this process has seen members leave the cluster.
+    #[must_use]
+    pub fn member_removals(&self) -> u64 {
+        self.known().member_removals
     }
 
     /// The event loop has let a group go: from now on requests for it go to other members.

@@ -16,7 +16,6 @@ pub(crate) mod quota;
 use crate::cross_shard::CrossShard;
 use crate::encoding::encoded;
 use crate::forwarding::RequestForwarder;
-use crate::forwarding::message::BatchKind;
 use crate::leases::renewals::Renewals;
 use crate::local::LocalReplicas;
 use crate::message::{ReadTerms, ShardRequest};
@@ -39,8 +38,7 @@ use althing_shard::route::{
 use althing_shard::txn::Failure;
 use althing_store::load::LoadBatch;
 use althing_store::ops::{
-    Command, KeyRange, LeaseOp, Op, OpError, OpResult, Put, Range, RangeResult, Revision, RevisionSource, ShardCommand,
-    Txn,
+    Command, LeaseOp, Op, OpError, OpResult, Put, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn,
 };
 use althing_store::{CommandResult, KeyspaceError, Weighing};
 use bytes::Bytes;
@@ -323,11 +321,9 @@ impl<P: Platform> KeyspaceRouter<P> {
             self.platform.trace(&timeline);
             return Ok(answer);
         }
-        if let (None, Command::Put(Put { prev_kv: false, .. })) = (wait, command)
-            && let Some(answer) = self
-                .forwarder
-                .forward(route, BatchKind::Writes, &bytes, retry.end())
-                .await
+        let _counted = self.forwarder.count_request();
+        if wait.is_none()
+            && let Some(answer) = self.forwarder.write(route, command, &bytes, retry.end()).await
         {
             return answer;
         }
@@ -470,12 +466,11 @@ impl<P: Platform> KeyspaceRouter<P> {
             settled: true,
             ..ReadTerms::default()
         };
-        let here = if self.platform.is_voter(group) {
+        let is_voter = self.platform.is_voter(group);
+        let _counted = (!is_voter).then(|| self.forwarder.count_request());
+        let here = if is_voter {
             self.settled_reads.upto(group, &route.replicas).await?
-        } else if let KeyRange::Single(key) = &range.keys
-            && *range == Range::of(range.keys.clone())
-            && let Some(answer) = self.forwarder.forward(route, BatchKind::Reads, key, retry.end()).await
-        {
+        } else if let Some(answer) = self.forwarder.read(route, range, retry.end()).await {
             let answer = answer?;
             return Ok((answer.revision, ranged(answer.result?)));
         } else {

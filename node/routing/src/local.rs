@@ -172,14 +172,17 @@ impl<P: Platform> LocalReplicas<P> {
             .await
     }
 
-    /// Whether the budget has room for a key that was read, which it counts from now on.
-    fn keeps(&self, group: GroupId, kv: &mut KeyValue) -> bool {
-        let (tenants, bytes) = (self.platform.tenants(), (kv.key.len() + kv.value.len()) as u64);
+    /// Whether the budget has room for keys that were read, which it counts from now on.
+    fn keeps(&self, group: GroupId, kvs: &mut [KeyValue]) -> bool {
+        let tenants = self.platform.tenants();
+        let bytes: u64 = kvs.iter().map(|kv| (kv.key.len() + kv.value.len()) as u64).sum();
         bytes <= UNCOUNTED_BYTES || {
             let memory = tenants
                 .memory()
                 .try_reserve(tenants.account(group, MemoryUse::Range), bytes);
-            memory.map(|memory| memory.attach([&mut kv.key])).is_some()
+            memory
+                .map(|memory| memory.attach(kvs.iter_mut().map(|kv| &mut kv.key)))
+                .is_some()
         }
     }
 
@@ -209,7 +212,7 @@ impl<P: Platform> LocalReplicas<P> {
         wait: Duration,
     ) -> Result<CommandResult, KeyspaceError> {
         let platform = &self.platform;
-        let leads = || platform.soft(group).is_some_and(|soft| soft.role == Role::Leader);
+        let leads = || self.led_term(group).is_ok();
         if !leads() {
             return Err(KeyspaceError::NotLeader);
         }
@@ -323,7 +326,7 @@ impl<P: Platform> LocalReplicas<P> {
         }
     }
 
-    /// Reads one range; a single key on this thread, unless the store is locked for longer or the value is not in memory.
+    /// Reads one range; a few keys on this thread, unless the store is locked for longer or a value is not in memory.
     ///
     /// # Errors
     /// As of [`LocalReplicas::read`].
@@ -353,17 +356,22 @@ impl<P: Platform> LocalReplicas<P> {
     ) -> Result<Result<(Revision, RangeResult), OpError>, KeyspaceError> {
         let store = self.store(group)?;
         let locks = locks(terms, range_names_revision(range));
-        if matches!(range.keys, KeyRange::Single(_)) {
-            for _ in 0..TRIES_HERE {
-                if let Some(mut found) = store.try_range_with(range, locks).transpose() {
-                    if let Ok(Ok((_, result))) = &mut found
-                        && !result.kvs.iter_mut().all(|kv| self.keeps(group, kv))
-                    {
-                        break;
+        let is_single = matches!(range.keys, KeyRange::Single(_));
+        for _ in 0..TRIES_HERE {
+            let tried = if is_single {
+                store.try_range_with(range, locks)
+            } else {
+                store.try_small_range(range, locks)
+            };
+            match tried.map_err(|error| self.broken(&error))? {
+                Some(mut found) => {
+                    if found.iter_mut().all(|(_, found)| self.keeps(group, &mut found.kvs)) {
+                        return Ok(found);
                     }
-                    return found.map_err(|error| self.broken(&error));
+                    break;
                 }
-                make_way().await;
+                None if is_single => make_way().await,
+                None => break,
             }
         }
         // Boxed, so that the futures of those that read a key have no room for it.

@@ -10,7 +10,7 @@
 //!          Lease (10)  : group u64 | request to a lessor (`crate::leases::message`)
 //!          Watch (9)   : a request of `crate::watch`
 //!          Hash (11)   : group u64 | from i64 | upto i64; 0: the present revision
-//!          Batch (12: writes, 13: reads) : group u64 | (length u32 | command or key) ...
+//!          Batch (12: writes, 13: keys, 14: ranges) : group u64 | (length u32 | command or key) ...
 //! reply := Answer (1)  : answer of the state machine (`althing_store::answer`)
 //!          Failure (2) : kind u8; at the memory limit also: needed MiB u32 | budget MiB u32
 //!          Stamp (3)   : first revision i64
@@ -288,7 +288,7 @@ impl ShardRequest {
                 request.encode(&mut out);
             }
             Self::Batch { group, batch } => {
-                out.put_u8(if batch.kind == BatchKind::Writes { 12 } else { 13 });
+                out.put_u8(batch.kind.tag());
                 out.put_u64_le(group.0);
                 batch.encode(&mut out);
             }
@@ -355,10 +355,6 @@ impl ShardRequest {
                 request: LeaseRequest::decode(bytes)?,
             }),
             9 => Ok(Self::Watch(WatchRequest::decode(bytes)?)),
-            tag @ (12 | 13) => Ok(Self::Batch {
-                group: GroupId(bytes.try_get_u64_le().map_err(|_| short)?),
-                batch: RequestBatch::decode(if tag == 12 { BatchKind::Writes } else { BatchKind::Reads }, bytes)?,
-            }),
             11 => Ok(Self::Hash {
                 group: GroupId(bytes.try_get_u64_le().map_err(|_| short.clone())?),
                 query: HashQuery {
@@ -369,7 +365,13 @@ impl ShardRequest {
                     },
                 },
             }),
-            tag => Err(ShardMessageError::Tag(tag)),
+            tag => {
+                let kind = BatchKind::of_tag(tag).ok_or(ShardMessageError::Tag(tag))?;
+                Ok(Self::Batch {
+                    group: GroupId(bytes.try_get_u64_le().map_err(|_| short)?),
+                    batch: RequestBatch::decode(kind, bytes)?,
+                })
+            }
         }
     }
 }

@@ -194,6 +194,11 @@ pub trait Replicas: Sized {
     /// The same for all groups.
     fn softs(&self) -> BTreeMap<GroupId, SoftState>;
 
+    /// See [`crate::group_status::GroupStatus::member_removals`].
+    fn member_removals(&self) -> u64 {
+        0
+    }
+
     /// This member, for a request to a group's leader: the request may prove that this leader still leads.
     fn witness(&self, group: GroupId) -> Witness {
         // Without a leader it proves nothing. A member that has lost entries follows none any more, and may have lost
@@ -399,6 +404,11 @@ pub trait Platform: Env + Rpc + Replicas + Lifecycle + Clone + 'static {
     /// Whether this member is short of CPU. Its requests then wait for each other, and share messages.
     fn is_busy(&self) -> bool {
         false
+    }
+
+    /// How long a task of a busy member waits for a CPU, on average. Without a measurement, some milliseconds are assumed.
+    fn cpu_wait(&self) -> Duration {
+        Duration::from_millis(4)
     }
 
     /// Whether this member's volume has no room, not even for deletions. What is committed would wait for some here, and

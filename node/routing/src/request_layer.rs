@@ -139,7 +139,7 @@ impl<P: Platform> RequestLayer<P> {
         }
     }
 
-    pub(crate) async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
+    async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
         let decoded = decode_command(command.clone()).ok();
         // The member that sends it may have no replica of the shard, and room in its own memory.
         if self.platform.short_of_memory() && decoded.as_ref().is_some_and(needs_memory) {

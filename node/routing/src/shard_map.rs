@@ -69,12 +69,10 @@ impl ShardMap {
         self.tables.get(&keyspace)
     }
 
-    /// Whether the releases of all these members understand batches.
-    pub(crate) fn take_batches<'a>(&self, members: impl IntoIterator<Item = &'a MemberId>) -> bool {
+    /// Whether the releases of all these members have a feature level.
+    pub(crate) fn supports<'a>(&self, needed: FeatureLevel, members: impl IntoIterator<Item = &'a MemberId>) -> bool {
         let level = |member| self.state.members.get(member).map(|record| record.features);
-        members
-            .into_iter()
-            .all(|member| level(member) >= Some(FeatureLevel::BATCHES))
+        members.into_iter().all(|member| level(member) >= Some(needed))
     }
 
     /// All keyspaces that serve.

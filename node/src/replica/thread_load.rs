@@ -1,8 +1,10 @@
 //! Whether this member is short of CPU, judged by the thread that serves its peers.
 
 use crate::clock::Clock;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// No multiple of a usual period of CPU quotas: the thread would always wake when it has a fresh quota.
@@ -13,32 +15,76 @@ const LATE_MIN: Duration = Duration::from_millis(4);
 const LOADED_POINTS: u8 = 2;
 const BUSY_SCORE: u8 = 4;
 const SCORE_MAX: u8 = 10;
+const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
+const AVERAGED_SAMPLES: u32 = 4;
+
+/// Begins with the nanoseconds that this thread has run, and has waited for a CPU or its quota. Not every kernel has it.
+const SCHEDSTAT: &str = "/proc/thread-self/schedstat";
+
+/// How long a thread has wanted a CPU.
+fn cpu_demand(schedstat: &File) -> Option<Duration> {
+    let mut line = [0; 64];
+    let length = schedstat.read_at(&mut line, 0).ok()?;
+    let fields = str::from_utf8(&line[..length]).ok()?.split(' ').take(2);
+    let nanos = fields.map(|field| field.parse::<u64>().ok()).sum::<Option<u64>>()?;
+    (nanos > 0).then(|| Duration::from_nanos(nanos))
+}
 
 fn next_score(score: u8, elapsed: Duration, worked: Duration) -> u8 {
     if worked >= elapsed / 2 || elapsed >= SAMPLE_INTERVAL + LATE_MIN {
-        (score + LOADED_POINTS).min(SCORE_MAX)
+        // Batches lower the load, which must not end them at once.
+        if score + LOADED_POINTS >= BUSY_SCORE {
+            SCORE_MAX
+        } else {
+            score + LOADED_POINTS
+        }
     } else {
         score.saturating_sub(1)
     }
 }
 
+/// A moving average of how late the timer is.
+fn next_cpu_wait(average: Duration, elapsed: Duration) -> Duration {
+    let late = elapsed.saturating_sub(SAMPLE_INTERVAL + TIMER_RESOLUTION);
+    (average * (AVERAGED_SAMPLES - 1) + late.min(SAMPLE_INTERVAL)) / AVERAGED_SAMPLES
+}
+
 #[derive(Default)]
-pub(crate) struct ThreadLoad(AtomicBool);
+pub(crate) struct ThreadLoad {
+    is_busy: AtomicBool,
+    cpu_wait_micros: AtomicU64,
+}
 
 impl ThreadLoad {
     pub(crate) fn is_busy(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+        self.is_busy.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn cpu_wait(&self) -> Duration {
+        Duration::from_micros(self.cpu_wait_micros.load(Ordering::Relaxed))
     }
 
     /// Measures the single-threaded runtime that runs this, until it ends.
     pub(super) async fn measure(self: Arc<Self>, clock: Clock) {
         let (metrics, mut score) = (tokio::runtime::Handle::current().metrics(), 0);
+        let schedstat = File::open(SCHEDSTAT).ok();
+        let demand = || {
+            schedstat
+                .as_ref()
+                .and_then(cpu_demand)
+                .unwrap_or_else(|| metrics.worker_total_busy_duration(0))
+        };
+        let mut before = demand();
         loop {
-            let (began, before) = (clock.now(), metrics.worker_total_busy_duration(0));
+            let began = clock.now();
             tokio::time::sleep(SAMPLE_INTERVAL).await;
-            let worked = metrics.worker_total_busy_duration(0).saturating_sub(before);
-            score = next_score(score, clock.now().since(began), worked);
-            self.0.store(score >= BUSY_SCORE, Ordering::Relaxed);
+            let worked = demand().saturating_sub(before);
+            before += worked;
+            let elapsed = clock.now().since(began);
+            score = next_score(score, elapsed, worked);
+            self.is_busy.store(score >= BUSY_SCORE, Ordering::Relaxed);
+            let micros = u64::try_from(next_cpu_wait(self.cpu_wait(), elapsed).as_micros()).unwrap_or(u64::MAX);
+            self.cpu_wait_micros.store(micros, Ordering::Relaxed);
         }
     }
 }
@@ -46,6 +92,15 @@ impl ThreadLoad {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn waiting_for_a_cpu_counts_as_demand_where_the_kernel_reports_it() {
+        for (line, nanos) in [("20 300 7\n", Some(320)), ("0 0 0\n", None), ("", None), ("a b", None)] {
+            let file = tempfile::tempfile().unwrap();
+            file.write_all_at(line.as_bytes(), 0).unwrap();
+            assert_eq!(cpu_demand(&file), nanos.map(Duration::from_nanos), "{line}");
+        }
+    }
 
     #[test]
     fn lasting_work_or_throttling_makes_a_member_busy_until_it_has_rested() {
@@ -57,6 +112,9 @@ mod tests {
             samples.iter().fold(0, next) >= BUSY_SCORE
         };
         assert!(!is_busy(&[idle, working]) && is_busy(&[working; 2]) && is_busy(&[throttled; 2]));
+        assert!(is_busy(
+            &[vec![working; 2], [idle, idle, idle, idle, throttled].repeat(9)].concat()
+        ));
         assert_eq!(
             [6, 7].map(|rest| is_busy(&[vec![working; 200], vec![idle; rest]].concat())),
             [true, false]

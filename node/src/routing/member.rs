@@ -308,6 +308,10 @@ impl Replicas for Member {
         self.0.status.softs()
     }
 
+    fn member_removals(&self) -> u64 {
+        self.0.status.member_removals()
+    }
+
     fn is_voter(&self, group: GroupId) -> bool {
         self.0.status.is_voter(group)
     }
@@ -488,6 +492,10 @@ impl Platform for Member {
 
     fn is_busy(&self) -> bool {
         self.0.load.is_busy()
+    }
+
+    fn cpu_wait(&self) -> Duration {
+        self.0.load.cpu_wait()
     }
 
     fn out_of_space(&self) -> bool {

@@ -6,7 +6,7 @@ mod rounds;
 
 use crate::bad_volumes::copy_all;
 use crate::support::requests::{changes_of, next, open};
-use crate::support::{Node, cut, eventually, http1, leader, leader_of};
+use crate::support::{Node, cut, eventually, http1, leader, leader_of, metric};
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest, PutRequest};
 use althing_store::SledStore;
@@ -120,13 +120,6 @@ async fn has_corrupt_alarm(node: &Node) -> bool {
             .iter()
             .any(|alarm| alarm.alarm() == AlarmType::Corrupt)
     })
-}
-
-async fn metric(node: &Node, name: &str) -> u64 {
-    let page = node.metrics().await;
-    page.lines()
-        .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
-        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

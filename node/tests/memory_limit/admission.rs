@@ -93,7 +93,8 @@ async fn quotas_and_refusals_hold_for_shards_at_another_member() {
             one.status().await.shards.len() - 1,
             other.status().await.shards.len() - 1,
         ];
-        (groups.iter().all(|groups| (1..3).contains(groups)))
+        // During a move a put can have an unknown outcome, and its repetition would take quota.
+        matches!(groups, [1, 2] | [2, 1])
             .then_some(())
             .ok_or(format!("{groups:?}"))
     })

@@ -536,8 +536,8 @@ pub(crate) async fn lay_out(nodes: &[&Node], wish: KeyspaceRequest) -> KeyspaceS
     .await
 }
 
-/// Waits until no leadership is due to be moved. After a split the scheduler spreads them, and a write that meets such a move may fail
-/// with "leader changed". For members that each hold all shards.
+/// Waits until no leadership is due to be moved. After a split the scheduler spreads them.
+/// For members that each hold all shards.
 pub(crate) async fn balanced(nodes: &[&Node]) {
     eventually("the leaders are spread", || async {
         let (mut led, mut groups) = (Vec::new(), 0_usize);
@@ -570,4 +570,12 @@ pub(crate) async fn cut(nodes: &[&Node], split_keys: &[&str]) {
         ..KeyspaceRequest::default()
     };
     lay_out(nodes, wish).await;
+}
+
+/// The value of a counter without labels.
+pub(crate) async fn metric(node: &Node, name: &str) -> u64 {
+    let page = node.metrics().await;
+    page.lines()
+        .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        .unwrap()
 }

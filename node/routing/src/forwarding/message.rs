@@ -1,7 +1,9 @@
 //! Batches on the wire: `length u32 | item`, repeated.
 
+use crate::encoding::encoded;
 use crate::message::{ShardMessageError, ShardResponse};
 use althing_store::codec::decode_command;
+use althing_store::ops::{Command, Op, Range, Txn};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Most requests in one call.
@@ -10,10 +12,44 @@ pub(super) const BATCH_REQUESTS_MAX: usize = 256;
 /// What the items of a batch are.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum BatchKind {
-    /// Commands as they go into the log, whose responses have no keys.
+    /// Commands as they go into the log.
     Writes,
     /// Keys of a sequenced keyspace, for linearizable reads.
     Reads,
+    /// The same for any range, as a transaction with only that range.
+    Ranges,
+}
+
+impl BatchKind {
+    pub(crate) fn tag(self) -> u8 {
+        match self {
+            Self::Writes => 12,
+            Self::Reads => 13,
+            Self::Ranges => 14,
+        }
+    }
+
+    pub(crate) fn of_tag(tag: u8) -> Option<Self> {
+        [Self::Writes, Self::Reads, Self::Ranges]
+            .into_iter()
+            .find(|kind| kind.tag() == tag)
+    }
+}
+
+pub(super) fn encode_range(range: &Range) -> Bytes {
+    encoded(&Command::Txn(Txn {
+        success: vec![Op::Range(range.clone())],
+        ..Txn::default()
+    }))
+}
+
+pub(super) fn decode_range(item: Bytes) -> Result<Range, ShardMessageError> {
+    if let Command::Txn(txn) = decode_command(item)?
+        && let Ok([Op::Range(range)]) = <[Op; 1]>::try_from(txn.success)
+    {
+        return Ok(range);
+    }
+    Err(ShardMessageError::NoRead)
 }
 
 /// Independent requests to the leader of one shard.
@@ -46,11 +82,13 @@ impl RequestBatch {
 
     pub(crate) fn decode(kind: BatchKind, bytes: Bytes) -> Result<Self, ShardMessageError> {
         let items = take_items(bytes)?;
-        if kind == BatchKind::Writes {
-            // What cannot be read must not get into a log.
-            items
-                .iter()
-                .try_for_each(|item| decode_command(item.clone()).map(drop))?;
+        for item in &items {
+            match kind {
+                // What cannot be read must not get into a log.
+                BatchKind::Writes => drop(decode_command(item.clone())?),
+                BatchKind::Ranges => drop(decode_range(item.clone())?),
+                BatchKind::Reads => {}
+            }
         }
         Ok(Self { kind, items })
     }
@@ -72,16 +110,22 @@ pub(crate) fn decode_responses(bytes: Bytes) -> Result<Vec<ShardResponse>, Shard
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::encoding::encoded;
     use crate::message::ShardRequest;
     use althing_raft::ids::GroupId;
     use althing_store::KeyspaceError;
-    use althing_store::ops::{Command, Txn};
+    use althing_store::ops::KeyRange;
 
     #[test]
     fn only_whole_bounded_and_readable_batches_are_decoded() {
         let command = encoded(&Command::Txn(Txn::default()));
         for (kind, item, count, is_valid) in [
+            (
+                BatchKind::Ranges,
+                encode_range(&Range::of(KeyRange::From("a".into()))),
+                2,
+                true,
+            ),
+            (BatchKind::Ranges, command.clone(), 1, false),
             (BatchKind::Writes, command, 2, true),
             (BatchKind::Writes, "no command".into(), 1, false),
             (BatchKind::Reads, "key".into(), BATCH_REQUESTS_MAX, true),

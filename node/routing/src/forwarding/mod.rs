@@ -3,6 +3,9 @@
 //! They go to each peer in rounds, so that they share a write to its socket, and there a turn of the event loop. Each shard has
 //! a call of its own in a round: one that cannot commit holds up the others for [`ROUND_TIME_MAX`], and then not
 //! again until that call has ended.
+//!
+//! A member is found busy only after some tenths of a second. So one with many such requests batches them at once, but its rounds
+//! do not wait for each other.
 
 pub(crate) mod message;
 mod serve;
@@ -13,13 +16,15 @@ use crate::queue::within;
 use crate::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
+use crate::tenants::memory::{MemoryUse, UNCOUNTED_BYTES, result_bytes};
 use althing_raft::ids::{GroupId, MemberId, Now};
-use althing_shard::map::Route;
-use althing_store::{CommandResult, KeyspaceError};
+use althing_shard::map::{FeatureLevel, Route};
+use althing_store::ops::{Command, KeyRange, Range};
+use althing_store::{CommandResult, KeyspaceError, Weighing};
 use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::join_all;
-use message::{BATCH_REQUESTS_MAX, BatchKind, RequestBatch};
+use message::{BATCH_REQUESTS_MAX, BatchKind, RequestBatch, encode_range};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -28,6 +33,9 @@ use std::time::Duration;
 const ITEM_BYTES_MAX: usize = 4 << 10;
 /// Longest wait for the round before.
 const ROUND_TIME_MAX: Duration = Duration::from_millis(250);
+
+/// Requests under way from which a member that is not busy makes batches.
+const CONCURRENT_MIN: usize = 32;
 
 type ForwardResult = Result<CommandResult, KeyspaceError>;
 
@@ -50,6 +58,8 @@ pub(crate) struct RequestForwarder<P> {
     shard_maps: Arc<ShardMapCache<P>>,
     shard_client: Arc<ShardClient<P>>,
     rounds: Mutex<NextRounds>,
+    /// Each request under way holds a reference.
+    under_way: Arc<()>,
     /// Shards with a call that has outlasted its round.
     overdue: Mutex<BTreeMap<GroupId, oneshot::Receiver<()>>>,
 }
@@ -61,6 +71,7 @@ impl<P: Platform> RequestForwarder<P> {
             shard_maps,
             shard_client,
             rounds: Mutex::default(),
+            under_way: Arc::default(),
             overdue: Mutex::default(),
         }
     }
@@ -73,16 +84,62 @@ impl<P: Platform> RequestForwarder<P> {
         self.overdue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Counts a request to another member, alone or in a batch, until the result is dropped.
+    pub(crate) fn count_request(&self) -> Arc<()> {
+        Arc::clone(&self.under_way)
+    }
+
+    fn makes_batches(&self) -> bool {
+        self.platform.is_busy() || Arc::strong_count(&self.under_way) > CONCURRENT_MIN
+    }
+
     /// `None`: nothing has happened, and the request must go alone.
-    pub(crate) async fn forward(
+    pub(crate) async fn write(
+        self: &Arc<Self>,
+        route: &Route,
+        command: &Command,
+        bytes: &Bytes,
+        end: Now,
+    ) -> Option<ForwardResult> {
+        let is_small = || match command {
+            Command::Put(_) | Command::Delete(_) | Command::Txn(_) => Weighing::of(command).is_none(),
+            Command::Compact(_) | Command::Shard(_) => false,
+        };
+        if !self.makes_batches() || !is_small() {
+            return None;
+        }
+        self.forward(route, BatchKind::Writes, bytes, end).await
+    }
+
+    /// The same for a linearizable read of the present state.
+    pub(crate) async fn read(self: &Arc<Self>, route: &Route, range: &Range, end: Now) -> Option<ForwardResult> {
+        if !self.makes_batches() {
+            return None;
+        }
+        let (kind, item) = if let KeyRange::Single(key) = &range.keys
+            && *range == Range::of(range.keys.clone())
+        {
+            (BatchKind::Reads, key.clone())
+        } else {
+            (BatchKind::Ranges, encode_range(range))
+        };
+        self.forward(route, kind, &item, end).await
+    }
+
+    async fn forward(
         self: &Arc<Self>,
         route: &Route,
         kind: BatchKind,
         item: &Bytes,
         end: Now,
     ) -> Option<ForwardResult> {
-        let is_wanted = self.platform.is_busy() && item.len() <= ITEM_BYTES_MAX && route.group != GroupId::META;
-        if !is_wanted || !self.shard_maps.last_found().take_batches(&route.replicas) {
+        let is_wanted = item.len() <= ITEM_BYTES_MAX && route.group != GroupId::META;
+        if !is_wanted
+            || !self
+                .shard_maps
+                .last_found()
+                .supports(FeatureLevel::BATCHED_RANGES, &route.replicas)
+        {
             return None;
         }
         let peer = self.shard_client.preferred(route.group)?;
@@ -155,7 +212,7 @@ impl<P: Platform> RequestForwarder<P> {
             let mut awaited = Vec::new();
             self.overdue().retain(|_, ended| ended.try_recv().is_ok());
             for mut call in calls.into_values() {
-                if !self.overdue().contains_key(&call.group) {
+                if self.platform.is_busy() && !self.overdue().contains_key(&call.group) {
                     let (ends, ended) = oneshot::channel();
                     call.ended = Some(ends);
                     awaited.push((call.group, ended));
@@ -178,8 +235,19 @@ impl<P: Platform> RequestForwarder<P> {
             other => vec![ShardResponse::Failure(other.err().unwrap_or(KeyspaceError::Timeout)); call.responses.len()],
         };
         for (response, result) in call.responses.into_iter().zip(results) {
+            let mut answer = result.into_answer();
+            if let Ok(CommandResult { result: Ok(result), .. }) = &mut answer
+                && result_bytes(result) > UNCOUNTED_BYTES
+            {
+                let tenants = self.platform.tenants();
+                let account = tenants.account(group, MemoryUse::Response);
+                tenants
+                    .memory()
+                    .charge(account, result_bytes(result))
+                    .attach_to_result(result);
+            }
             // The client may be gone.
-            let _ = response.send(result.into_answer());
+            let _ = response.send(answer);
         }
     }
 }

@@ -1,17 +1,23 @@
 //! Answers a batch at its shard's leader.
 
-use super::message::{BatchKind, RequestBatch};
+use super::message::{BatchKind, RequestBatch, decode_range};
+use crate::keyspace::needs_memory;
 use crate::local::{executed, refused};
 use crate::message::{ReadTerms, ShardResponse};
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
 use crate::tenants::memory::UNCOUNTED_BYTES;
 use althing_raft::ids::GroupId;
-use althing_store::ops::{KeyRange, OpResult, Range};
+use althing_store::codec::decode_command;
+use althing_store::ops::{KeyRange, OpError, OpResult, Range};
 use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use futures::future::join_all;
-use std::time::Duration;
+
+/// Nothing has happened, and the caller repeats the request outside of a batch.
+const SEND_ALONE: ShardResponse = ShardResponse::Failure(KeyspaceError::TooLarge);
+/// Bytes that the responses of even a short batch may have.
+const RESPONSE_ROOM_MIN: usize = 64 << 10;
 
 impl<P: Platform> RequestLayer<P> {
     pub(crate) async fn answer_batch(
@@ -20,31 +26,49 @@ impl<P: Platform> RequestLayer<P> {
         batch: RequestBatch,
     ) -> Result<Vec<ShardResponse>, KeyspaceError> {
         self.local.led_term(group)?;
-        match batch.kind {
-            BatchKind::Writes => {
-                let execute = |command| self.execute(group, command, Duration::ZERO);
-                Ok(join_all(batch.items.into_iter().map(execute)).await)
-            }
-            BatchKind::Reads => self.read_keys(group, batch.items).await,
-        }
+        let items = batch.items.into_iter();
+        let ranges = match batch.kind {
+            BatchKind::Writes => return Ok(join_all(items.map(|command| self.write_small(group, command))).await),
+            BatchKind::Reads => items.map(|key| Range::of(KeyRange::Single(key))).collect(),
+            BatchKind::Ranges => items
+                .map(decode_range)
+                .collect::<Result<_, _>>()
+                .map_err(|_| KeyspaceError::Stopped)?,
+        };
+        self.read_small(group, ranges).await
     }
 
-    async fn read_keys(&self, group: GroupId, keys: Vec<Bytes>) -> Result<Vec<ShardResponse>, KeyspaceError> {
+    /// A command that would wait for the memory of its response must not hold up the others.
+    async fn write_small(&self, group: GroupId, command: Bytes) -> ShardResponse {
+        let (Ok(decoded), Ok(store)) = (decode_command(command.clone()), self.local.store(group)) else {
+            return SEND_ALONE;
+        };
+        if store.single_keys_bytes(&decoded) > UNCOUNTED_BYTES {
+            return SEND_ALONE;
+        }
+        if self.platform.short_of_memory() && needs_memory(&decoded) {
+            return ShardResponse::Answer(refused(OpError::NoSpace));
+        }
+        executed(self.local.execute(group, command).await.map(|(answer, _)| answer))
+    }
+
+    async fn read_small(&self, group: GroupId, ranges: Vec<Range>) -> Result<Vec<ShardResponse>, KeyspaceError> {
         let upto = self.settled_reads.upto(group, &[self.platform.me()]).await?;
         let upto = upto.ok_or(KeyspaceError::NotLeader)?;
         let terms = ReadTerms {
             settled: true,
             ..ReadTerms::default()
         };
-        // The caller's memory budget does not count a batch. What exceeds this is asked for again, alone.
-        let mut room = Some(keys.len() * UNCOUNTED_BYTES as usize);
-        let mut responses = Vec::with_capacity(keys.len());
-        let count = keys.len();
-        for key in keys {
-            let found = self
-                .local
-                .range_applied(group, terms, &Range::of(KeyRange::Single(key)))
-                .await;
+        let (store, count) = (self.local.store(group)?, ranges.len());
+        // The caller has reserved no memory for a batch.
+        let mut room = Some((count * UNCOUNTED_BYTES as usize).max(RESPONSE_ROOM_MIN));
+        let mut responses = Vec::with_capacity(count);
+        for range in ranges {
+            if !matches!(range.keys, KeyRange::Single(_)) && !store.is_small_range(&range) {
+                responses.push(SEND_ALONE);
+                continue;
+            }
+            let found = self.local.range_applied(group, terms, &range).await;
             let answer = found.map(|found| {
                 found.map_or_else(refused, |(revision, found)| {
                     let found = OpResult::Range(found);
@@ -60,7 +84,7 @@ impl<P: Platform> RequestLayer<P> {
             }
             responses.push(executed(answer));
         }
-        responses.resize(count, ShardResponse::Failure(KeyspaceError::TooLarge));
+        responses.resize(count, SEND_ALONE);
         Ok(responses)
     }
 }

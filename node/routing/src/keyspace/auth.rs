@@ -25,7 +25,7 @@ use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use futures::future::{join, join_all};
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -66,6 +66,8 @@ pub(super) struct AuthCache {
     replayed: AtomicBool,
     /// One request asks for a confirmation, and the others wait for it.
     asking: FairLock,
+    /// Removals of members whose confirmations have certainly expired.
+    expired_removals: AtomicU64,
 }
 
 impl AuthCache {
@@ -334,6 +336,12 @@ impl<P: Platform> KeyspaceRouter<P> {
             return;
         };
         let end = self.platform.now().after(wait);
+        // A member that was just removed cannot be asked, and may still rely on its last confirmation.
+        let removals = self.platform.member_removals();
+        if removals > self.auth.expired_removals.load(Ordering::Relaxed) {
+            self.platform.sleep(SPREAD_WAIT).await;
+            self.auth.expired_removals.fetch_max(removals, Ordering::Relaxed);
+        }
         let contexts = self.local.store(GroupId::META).map(|meta| meta.members());
         let contexts = contexts.unwrap_or_default();
         // A member that was only invited so far serves no client.

@@ -8,7 +8,7 @@ use crate::request_layer::RequestLayer;
 use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
 use althing_raft::ids::Now;
-use althing_shard::map::RouteTable;
+use althing_shard::map::{FeatureLevel, RouteTable};
 use althing_shard::route::{BATCH_WEIGHT_MAX, Parts};
 use althing_shard::txn::{LOCK_QUEUE_MAX, Order};
 use althing_store::KeyspaceError;
@@ -149,7 +149,7 @@ impl<P: Platform> ContendedKeys<P> {
         loop {
             // Any member may get a replica of these shards, and must read their logs.
             let map = self.shard_maps.last_found();
-            let weight_max = if map.take_batches(map.state.members.keys()) {
+            let weight_max = if map.supports(FeatureLevel::BATCHES, map.state.members.keys()) {
                 BATCH_WEIGHT_MAX
             } else {
                 0

@@ -8,6 +8,7 @@ use crate::watch::feeds::RecentBytes;
 use crate::watch::history::History;
 use crate::watch::hold::Hold;
 use crate::watch::message::ChangesRequest;
+use crate::watch::pace::is_full_read;
 use crate::watch::read::NEWS_WAIT;
 use crate::watch::resolve::Resolving;
 use crate::watch::{Job, RETRY_PAUSE, Watches};
@@ -108,6 +109,11 @@ impl Feed {
     /// Rings all watches.
     pub(super) fn ring_all(&self) {
         self.ring(|hub, ring| hub.ring_all(ring));
+    }
+
+    /// It has read all changes up to here.
+    pub(super) fn upto(&self) -> Revision {
+        self.read().hub.upto()
     }
 
     /// The latest revision that a watch waits for.
@@ -321,9 +327,16 @@ impl<P: Platform> Watches<P> {
         while !self.is_idle(feed, &mut empty_since) {
             let request = feed.next_request();
             let here = self.replica(feed.group).is_some();
-            match self.read(&request, hold).await {
+            let read = self.read(&request, hold).await;
+            let round = self
+                .round_length(feed.group)
+                .filter(|_| matches!(&read, Ok(Ok(changes)) if !is_full_read(changes)));
+            match read {
                 Ok(Ok(changes)) => match feed.publish(&request, changes, self.recent_bytes()) {
-                    Taken::News => make_way().await,
+                    Taken::News => match round {
+                        Some(length) => self.next_round(length).await,
+                        None => make_way().await,
+                    },
                     // Another member has waited for changes already.
                     Taken::Nothing if !here => {}
                     Taken::Nothing => {

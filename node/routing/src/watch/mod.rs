@@ -17,6 +17,7 @@
 //! | `history` | shared reads for watches that are behind |
 //! | `hold`, `remote_feeds` | keep what a feed, here or at another member, has yet to read |
 //! | `resolve` | how far a shard without writes is, for watches over several shards |
+//! | `pace` | rounds in which the feeds of a busy member read |
 //! | `read`, `message` | reads here or at another member |
 //! | `memory` | keeps events within the member's memory |
 //! | `present` | the present revision of a keyspace |
@@ -30,6 +31,7 @@ mod history;
 mod hold;
 mod memory;
 mod message;
+mod pace;
 mod present;
 mod read;
 mod remote_feeds;

@@ -97,6 +97,9 @@ impl<P: Platform> Watches<P> {
                     return;
                 }
             }
+            if self.advances_by_itself(feed).await {
+                continue;
+            }
             let now = self.platform.now();
             let began = feed.resolving().began;
             let interval = round_interval(self.resolving.load(Ordering::Relaxed));
@@ -120,6 +123,17 @@ impl<P: Platform> Watches<P> {
                 None => self.platform.sleep(RETRY_PAUSE).await,
             }
         }
+    }
+
+    /// On a busy member, waits a whole round for the shard's own writes, which tell how far it is at no cost.
+    async fn advances_by_itself(&self, feed: &Feed) -> bool {
+        let Some(length) = self.round_length(feed.group) else {
+            return false;
+        };
+        let before = feed.upto().max(feed.resolved().revision);
+        self.next_round(length).await;
+        self.platform.sleep(length).await;
+        feed.upto() > before || !feed.is_unresolved()
     }
 
     async fn ask_resolved(&self, feed: &Feed) -> Option<Resolved> {

@@ -447,6 +447,30 @@ fn a_split_is_invisible_and_changes_of_both_shards_come_in_order() {
 }
 
 #[test]
+fn a_busy_member_gets_every_change_without_asking_shards_that_have_writes() {
+    let resolves = |is_busy| {
+        let mut cluster = Cluster::new();
+        sequence(&mut cluster);
+        settle(&cluster);
+        split(&cluster);
+        route_split(&mut cluster);
+        cluster.set_busy(is_busy);
+        let mut session = stream(&cluster, false);
+        session.create(WatchId(1), all_keys(None));
+        let mut updates = cluster.updates(&mut session, SECOND);
+        for (revision, (group, key)) in (10..210).zip([(ONE, "a"), (TWO, "x")].into_iter().cycle()) {
+            cluster.put(group, key, Some(revision));
+            updates.extend(cluster.updates(&mut session, Duration::from_millis(1)));
+        }
+        updates.extend(cluster.updates(&mut session, SECOND));
+        assert_eq!(changes(&updates)[&1], (10..210).collect::<Vec<_>>());
+        cluster.resolves().len()
+    };
+    let (busy, idle) = (resolves(true), resolves(false));
+    assert!(busy <= 2 && idle >= 50, "{busy} and {idle}");
+}
+
+#[test]
 fn a_stream_depends_only_on_the_shards_that_its_watches_read() {
     let mut cluster = Cluster::new();
     sequence(&mut cluster);

@@ -189,6 +189,11 @@ impl Replicas for Node {
         self.with(|process| process.status.softs()).unwrap_or_default()
     }
 
+    fn member_removals(&self) -> u64 {
+        self.with(|process| process.status.member_removals())
+            .unwrap_or_default()
+    }
+
     fn is_voter(&self, group: GroupId) -> bool {
         self.with(|process| process.status.is_voter(group)).unwrap_or_default()
     }

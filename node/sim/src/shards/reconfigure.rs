@@ -18,9 +18,13 @@ const SLOTS: u32 = 16;
 const RETRY: u64 = 500 * MS;
 
 impl Shell {
-    /// The present shard map.
+    /// The present shard map. As in the admin API, nothing is changed before the first one.
     async fn map(&self) -> Result<MetaState, String> {
-        self.scheduler.state().await.map_err(|error| error.to_string())
+        let state = self.scheduler.state().await.map_err(|error| error.to_string())?;
+        if state.version == 0 {
+            return Err("there is no shard map yet".to_owned());
+        }
+        Ok(state)
     }
 
     /// Changes the shard map, unless it has changed since `version`.
@@ -32,9 +36,6 @@ impl Shell {
     /// Makes a random change, at the node that runs the scheduler.
     async fn reconfigure(&self, rng: &mut Rng) -> Result<(), String> {
         let state = self.map().await?;
-        if state.version == 0 {
-            return Ok(());
-        }
         let members: Vec<MemberId> = state.members.keys().copied().collect();
         let world = &self.node.simulation.world;
         let (hashed, everywhere, limits) = {
@@ -110,9 +111,6 @@ impl Shell {
     /// Wants so many shards, each with a replica on every member.
     async fn want_shards(&self, shards: u32) -> Result<(), String> {
         let state = self.map().await?;
-        if state.version == 0 {
-            return Err("there is no shard map yet".to_owned());
-        }
         let spec = KeyspaceSpec {
             shards,
             ..KeyspaceSpec::default()

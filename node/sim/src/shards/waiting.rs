@@ -22,9 +22,8 @@ const FIRST_ELECTION: u64 = 1_500 * MS;
 /// Longest time for everything else: fifteen clients that take turns with one pair need far less.
 pub(super) const BUSY_MAX: u64 = 3_000 * MS;
 
-/// Error of a client whose command was forwarded while its leader handed over, as the scheduler makes leaders do now
-/// and then. Clients of etcd get the same.
-const HANDED_OVER: &str = "LeaderChanged";
+/// Error of a client whose command was forwarded by a replica that then left its shard.
+const REPLICA_LEFT: &str = "LeaderChanged";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Role {
@@ -85,7 +84,7 @@ pub(crate) fn check_wait(client: u32, ask: &Ask, end: &End, invoked: u64, now: u
     let took = (now - invoked) / MS;
     match end {
         End::Ok(_) if took <= most / MS => None,
-        End::Unknown(why) if why == HANDED_OVER && took <= most / MS => None,
+        End::Unknown(why) if why == REPLICA_LEFT && took <= most / MS => None,
         End::Ok(_) => Some(format!("waiting: {ask:?} took {took} ms where nothing fails")),
         End::Failed(why) | End::Unknown(why) => Some(format!(
             "waiting: {ask:?} was not done in {took} ms where nothing fails: {why}"

@@ -76,6 +76,8 @@ pub(crate) struct Invariants {
     /// Every configuration change ever written.
     changes: BTreeSet<(Index, Term)>,
     durable: BTreeMap<MemberId, Mirror>,
+    /// Members that lost a disk with entries, which their leader cannot know at once.
+    lost_logs: BTreeSet<MemberId>,
     committed: BTreeMap<Index, Committed>,
     configs: BTreeMap<Index, ConfigState>,
     commits: BTreeMap<MemberId, Index>,
@@ -181,7 +183,13 @@ impl Invariants {
     /// A member's disk is lost.
     pub(crate) fn wiped(&mut self, member: MemberId) {
         self.logs.remove(&member);
-        self.durable.remove(&member);
+        if self
+            .durable
+            .remove(&member)
+            .is_some_and(|log| log.last() != LogPosition::default())
+        {
+            self.lost_logs.insert(member);
+        }
         self.held.remove(&member);
         self.states.remove(&member);
     }
@@ -278,6 +286,7 @@ impl Invariants {
                 ));
             }
             if let ConfigStep::Promote(member) = change.step
+                && !self.lost_logs.contains(&member)
                 && self.durable.get(&member).map(Mirror::last).unwrap_or_default() == LogPosition::default()
             {
                 self.violation(format!("{leader} promotes {member}, which has nothing"));

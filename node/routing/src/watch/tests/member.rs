@@ -66,6 +66,7 @@ pub(super) struct World {
     silent: AtomicBool,
     /// No replica knows a leader.
     leaderless: AtomicBool,
+    busy: AtomicBool,
     /// Answers calls.
     voter: OnceLock<Arc<RequestLayer<Member>>>,
 }
@@ -197,6 +198,10 @@ impl Replicas for Member {
 fixed_replicas!(Member, world);
 
 impl Platform for Member {
+    fn is_busy(&self) -> bool {
+        self.world.busy.load(Ordering::Relaxed)
+    }
+
     fn spawn(&self, task: Task<Self>) {
         self.world
             .long_tasks
@@ -302,6 +307,10 @@ impl Cluster {
     /// From now on calls fail, or do not any more.
     pub(super) fn set_silent(&self, silent: bool) {
         self.world.silent.store(silent, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_busy(&self, busy: bool) {
+        self.world.busy.store(busy, Ordering::Relaxed);
     }
 
     /// From now on no replica knows a leader.

@@ -1,5 +1,4 @@
-//! Members that leave or are lost while replicas move. A test with `should_panic` shows an open bug: its fix removes the
-//! attribute.
+//! Members that leave or are lost while replicas move.
 
 use super::{KEYS, MEMBERS, ROUND_TRIPS, SECOND, SEED, ScriptedCluster, put};
 use crate::many_groups::{ELECTION, HIBERNATE_AFTER};
@@ -53,7 +52,6 @@ impl ScriptedCluster {
 }
 
 #[test]
-#[should_panic(expected = "the move waits for a lost member")]
 fn a_move_ends_when_a_voter_that_it_needs_is_lost() {
     let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
     cluster.set_state(0, MemberState::Draining);
@@ -70,7 +68,6 @@ fn a_move_ends_when_a_voter_that_it_needs_is_lost() {
 }
 
 #[test]
-#[should_panic(expected = "a voter may be removed from the cluster")]
 fn a_member_whose_promotion_is_under_way_does_not_count_as_drained() {
     let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
     cluster.drain(2);
@@ -99,7 +96,6 @@ fn a_member_whose_promotion_is_under_way_does_not_count_as_drained() {
 }
 
 #[test]
-#[should_panic(expected = "the shard takes no new replica")]
 fn a_shard_that_hibernates_soon_takes_a_new_replica_while_a_voter_is_lost() {
     let cluster = ScriptedCluster::with_leaders_apart(MEMBERS, ELECTION / 4);
     cluster.lose(&[4]);
@@ -111,7 +107,6 @@ fn a_shard_that_hibernates_soon_takes_a_new_replica_while_a_voter_is_lost() {
 }
 
 #[test]
-#[should_panic(expected = "it relies on outdated users")]
 fn a_member_that_was_just_removed_does_not_miss_a_change_of_users() {
     let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
     cluster.drain(2);
