@@ -472,6 +472,20 @@ impl MetaState {
                 change.keyspaces.insert(present.keyspace, Some(record));
             }
         }
+        if let Work::Move { group, to } = &present.work
+            && let Some(record) = self.shards.get(group)
+        {
+            // Any of them may have a vote by now. The scheduler takes out those that have none.
+            let members: BTreeSet<MemberId> = record.replicas.iter().chain(to).copied().collect();
+            let replicas = members.into_iter().collect();
+            change.shards.insert(
+                *group,
+                Some(ShardRecord {
+                    replicas,
+                    ..record.clone()
+                }),
+            );
+        }
         let row = work.map(|work| Operation {
             work,
             ..present.clone()

@@ -69,6 +69,19 @@ fn a_move_ends_when_a_voter_that_it_needs_is_lost() {
 
 #[test]
 fn a_member_whose_promotion_is_under_way_does_not_count_as_drained() {
+    drain_during_promotion(|_| {});
+}
+
+#[test]
+fn cancelling_its_move_does_not_let_it_go_either() {
+    drain_during_promotion(|cluster| {
+        cluster.change_map(|map| map.cancel(*map.operations.keys().next().unwrap()).unwrap());
+        let member = cluster.world().machines[2].member;
+        assert!(cluster.world().map().unwrap().placed_on(member).contains(&SHARD));
+    });
+}
+
+fn drain_during_promotion(before_drain: fn(&ScriptedCluster)) {
     let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
     cluster.drain(2);
     cluster.set_state(2, MemberState::Active);
@@ -82,6 +95,7 @@ fn a_member_whose_promotion_is_under_way_does_not_count_as_drained() {
         };
         String::from_utf8_lossy(json).contains("Promote")
     });
+    before_drain(&cluster);
     cluster.set_state(2, MemberState::Draining);
     let member = cluster.world().machines[2].member;
     cluster.until("the map lets the member go", || {
