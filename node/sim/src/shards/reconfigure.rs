@@ -68,7 +68,10 @@ impl Shell {
                     .values()
                     .filter(|record| record.state == MemberState::Draining)
                     .count();
-                let to = if leaving == 0 {
+                // A shard with two voters does not survive the loss of a volume.
+                let replicas_min = world.borrow().scenario.replicas_min();
+                let can_spare = replicas_min == 1 || world.borrow().wanted().count() as u64 > replicas_min;
+                let to = if leaving == 0 && can_spare {
                     MemberState::Draining
                 } else {
                     MemberState::Active
