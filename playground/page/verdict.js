@@ -19,7 +19,7 @@ const MEANINGS = [
   [/configuration|promotes/, 'membership changes one step at a time', 'Members disagree about which of them vote. Two majorities could then have no member in common.'],
   [/durabl/, 'nothing is promised before it is durable', 'A member confirmed something before its disk had it. A power cut could lose it.'],
   [/serves a read|confirmed since/, 'no read is older than what was committed when it began', 'A member answered a read from a copy that may lack a write which was already confirmed.'],
-  [/both own/, 'no key is owned by two groups', 'Two shards hold the same key. Each could take another value for it.'],
+  [/both own|is in two groups/, 'no key is owned by two groups', 'Two shards hold the same key. Each could take another value for it.'],
   [/^violation|revision/, 'the history of each key must be linearizable', 'A client got an answer that one single copy of the data could not have given.'],
   [/which is committed/, 'a committed entry stays', 'A member has removed an entry that was committed. A client may have been told of it.'],
   [/commit index|commits up to/, 'what is committed stays committed', 'A member took something for committed that another leader could still replace.'],
