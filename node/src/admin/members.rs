@@ -268,7 +268,7 @@ async fn leave(context: &Context, member: MemberId, expected: Option<u64>) -> Re
         // It may vote in the first shard, which no map says yet.
         return Err(super::layout::no_map_yet());
     }
-    if state.placed_on(member).is_empty() {
+    if state.may_leave(member) {
         return Ok(());
     }
     let change = state

@@ -209,6 +209,17 @@ pub struct Lineage {
 }
 
 impl ShardRecord {
+    /// The row with these members too; `None` if it has them all.
+    pub(crate) fn with_replicas(&self, members: &[MemberId]) -> Option<Self> {
+        let mut replicas = [&self.replicas, members].concat();
+        replicas.sort_unstable();
+        replicas.dedup();
+        (replicas != self.replicas).then(|| Self {
+            replicas,
+            ..self.clone()
+        })
+    }
+
     /// The shard range that its group should have.
     #[must_use]
     pub fn shard_range(&self, keyspace: &KeyspaceRecord) -> ShardRange {

@@ -472,19 +472,11 @@ impl MetaState {
                 change.keyspaces.insert(present.keyspace, Some(record));
             }
         }
-        if let Work::Move { group, to } = &present.work
-            && let Some(record) = self.shards.get(group)
+        if let Some((group, to)) = self.destination(&present.work)
+            && let Some(record) = self.shards.get(&group).and_then(|record| record.with_replicas(to))
         {
             // Any of them may have a vote by now. The scheduler takes out those that have none.
-            let members: BTreeSet<MemberId> = record.replicas.iter().chain(to).copied().collect();
-            let replicas = members.into_iter().collect();
-            change.shards.insert(
-                *group,
-                Some(ShardRecord {
-                    replicas,
-                    ..record.clone()
-                }),
-            );
+            change.shards.entry(group).or_insert(Some(record));
         }
         let row = work.map(|work| Operation {
             work,
@@ -496,6 +488,22 @@ impl MetaState {
         change
     }
 
+    /// The group that an operation takes to other members, and those members.
+    pub(crate) fn destination<'a>(&'a self, work: &'a Work) -> Option<(GroupId, &'a [MemberId])> {
+        match work {
+            Work::Move { group, to } | Work::Create { group, to, .. } => Some((*group, to)),
+            Work::Sequence { sequencer, to, .. } => Some((*sequencer, to)),
+            Work::Merge { left, right, .. } => Some((*right, &self.shards.get(left)?.replicas)),
+            Work::Split { .. } => None,
+        }
+    }
+
+    /// Whether no shard needs a member. Before the first map, any member may vote in the first shard.
+    #[must_use]
+    pub fn may_leave(&self, member: MemberId) -> bool {
+        self.version > 0 && self.placed_on(member).is_empty()
+    }
+
     /// The groups that have or will get a replica on a member, according to the map. A member may leave the cluster
     /// when there are none and it also reports none itself.
     #[must_use]
@@ -503,12 +511,7 @@ impl MetaState {
         let listed = self.shards.iter().filter(|(_, shard)| shard.replicas.contains(&member));
         let mut groups: BTreeSet<GroupId> = listed.map(|(group, _)| *group).collect();
         for operation in self.operations.values() {
-            let target = match &operation.work {
-                Work::Move { group, to } | Work::Create { group, to, .. } => Some((*group, to)),
-                Work::Sequence { sequencer, to, .. } => Some((*sequencer, to)),
-                Work::Split { .. } | Work::Merge { .. } => None,
-            };
-            if let Some((group, to)) = target
+            if let Some((group, to)) = self.destination(&operation.work)
                 && to.contains(&member)
             {
                 groups.insert(group);

@@ -146,22 +146,16 @@ impl<'a> PlanBuilder<'a> {
             newcomer && (leaves || !self.view.reachable(*member))
         });
         if let Some(member) = hopeless {
-            if self.stop_aligning(*group, |learner| learner == member) {
-                self.end(
-                    id,
-                    format!("shard {group} goes elsewhere: member {member} leaves or does not answer"),
-                );
-            }
-            return;
+            return self.end(
+                id,
+                format!("shard {group} goes elsewhere: member {member} leaves or does not answer"),
+            );
         }
         if self.has_better_target(operation, *group, &target) {
-            if self.stop_aligning(*group, |_| true) {
-                self.end(
-                    id,
-                    format!("shard {group} goes elsewhere: too few of its future voters answer"),
-                );
-            }
-            return;
+            return self.end(
+                id,
+                format!("shard {group} goes elsewhere: too few of its future voters answer"),
+            );
         }
         if let Some(member) = self.without_replica(*group, &target, operation) {
             return self.move_elsewhere(id, operation, *group, member);
@@ -274,10 +268,7 @@ impl<'a> PlanBuilder<'a> {
 
     fn merge_align(&mut self, merge: &Merge<'_>) {
         if let Some(why) = self.objection(merge) {
-            if self.stop_aligning(merge.right, |_| true) {
-                self.end(merge.id, format!("{merge} is given up: {why}"));
-            }
-            return;
+            return self.end(merge.id, format!("{merge} is given up: {why}"));
         }
         let target: BTreeSet<MemberId> = merge.left_record.replicas.iter().copied().collect();
         if let Some(member) = self.without_replica(merge.right, &target, merge.operation) {

@@ -137,14 +137,35 @@ impl<'a> PlanBuilder<'a> {
         self.because(reason);
     }
 
+    /// A member that the map does not name may leave the cluster. So when an operation stops naming the members that it was
+    /// taking a shard to, the shard's row takes over those that have a vote, or whose promotion may be on its way.
+    fn keep_possible_voters(&mut self, id: OperationId) {
+        let operation = self.state.operations.get(&id);
+        let Some((group, to)) = operation.and_then(|operation| self.state.destination(&operation.work)) else {
+            return;
+        };
+        let leader = self.view.leader(group);
+        let may_vote = |member: &MemberId| leader.is_none_or(|leader| leader.seen.config.contains(*member));
+        let members: Vec<MemberId> = to.iter().copied().filter(may_vote).collect();
+        let planned = self.change.shards.get(&group).map(Option::as_ref);
+        let record = planned.unwrap_or_else(|| self.state.shards.get(&group));
+        if let Some(record) = record.and_then(|record| record.with_replicas(&members)) {
+            self.put_shard(group, Some(record));
+        }
+    }
+
     /// Ends an operation.
     pub(super) fn end(&mut self, id: OperationId, reason: impl Into<String>) {
+        self.keep_possible_voters(id);
         self.change.operations.insert(id, None);
         self.because(reason);
     }
 
     /// Moves an operation on to this phase.
     pub(super) fn advance(&mut self, id: OperationId, operation: &Operation, work: Work, reason: impl Into<String>) {
+        if self.state.destination(&work) != self.state.destination(&operation.work) {
+            self.keep_possible_voters(id);
+        }
         let phase_since = self.view.wall_seconds();
         let next = Operation {
             work,
@@ -223,14 +244,8 @@ impl<'a> PlanBuilder<'a> {
     fn count(&mut self, work: &Work) {
         self.operations += 1;
         self.busy.extend(work.groups());
-        let (group, to) = match work {
-            Work::Move { group, to } | Work::Create { group, to, .. } => (*group, to),
-            Work::Sequence { sequencer, to, .. } => (*sequencer, to),
-            Work::Merge { left, right, .. } => match self.state.shards.get(left) {
-                Some(left) => (*right, &left.replicas),
-                None => return,
-            },
-            Work::Split { .. } => return,
+        let Some((group, to)) = self.state.destination(work) else {
+            return;
         };
         let from = self.state.shards.get(&group).map(|shard| &shard.replicas);
         let from: BTreeSet<MemberId> = from.into_iter().flatten().copied().collect();

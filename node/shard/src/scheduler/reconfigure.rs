@@ -1,6 +1,5 @@
 //! Moves one group's replicas to the members that should hold them, one safe step at a time.
 
-use crate::map::ShardRecord;
 use crate::scheduler::plan_builder::PlanBuilder;
 use crate::scheduler::view::Leader;
 use crate::scheduler::{Action, Subject};
@@ -43,7 +42,8 @@ impl PlanBuilder<'_> {
             return Aligned::Yes;
         }
         if let Some(stray) = config.learners.difference(to).next() {
-            self.remove_learner(group, leader, *stray);
+            let reason = format!("member {stray} gets no replica of shard {group} after all");
+            self.configure(group, leader, ConfigStep::Remove(*stray), reason);
             return Aligned::NotYet;
         }
         let present = config.members();
@@ -70,35 +70,6 @@ impl PlanBuilder<'_> {
         }
         self.change_voters(group, leader, to, subject);
         Aligned::NotYet
-    }
-
-    /// Returns whether an unfinished [`Self::align`] may be given up. The map must name every voter, because other members may
-    /// leave the cluster. So unwanted learners go first, which also voids a promotion that is still on its way.
-    pub(super) fn stop_aligning(&mut self, group: GroupId, is_unwanted: impl Fn(MemberId) -> bool) -> bool {
-        let (Some(leader), Some(record)) = (self.view.leader(group), self.state.shards.get(&group)) else {
-            return true;
-        };
-        let config = &leader.seen.config;
-        if let Some(learner) = config.learners.iter().find(|learner| is_unwanted(**learner)) {
-            self.remove_learner(group, leader, *learner);
-            return false;
-        }
-        let replicas: Vec<MemberId> = config.voting().into_iter().collect();
-        if replicas != record.replicas {
-            self.put_shard(
-                group,
-                Some(ShardRecord {
-                    replicas,
-                    ..record.clone()
-                }),
-            );
-        }
-        true
-    }
-
-    fn remove_learner(&mut self, group: GroupId, leader: Leader<'_>, learner: MemberId) {
-        let reason = format!("member {learner} gets no replica of shard {group} after all");
-        self.configure(group, leader, ConfigStep::Remove(learner), reason);
     }
 
     /// Opens replicas on new members, and makes the first member that has one a learner.

@@ -34,6 +34,14 @@ impl World {
             }
             let last = group.last();
             let config = &group.now().config;
+            if self.meta.shards.contains_key(id) {
+                for voter in config.voting() {
+                    assert!(
+                        self.meta.placed_on(voter).contains(id),
+                        "the map lacks voter {voter} of group {id}"
+                    );
+                }
+            }
             let lacks = |member: MemberId| match (self.replica(member, *id), group.cut_by) {
                 (Some(replica), _) => replica.log < last,
                 // The group begins with an entry in its parent's log.

@@ -93,7 +93,7 @@ impl World {
     fn drain_leaving(&mut self, config: &ConfigState) -> Option<Vec<MemberId>> {
         let (map, wanted) = (self.map().ok().filter(|map| map.version > 0)?, self.wanted_members());
         let mut leaving: Vec<MemberId> = config.members().difference(&wanted).copied().collect();
-        leaving.retain(|member| !map.placed_on(*member).is_empty());
+        leaving.retain(|member| !map.may_leave(*member));
         self.errands
             .extend(leaving.iter().map(|&member| Errand::Drain { member }));
         Some(leaving)

@@ -234,7 +234,7 @@ impl RoutedKeyspace {
         let end = Instant::now() + CHANGE_TIMEOUT;
         while Instant::now() < end {
             let state = scheduler.state().await.map_err(|_| KeyspaceError::Timeout)?;
-            if state.version > 0 && state.placed_on(member).is_empty() {
+            if state.may_leave(member) {
                 return Ok(());
             }
             let draining = state.set_member_state(member, MemberState::Draining);
