@@ -477,7 +477,7 @@ impl Raft {
         // been promoted without knowing it (pitfall P9).
         let granted = term > self.term
             && !self.in_lease()
-            && !self.is_blank()
+            && !self.may_have_forgotten()
             && !self.cannot_promise()
             && last.up_to_date_with(self.log.last());
         let reply_term = if granted { term } else { self.term };
@@ -494,17 +494,16 @@ impl Raft {
         }
     }
 
-    /// Whether this replica has neither log nor configuration. It must not vote: every voter has at least the entry
-    /// that made it one. It may belong to a member that was a voter, left the group and was added again. A candidate
-    /// that knows nothing of that would take its vote for that of the old replica, which had acknowledged entries that
-    /// this one lacks.
-    fn is_blank(&self) -> bool {
-        self.log.last() == LogPosition::default() && self.members.voting().is_empty()
+    /// A replica with neither log nor configuration may belong to a member that was a voter, left the group and was added
+    /// again. A candidate that knows nothing of that would take its vote for that of the old replica, which had acknowledged
+    /// entries that this one lacks.
+    fn may_have_forgotten(&self) -> bool {
+        self.log.last() == LogPosition::default() && self.members.voting().is_empty() && !self.is_unused
     }
 
     fn on_vote(&mut self, from: MemberId, last: LogPosition) {
         let free = self.vote.is_none_or(|vote| vote == from) && self.leader.is_none() || Mutant::VoteTwice.active();
-        let granted = free && !self.is_blank() && last.up_to_date_with(self.log.last());
+        let granted = free && !self.may_have_forgotten() && last.up_to_date_with(self.log.last());
         if granted {
             self.vote = Some(from);
             self.reset_election_deadline();
@@ -549,6 +548,12 @@ impl Raft {
             to_any: to.is_none(),
         });
         self.hurry_transfer();
+    }
+
+    /// Whether this member is handing its leadership over, and so takes no commands.
+    #[must_use]
+    pub fn is_transferring(&self) -> bool {
+        self.transfer.is_some()
     }
 
     /// Tells the successor to campaign as soon as it has the whole log.

@@ -63,6 +63,13 @@ pub struct Start {
 }
 
 impl Start {
+    /// The `log_start` of a member that has never held an entry or a snapshot of its group. Unlike other blank replicas it
+    /// votes, since it cannot have forgotten an acknowledgement. The first entry or snapshot resets the log, which ends that.
+    pub const UNUSED_LOG: LogPosition = LogPosition {
+        term: BIRTH_TERM,
+        index: Index::ZERO,
+    };
+
     /// Appends a committed entry.
     pub fn then(&mut self, payload: Payload) {
         let last = self.entries.last().map_or(self.log_start, Entry::position);
@@ -97,7 +104,7 @@ impl Start {
     #[must_use]
     pub fn is_blank(&self) -> bool {
         self.entries.is_empty()
-            && self.log_start == LogPosition::default()
+            && self.log_start.index == Index::ZERO
             && self.applied.position == LogPosition::default()
     }
 

@@ -118,6 +118,8 @@ pub struct Raft {
     pub(crate) lost: Option<Index>,
     /// This member has reported to its present leader that it lacks acknowledged entries.
     pub(crate) loss_reported: bool,
+    /// See [`Start::UNUSED_LOG`].
+    pub(crate) is_unused: bool,
     /// Messages that wait for a write (pitfall P7).
     pub(crate) held: VecDeque<(PersistSeq, Message)>,
     /// Messages that wait for the write that this step is about to request.
@@ -141,7 +143,13 @@ impl Raft {
             "a drift bound of {} ppm is out of range",
             config.drift_ppm
         );
-        let mut log = Log::recovered(start.log_start, start.entries);
+        let is_unused = start.log_start == Start::UNUSED_LOG;
+        let log_start = if is_unused {
+            LogPosition::default()
+        } else {
+            start.log_start
+        };
+        let mut log = Log::recovered(log_start, start.entries);
         let at = start.applied.position;
         let applied = at.index;
         let lacks_state = applied < log.start().index;
@@ -222,6 +230,7 @@ impl Raft {
             reset_to: behind_snapshot.then_some(at),
             lost: None,
             loss_reported: false,
+            is_unused,
             held: VecDeque::new(),
             held_now: Vec::new(),
             reported_soft_state: None,
@@ -597,6 +606,10 @@ impl Raft {
     }
 
     fn persist(&mut self) {
+        if self.is_unused && self.log.last_index() > Index::ZERO {
+            self.is_unused = false;
+            self.reset_to.get_or_insert_default();
+        }
         let hard_state = self.hard_state();
         let leased = hard_state.lease != self.hard_state_written.lease;
         let voted = (hard_state.term, hard_state.vote) != (self.hard_state_written.term, self.hard_state_written.vote);

@@ -186,7 +186,8 @@ impl Replayed {
     }
 
     fn compact(&mut self, to: LogPosition) {
-        if to.index > self.log_start.index {
+        // The start of an empty log may have a term: `Start::UNUSED_LOG`.
+        if to.index > self.log_start.index || self.last == Index::ZERO {
             self.log_start = to;
             self.entries = self.entries.split_off(&to.index.next());
             self.last = self.last.max(to.index);

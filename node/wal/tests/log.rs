@@ -4,6 +4,7 @@ mod space;
 
 use althing_raft::entry::{Entry, HardState, Payload};
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Term};
+use althing_raft::io::Start;
 use althing_wal::sim_disk::SimDisk;
 use althing_wal::{Disk, GroupWrite, Options, Recovered, RecoveredGroup, StdDisk, Wal, WalError};
 use bytes::Bytes;
@@ -492,4 +493,28 @@ fn a_batch_that_begins_a_page_writes_all_of_it_and_nothing_of_the_next_one() {
     let file = disk.open(&path, false).unwrap();
     file.read_exact_at(&mut around_the_end, 8_191).unwrap();
     assert_eq!(around_the_end, [0, 1]);
+}
+
+#[test]
+fn an_unused_log_stays_one_when_its_segment_is_deleted_and_until_it_is_reset() {
+    let (disk, unused) = (SimDisk::new(1), GroupId(9));
+    let mut last = 0;
+    for start in [Start::UNUSED_LOG, LogPosition::default()] {
+        let (mut wal, _) = open(&disk);
+        let reset = GroupWrite {
+            hard_state: Some(hard_state(3, 0)),
+            reset_to: Some(start),
+            ..write(unused, Vec::new())
+        };
+        wal.append(&[reset]).unwrap();
+        let before = segments(&disk);
+        for _ in 0..40 {
+            commit(&mut wal, entries(1, last + 1..=last + 10));
+            last += 10;
+            wal.compact(G, position(1, last)).unwrap();
+        }
+        assert!(!segments(&disk).iter().any(|name| before.contains(name)));
+        drop(wal);
+        assert_eq!(open(&disk).1.groups[&unused].log_start, start);
+    }
 }
