@@ -18,7 +18,9 @@ impl MultiRaft {
             .get(&id)
             .is_some_and(|group| !(group.held.is_empty() && group.forwarded.is_empty()));
         if something && !self.gated(now, id) {
-            self.flush_forwarded(now, id);
+            if !self.is_transferring(id) {
+                self.flush_forwarded(now, id);
+            }
             self.flush_proposals(now, id);
         }
         self.flush_reads(now, id);
@@ -50,6 +52,11 @@ impl MultiRaft {
             self.waiting.insert(id);
         }
         gate.is_some()
+    }
+
+    /// Forwarded commands wait for the end of a transfer. If it fails, no new term tells their members that they were dropped.
+    pub(super) fn is_transferring(&self, id: GroupId) -> bool {
+        self.groups.get(&id).is_some_and(|group| group.raft.is_transferring())
     }
 
     /// Hands waiting forwarded commands to the core as if they had just come. If this member leads no more, the core

@@ -35,7 +35,7 @@ pub(super) struct Group {
     /// Proposals in their envelopes that wait for a leader or for the end of the turn.
     pub(super) held: Vec<(RequestId, Bytes)>,
     pub(super) held_bytes: usize,
-    /// Commands that followers forwarded and that wait for a log write under way.
+    /// Commands that followers forwarded and that wait for a log write or a transfer under way.
     pub(super) forwarded: Vec<Message>,
     pub(super) forwarded_bytes: usize,
     /// Set while new commands wait for log writes under way.
@@ -224,7 +224,7 @@ impl Group {
     /// When the group needs a turn even without an event.
     pub(super) fn wake_at(&self) -> Option<Now> {
         let led = self.soft.leader.is_some();
-        let held = !(self.held.is_empty() && self.forwarded.is_empty());
+        let held = !self.held.is_empty() || !self.forwarded.is_empty() && !self.raft.is_transferring();
         let open = self
             .gate
             .map_or(self.hold_until, |gate| gate.until.max(self.hold_until));

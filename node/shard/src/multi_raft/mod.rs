@@ -456,7 +456,7 @@ impl MultiRaft {
             None => return,
         };
         if matches!(message.body, Body::Forward { .. })
-            && self.gated(now, message.group)
+            && (self.is_transferring(message.group) || self.gated(now, message.group))
             && let Some(group) = self.groups.get_mut(&message.group)
         {
             let bytes = forwarded_bytes(&message);

@@ -17,15 +17,15 @@ fn refusal_at(stage: Stage, retriable: Refusal) -> Refusal {
 
 impl MultiRaft {
     /// A replica that has left its group hears no more from the leader, so its requests would wait until it is deleted. A member
-    /// that leaves the meta group stops instead.
+    /// that leaves the meta group stops instead, and only its reads end here.
     pub(super) fn end_requests_if_removed(&mut self, id: GroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
-        if group.soft.role != Role::Learner || group.soft.config.contains(self.config.me) || id == GroupId::META {
+        if group.soft.role != Role::Learner || group.soft.config.contains(self.config.me) {
             return;
         }
         let requests: Vec<_> = self.requests.of_group(id).collect();
         for (request, stage) in requests {
-            if stage == Stage::Committed {
+            if stage == Stage::Committed || id == GroupId::META && stage != Stage::Read {
                 continue;
             }
             self.requests.remove(request);

@@ -330,7 +330,13 @@ impl MultiRaft {
         self.tickets_used(id);
     }
 
-    fn propose_stamped(&mut self, now: Now, id: GroupId, batch: Batch) {
+    fn propose_stamped(&mut self, now: Now, id: GroupId, mut batch: Batch) {
+        if let Some(group) = self.groups.get_mut(&id).filter(|group| group.raft.is_transferring()) {
+            for envelope in batch.forwarded.drain(..) {
+                group.revision_allocation.push(None, envelope, self.allocation);
+                group.revision_allocation.ask_at = now.after(self.config.heartbeat_interval);
+            }
+        }
         let mut next = batch.first;
         let mut revision = || {
             let revision = next;

@@ -258,8 +258,12 @@ impl Transaction {
             Answer::Did(_) | Answer::Unknown => Some(Failure::NotDone),
         };
         self.failure = self.failure.or(failure);
-        if let Some(failure) = self.failure {
-            // The client need not wait for the other shards.
+        // The client need not wait for the other shards, unless it will repeat the same attempt: those would pile up in the log
+        // of a slow one.
+        if let Some(failure) = self
+            .failure
+            .filter(|failure| !matches!(failure, Failure::Moved | Failure::NotDone))
+        {
             self.answer(Err(failure), out);
         }
         self.prepare(out);

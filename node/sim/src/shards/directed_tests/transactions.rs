@@ -12,7 +12,8 @@ use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_raft::mutant::Mutant;
 use althing_routing::platform::Replicas as _;
-use althing_store::ops::Partitioning;
+use althing_store::codec::encode_command;
+use althing_store::ops::{Command, Partitioning, ShardCommand};
 
 struct PlacedShard {
     group: GroupId,
@@ -244,4 +245,42 @@ fn broken_rules_are_noticed() {
     assert!(Mutant::StampsOutliveLeadership.fails(a_revision_is_not_used_after_a_change_of_leaders));
     assert!(Mutant::ResolveForgetsTickets.fails(a_range_includes_a_write_whose_revision_is_late));
     assert!(Mutant::LatestTakesTheLock.fails(transactions_get_a_lock_in_the_order_in_which_they_came));
+}
+
+#[test]
+fn retries_do_not_pile_up_in_a_slow_shard_while_another_one_is_down() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let slow = COORDINATOR.machines[0];
+    let last = || cluster.world().view(slow, COORDINATOR.group).unwrap().raft.last.index.0;
+    cluster.lose(&PARTICIPANT.machines);
+    cluster.pass(5 * SECOND);
+    let before = last();
+    for machine in COORDINATOR.machines {
+        cluster.world().machines[machine].store_stands_until = u64::MAX;
+    }
+    cluster.write_both(DRIVER);
+    cluster.pass(SECOND / 2);
+    assert_eq!(last() - before, 1);
+}
+
+#[test]
+fn commands_that_were_forwarded_during_a_transfer_commit_when_it_fails() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let [leader, follower, heir] = PARTICIPANT.machines;
+    cluster.world().crash(heir);
+    let heir = cluster.world().machines[heir].member;
+    cluster.world().transfer(PARTICIPANT.group, Some(heir), leader);
+    cluster.pass(ROUND_TRIPS);
+    let write = cluster.request(follower, put(PARTICIPANT.key, "new"));
+    // This one needs no revision.
+    let (shell, mut command) = (cluster.shell(follower), bytes::BytesMut::new());
+    encode_command(&Command::Shard(ShardCommand::Undrain { operation: 1 }), &mut command);
+    let command = command.freeze();
+    let other = cluster.spawn(async move { shell.layer.local.execute(PARTICIPANT.group, command).await.is_ok() });
+    cluster.pass(ROUND_TRIPS);
+    assert!(write.borrow().is_none() && other.borrow().is_none());
+    cluster.response(&write);
+    assert!(cluster.join(&other));
+    assert_eq!(cluster.leader(PARTICIPANT.group), leader);
+    cluster.check();
 }
