@@ -52,7 +52,7 @@ use althing_api::{Clients, ServerSettings};
 use althing_raft::ids::{GroupId, MemberId, Term};
 use althing_raft::message::Message;
 use althing_routing::auto_compaction::AutoCompactor;
-use althing_routing::lifecycle::{LifecycleError, forget_groups};
+use althing_routing::lifecycle::{LifecycleError, ReplicaRegister, forget_groups};
 use althing_routing::member_info::MemberInfo;
 use althing_shard::AllocationId;
 use althing_shard::map::KeyspaceId;
@@ -309,7 +309,8 @@ impl Node {
         let replicas = Replicas::new(&setup, net.handles().count());
         integrity::begin(&setup.config, volume.damage.as_ref(), &replicas.stores);
         let triage = integrity::FatalErrorTriage::install(&replicas.stores, &volume.engine);
-        let steps = replicas.steps(volume.engine.clone(), volume.retired);
+        let register = ReplicaRegister::new(volume.retired).with_unused(volume.unused);
+        let steps = replicas.steps(volume.engine.clone(), register);
         let connector = Connector::new(tls.calls().filter(|_| !options.calls_in_plain_text));
         let transport = Transport::new(
             &setup,
@@ -543,6 +544,7 @@ impl Node {
         // Then no new requests or connections, and the end of those there are.
         self.member.replicas.stop();
         self.clients.finish(self.clock).await;
+        self.layer.cross_shard.drain().await;
         // The admin port is among these tasks, so an operator could watch until now.
         self.tasks.abort();
         self.transport.close();

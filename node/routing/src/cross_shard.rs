@@ -129,6 +129,15 @@ impl<P: Platform> CrossShard<P> {
         self.alive().contains(&txn)
     }
 
+    /// Waits until no transaction runs here, for [`RECOVER_AFTER`] at most. One that is aborted outlasts its request, and its locks
+    /// would stay for that long after this process.
+    pub async fn drain(&self) {
+        let end = self.platform.now().after(RECOVER_AFTER);
+        while !self.alive().is_empty() && self.platform.now() < end {
+            self.platform.sleep(TICK).await;
+        }
+    }
+
     /// Where a group's replicas are, as far as this member knows. The group may have moved since the request began.
     fn replicas(&self, table: &RouteTable, group: GroupId) -> Vec<MemberId> {
         if let Some(shard) = self.shard_maps.current().state.shards.get(&group) {
@@ -348,6 +357,9 @@ impl<P: Platform> CrossShard<P> {
                 .await;
             if let Some(refusal) = refusal.0.get() {
                 return Err(refusal.clone());
+            }
+            if self.platform.has_left() {
+                return Err(KeyspaceError::Stopped);
             }
             read.step(input, &mut out);
         }

@@ -4,6 +4,7 @@
 use althing_raft::ids::{GroupId, LogPosition, MemberId};
 use althing_raft::io::{Role, SoftState};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 /// How many groups a member has.
@@ -44,6 +45,7 @@ impl Known {
 pub struct GroupStatus {
     me: MemberId,
     known: RwLock<Known>,
+    has_left: AtomicBool,
     /// What the state of each group holds durably, as far as this process made it so.
     durable: RwLock<BTreeMap<GroupId, LogPosition>>,
 }
@@ -55,6 +57,7 @@ impl GroupStatus {
         Self {
             me,
             known: RwLock::default(),
+            has_left: AtomicBool::new(false),
             durable: RwLock::default(),
         }
     }
@@ -122,7 +125,17 @@ impl GroupStatus {
         if group == GroupId::META && known.soft.get(&group).is_some_and(has_shrunk) {
             known.member_removals += 1;
         }
+        let is_member = |soft: &SoftState| soft.config.contains(self.me);
+        if group == GroupId::META && (is_member(&soft) || known.soft.get(&group).is_some_and(is_member)) {
+            self.has_left.store(!is_member(&soft), Ordering::Release);
+        }
         known.soft.insert(group, soft)
+    }
+
+    /// Whether this process has seen its own member leave the cluster.
+    #[must_use]
+    pub fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::Acquire)
     }
 
     /// How often this process has seen members leave the cluster.

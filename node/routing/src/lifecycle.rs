@@ -40,7 +40,7 @@ use althing_store::ops::{Command, ShardCommand};
 use althing_store::partition::{RevisionSource, ShardRange};
 use althing_wal::GroupWrite;
 use futures::channel::oneshot;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -80,6 +80,8 @@ pub struct ReplicaRegister {
 struct Known {
     /// Terms and votes of closed replicas.
     retired: BTreeMap<GroupId, HardState>,
+    /// Those of them that only a restart has closed, before they held anything.
+    unused: BTreeSet<GroupId>,
     /// Replicas that are being closed, until the event loop lets them go.
     leaving: BTreeMap<GroupId, oneshot::Sender<Option<HardState>>>,
     /// A number for each start of a replica, another one each time.
@@ -98,6 +100,14 @@ impl ReplicaRegister {
             changes: FairLock::default(),
             known: Mutex::new(known),
         }
+    }
+
+    /// Adds what [`crate::recover::unused_logs`] has found.
+    #[must_use]
+    pub fn with_unused(self, mut groups: BTreeSet<GroupId>) -> Self {
+        groups.retain(|group| self.retired(*group).is_some());
+        self.known().unused = groups;
+        self
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -136,14 +146,27 @@ impl ReplicaRegister {
 /// # Errors
 /// If the engine fails or the node goes down.
 pub async fn open<P: Platform>(platform: &P, group: GroupId) -> Result<(), LifecycleError> {
+    open_replica(platform, group, false).await
+}
+
+/// The voters of a shard that `is_split_off` are those of its parent, also one that has missed the split. The shard's quorum
+/// may need that member before it has a snapshot. In other groups, a voter without a log has lost it.
+pub(crate) async fn open_replica<P: Platform>(
+    platform: &P,
+    group: GroupId,
+    is_split_off: bool,
+) -> Result<(), LifecycleError> {
     let register = platform.register();
     let _turn = register.changes.lock().await;
     if platform.store(group).is_some() {
         return Ok(());
     }
-    let (start, first) = empty_replica(group, register.retired(group));
-    if let Some(write) = first {
-        platform.write_log(write).await?;
+    let (mut start, first) = empty_replica(group, register.retired(group));
+    if register.known().unused.remove(&group) || is_split_off && first.is_some() {
+        start.log_start = Start::UNUSED_LOG;
+    }
+    if first.is_some() {
+        platform.write_log(first_write(group, &start)).await?;
     }
     let store = platform.open_state(group)?;
     register.known().retired.remove(&group);

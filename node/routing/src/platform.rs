@@ -199,6 +199,11 @@ pub trait Replicas: Sized {
         0
     }
 
+    /// Whether this member was removed from its cluster. Its shard map no longer changes, so a retry would be in vain.
+    fn has_left(&self) -> bool {
+        false
+    }
+
     /// This member, for a request to a group's leader: the request may prove that this leader still leads.
     fn witness(&self, group: GroupId) -> Witness {
         // Without a leader it proves nothing. A member that has lost entries follows none any more, and may have lost

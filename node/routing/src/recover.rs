@@ -106,6 +106,13 @@ pub struct FoundGroups<S> {
     pub repairs: Vec<GroupWrite>,
 }
 
+/// The groups that this member has opened, and never held anything of ([`Start::UNUSED_LOG`]).
+#[must_use]
+pub fn unused_logs(logs: &BTreeMap<GroupId, RecoveredGroup>) -> BTreeSet<GroupId> {
+    let unused = logs.iter().filter(|(_, log)| log.last() == Start::UNUSED_LOG);
+    unused.map(|(group, _)| *group).collect()
+}
+
 /// Opens all state machines that an engine holds.
 ///
 /// # Errors

@@ -115,13 +115,7 @@ impl<P: Platform> ReplicaService<P> {
             }
             ReplicaCommand::Open { group } => {
                 let _busy = self.busy.keep(platform, group).await?;
-                let group = GroupId(group);
-                // Its votes here may be forgotten, once the map has done with the group.
-                let map = self.layer.shard_maps.latest();
-                if map.map_err(|error| error.to_string())?.state.is_forgotten(group) {
-                    return Err(format!("the map has done with shard {group}"));
-                }
-                lifecycle::open(platform, group).await.map_err(text)?;
+                self.open(GroupId(group)).await?;
             }
             ReplicaCommand::Create {
                 group,
@@ -186,6 +180,26 @@ impl<P: Platform> ReplicaService<P> {
             }
         }
         Ok(ReplicaReport::Done)
+    }
+
+    async fn open(&self, group: GroupId) -> Result<(), String> {
+        let mut map = self.layer.shard_maps.latest().map_err(|error| error.to_string())?;
+        if !map.state.shards.contains_key(&group) {
+            map = self.layer.shard_maps.fresh().await;
+        }
+        // Its votes here may be forgotten, once the map has done with the group.
+        if map.state.is_forgotten(group) {
+            return Err(format!("the map has done with shard {group}"));
+        }
+        let shard = map.state.shards.get(&group);
+        let is_split_off = shard
+            .ok_or_else(|| format!("this member's map lacks shard {group}"))?
+            .parent
+            .is_some();
+        drop(map);
+        lifecycle::open_replica(&self.layer.platform, group, is_split_off)
+            .await
+            .map_err(text)
     }
 
     async fn ask(&self, group: u64, request: GroupRequest) -> Result<(), String> {

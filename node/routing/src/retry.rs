@@ -79,6 +79,7 @@ impl RetryState {
             platform.note(PlatformEvent::Refused(error));
         }
         match self.rules.after(platform.now(), attempt_failure) {
+            Next::Again { .. } if platform.has_left() => Err(KeyspaceError::Stopped),
             Next::Again { pause, look } => {
                 platform.sleep(pause).await;
                 if look {

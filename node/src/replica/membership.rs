@@ -72,6 +72,12 @@ impl Membership {
         self.removed_by.load(Ordering::Acquire) > 0 && self.is_removed()
     }
 
+    /// Whether it takes no more requests: its own log or a leader has told it of its removal.
+    #[must_use]
+    pub(crate) fn has_left(&self) -> bool {
+        self.status.has_left() || self.is_removal_confirmed()
+    }
+
     /// The present configuration, if a peer is not in it. A follower names none: it refuses the peer, and leaves the verdict to the leader.
     fn lacks(&self, peer: MemberId) -> Option<Index> {
         let soft = self.status.soft(GroupId::META)?;

@@ -12,11 +12,10 @@ use crate::runtime::{Workers, spawn_thread};
 use crate::setup::Setup;
 use crate::storage::groups::{Groups, SnapshotImports};
 use crate::storage::volume_status::VolumeStatus;
-use althing_raft::entry::HardState;
-use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
 use althing_routing::keyspace::COMMAND_BYTES_MAX;
+use althing_routing::lifecycle::ReplicaRegister;
 use althing_routing::lock_queues::LockQueues;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
@@ -25,7 +24,6 @@ use althing_shard::log_truncation::TruncationPolicy;
 use althing_shard::{MultiRaft, MultiRaftConfig};
 use althing_store::SledStore;
 use althing_wal::Wal;
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -79,10 +77,10 @@ impl Replicas {
         }
     }
 
-    /// The steps by which replicas come and go, for a volume that is open; `retired` are terms and votes of closed replicas.
+    /// The steps by which replicas come and go, for a volume that is open.
     #[must_use]
-    pub(crate) fn steps(&self, engine: SledStore, retired: BTreeMap<GroupId, HardState>) -> Arc<ReplicaSteps> {
-        Arc::new(ReplicaSteps::new(Arc::clone(&self.shared), engine, retired))
+    pub(crate) fn steps(&self, engine: SledStore, register: ReplicaRegister) -> Arc<ReplicaSteps> {
+        Arc::new(ReplicaSteps::new(Arc::clone(&self.shared), engine, register))
     }
 
     /// Starts the event loops as tasks of `net`, and the threads that they hand work to. `boot` is a number that no other process of this

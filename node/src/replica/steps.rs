@@ -5,7 +5,6 @@ use crate::replica::shared::Shared;
 use crate::storage::groups::Store;
 use crate::storage::identity::draw;
 use crate::storage::volume::FoundGroup;
-use althing_raft::entry::HardState;
 use althing_raft::ids::GroupId;
 use althing_raft::io::{Config as CoreConfig, Start};
 use althing_routing::apply::facts;
@@ -40,13 +39,13 @@ pub(crate) struct ReplicaSteps {
 }
 
 impl ReplicaSteps {
-    /// For a volume that is open; `retired` are terms and votes of closed replicas.
+    /// For a volume that is open.
     #[must_use]
-    pub(super) fn new(shared: Arc<Shared>, engine: SledStore, retired: BTreeMap<GroupId, HardState>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, engine: SledStore, register: ReplicaRegister) -> Self {
         Self {
             shared,
             engine,
-            register: ReplicaRegister::new(retired),
+            register,
         }
     }
 

@@ -85,7 +85,7 @@ impl RoutedKeyspace {
 
     /// A removed member serves nothing while its process lasts.
     fn check_member(&self) -> Result<(), KeyspaceError> {
-        if self.member.membership.is_removal_confirmed() {
+        if self.member.membership.has_left() {
             return Err(KeyspaceError::Stopped);
         }
         Ok(())

@@ -10,6 +10,7 @@ use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::replica;
 use crate::replica::handle::ReplicaHandle;
+use crate::replica::membership::Membership;
 use crate::replica::pending::Answer;
 use crate::replica::steps::ReplicaSteps;
 use crate::replica::thread_load::ThreadLoad;
@@ -81,6 +82,7 @@ struct Inner {
     node: Arc<NodeInfo>,
     replicas: Arc<ReplicaHandle>,
     status: Arc<GroupStatus>,
+    membership: Arc<Membership>,
     stores: Arc<Groups>,
     locks: Arc<LockQueues>,
     feeds: Arc<Feeds>,
@@ -121,6 +123,7 @@ impl Member {
             node: Arc::clone(&setup.node),
             replicas: Arc::clone(&replicas.handle),
             status: Arc::clone(&replicas.status),
+            membership: Arc::clone(&replicas.membership),
             stores: Arc::clone(&replicas.stores),
             locks: Arc::clone(&replicas.locks),
             feeds: Arc::clone(&replicas.feeds),
@@ -306,6 +309,10 @@ impl Replicas for Member {
 
     fn softs(&self) -> BTreeMap<GroupId, SoftState> {
         self.0.status.softs()
+    }
+
+    fn has_left(&self) -> bool {
+        self.0.membership.has_left()
     }
 
     fn member_removals(&self) -> u64 {

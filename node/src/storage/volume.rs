@@ -14,7 +14,7 @@ use althing_routing::{rebuild, recover};
 use althing_store::SledStore;
 use althing_wal::Wal;
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How often a volume without room is looked at again.
@@ -32,6 +32,8 @@ pub(crate) struct Volume {
     pub(crate) groups: BTreeMap<GroupId, FoundGroup>,
     /// Terms and votes of groups that have no replica here any more, so that one which comes back never votes twice.
     pub(crate) retired: BTreeMap<GroupId, HardState>,
+    /// See [`recover::unused_logs`].
+    pub(crate) unused: BTreeSet<GroupId>,
     /// What this start or an earlier process has found.
     pub(crate) damage: Option<DamageRecord>,
 }
@@ -107,6 +109,7 @@ impl Volume {
         let mut logs = recovered.groups;
         let after_loss = damage.as_ref().is_some_and(|record| record.next == RepairStep::Rebuild);
         let stateless = rebuild::take_stateless(&engine, &mut states, &mut logs, after_loss)?;
+        let unused = recover::unused_logs(&logs);
         let mut found = recover::judge_all::<_, VolumeError>(&engine, states, logs)?;
         if let Some(group) = stateless.keys().next().filter(|_| !after_loss) {
             let reason = format!("the state of shard {group} is missing, or older than its log");
@@ -122,6 +125,7 @@ impl Volume {
             engine,
             groups: found.here,
             retired: found.retired,
+            unused,
             damage,
         })
     }

@@ -237,14 +237,12 @@ impl<P: Platform> RequestForwarder<P> {
         for (response, result) in call.responses.into_iter().zip(results) {
             let mut answer = result.into_answer();
             if let Ok(CommandResult { result: Ok(result), .. }) = &mut answer
-                && result_bytes(result) > UNCOUNTED_BYTES
+                && let bytes = result_bytes(result)
+                && bytes > UNCOUNTED_BYTES
             {
                 let tenants = self.platform.tenants();
                 let account = tenants.account(group, MemoryUse::Response);
-                tenants
-                    .memory()
-                    .charge(account, result_bytes(result))
-                    .attach_to_result(result);
+                tenants.memory().charge(account, bytes).attach_to_result(result);
             }
             // The client may be gone.
             let _ = response.send(answer);

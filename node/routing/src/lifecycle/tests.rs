@@ -191,6 +191,9 @@ impl Lifecycle for Member {
     }
 
     fn start_replica(&self, group: GroupId, store: Arc<Store<Self>>, start: Start) -> Result<(), LifecycleError> {
+        if start.log_start == Start::UNUSED_LOG {
+            self.step("it may vote without a log");
+        }
         self.step(format!("it starts in term {}", start.hard_state.term));
         self.0.register.started(group, LIFE);
         self.keep(group, store);
@@ -305,4 +308,26 @@ fn broken_rules_are_noticed() {
     assert!(Mutant::ForgetVoteOfRetired.fails(a_replica_that_is_closed_and_opened_again_keeps_its_term_and_vote));
     assert!(Mutant::CloseWithoutGuard.fails(a_replica_that_has_changed_since_is_not_closed));
     assert!(Mutant::ChildBeforeDurable.fails(a_shard_that_was_split_off_starts_once_its_state_is_durable));
+}
+
+#[test]
+fn only_the_first_replica_of_a_shard_that_was_split_off_votes_without_a_log() {
+    let register = ReplicaRegister::new([(GROUP, HardState::default())].into()).with_unused([GROUP].into());
+    let restarted = Member(Arc::new(Inner {
+        register,
+        ..Inner::default()
+    }));
+    for member in [Member::default(), restarted] {
+        for is_first in [true, false] {
+            block_on(open_replica(&member, GROUP, true)).unwrap();
+            assert_eq!(
+                member
+                    .take_steps()
+                    .iter()
+                    .any(|step| step == "it may vote without a log"),
+                is_first
+            );
+            block_on(close(&member, GROUP, LIFE, Some(END))).unwrap();
+        }
+    }
 }

@@ -189,6 +189,10 @@ impl Replicas for Node {
         self.with(|process| process.status.softs()).unwrap_or_default()
     }
 
+    fn has_left(&self) -> bool {
+        self.with(|process| process.status.has_left()).unwrap_or_default()
+    }
+
     fn member_removals(&self) -> u64 {
         self.with(|process| process.status.member_removals())
             .unwrap_or_default()

@@ -131,7 +131,12 @@ impl World {
         process.register.started(group, machine.rng.next_u64());
         process.groups.insert(group, store);
         let hard_state = start.hard_state;
-        let (log_start, entries) = (start.log_start, start.entries.clone());
+        let log_start = if start.is_blank() {
+            LogPosition::default()
+        } else {
+            start.log_start
+        };
+        let entries = start.entries.clone();
         let config = core_config(&self.scenario.conditions, member, group, machine.rng.next_u64());
         process.multi_raft.add_group(local, GroupStart { config, start });
         self.trace

@@ -242,6 +242,7 @@ pub(crate) fn start(
     })
     .serving_without_vote();
     let states = recover::open_states(&engine)?;
+    let unused = recover::unused_logs(&recovered.groups);
     let mut all = recover::judge_all::<_, NoStart>(&engine, states, recovered.groups)?;
     if all.here.is_empty() {
         // A member has the meta group from the moment it joins, also while it has no entry of it.
@@ -254,7 +255,7 @@ pub(crate) fn start(
         wal.append(&all.repairs).and_then(|()| wal.sync())?;
     }
     let closed = all.retired.keys().copied().collect();
-    let register = ReplicaRegister::new(all.retired);
+    let register = ReplicaRegister::new(all.retired).with_unused(unused);
     let (mut groups, mut found) = (BTreeMap::new(), Vec::new());
     for (group, FoundGroup { store, mut start }) in all.here {
         let applied = start.applied.position;

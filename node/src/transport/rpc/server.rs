@@ -12,6 +12,7 @@ use althing_shard::frame::Frame;
 use bytes::Bytes;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::{AsyncRead, BufReader};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
@@ -19,6 +20,9 @@ use tokio::task::JoinSet;
 /// Bytes of the answers in several pieces that are sent at the same time, unless it is a single one. The peer gathers them before
 /// its memory budget can count them.
 const GATHERED_BYTES_MAX: usize = 16 << 20;
+
+/// How long a removed member may still use its connection, to finish its transactions over several shards and free their locks.
+pub(super) const REMOVAL_GRACE: Duration = Duration::from_secs(2);
 
 /// An answer's share of what may be under way: a call, and bytes.
 type Share = (OwnedSemaphorePermit, OwnedSemaphorePermit);
@@ -58,14 +62,17 @@ async fn take(
     // The caller keeps the places of each kind apart.
     let places = Arc::new(Semaphore::new(CALLS_MAX + WAITS_MAX));
     let room = Arc::new(Semaphore::new(GATHERED_BYTES_MAX));
-    let mut removed = pin!(membership.removed(from));
+    let mut removed = pin!(async {
+        membership.removed(from).await;
+        tokio::time::sleep(REMOVAL_GRACE).await;
+    });
     // Ends with the connection.
     let mut tasks = JoinSet::new();
     loop {
         let (frame, bytes) = tokio::select! {
             frame = read_frame(&mut reader) => frame?,
             // It hears why when it comes back.
-            _ = &mut removed => return Ok(()),
+            () = &mut removed => return Ok(()),
         };
         received.inc_by(bytes as u64);
         let Frame::Call(piece) = frame else {

@@ -330,10 +330,15 @@ async fn a_member_that_was_removed_is_told_so_also_in_the_middle_of_its_calls() 
     let mute = Arc::new(Mute::default());
     b.transport.rpc.answer_by(&mute);
     b.leads(&[A, B]);
+    let begun = Instant::now();
     let (broken, ()) = tokio::join!(a.call(B, "x"), async {
         mute.0.notified().await;
         b.leads(&[B]);
     });
+    assert!(
+        begun.elapsed() >= server::REMOVAL_GRACE,
+        "it may finish its transactions"
+    );
     assert_eq!(broken, Err(RpcError::Broken(B)));
     let refused = a.call(B, "x").await.unwrap_err();
     assert!(

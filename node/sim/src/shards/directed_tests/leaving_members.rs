@@ -2,6 +2,8 @@
 
 use super::{KEYS, MEMBERS, ROUND_TRIPS, SECOND, SEED, ScriptedCluster, put};
 use crate::many_groups::{ELECTION, HIBERNATE_AFTER};
+use crate::shards::checker::{Ask, End};
+use crate::shards::reconfigure::want_shards;
 use crate::world::World;
 use crate::world::scenario::Scenario;
 use crate::world::todo::Todo;
@@ -13,6 +15,7 @@ use althing_routing::message::ShardRequest;
 use althing_routing::platform::{GroupRequest, Replicas as _};
 use althing_shard::map::MemberState;
 use bytes::Bytes;
+use std::rc::Rc;
 use std::time::Duration;
 
 const SHARD: GroupId = GroupId::FIRST_SHARD;
@@ -44,6 +47,23 @@ impl ScriptedCluster {
     fn drain(&self, machine: usize) {
         self.set_state(machine, MemberState::Draining);
         self.until("the drain", || self.world().view(machine, SHARD).is_none());
+    }
+
+    fn split(&self, shards: u32) {
+        self.spawn(want_shards(Rc::clone(&self.simulation), shards));
+        self.until("the split", || self.routes(0).shards().len() == shards as usize);
+        self.pass(MOVE_TIME);
+    }
+
+    fn remove(&self, machine: usize) {
+        let (leader, member) = (self.shell(0), self.world().machines[machine].member);
+        let removal = GroupRequest::Configure {
+            step: ConfigStep::Remove(member),
+            context: Bytes::new(),
+            expected: leader.node.soft(GroupId::META).unwrap().config.index,
+        };
+        self.join(&self.spawn(async move { leader.node.ask(GroupId::META, removal).await }))
+            .unwrap();
     }
 
     fn is_moving(&self) -> bool {
@@ -125,14 +145,12 @@ fn a_member_that_was_just_removed_does_not_miss_a_change_of_users() {
     let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
     cluster.drain(2);
     let (leader, removed) = (cluster.shell(0), cluster.shell(2));
+    let confirms = Rc::clone(&removed);
+    cluster
+        .join(&cluster.spawn(async move { confirms.keyspace.users().await }))
+        .unwrap();
+    cluster.remove(2);
     let known = cluster.join(&cluster.spawn(async move {
-        removed.keyspace.users().await.unwrap();
-        let removal = GroupRequest::Configure {
-            step: ConfigStep::Remove(removed.node.me()),
-            context: Bytes::new(),
-            expected: leader.node.soft(GroupId::META).unwrap().config.index,
-        };
-        leader.node.ask(GroupId::META, removal).await.unwrap();
         leader.node.pause(ROUND_TRIPS).await;
         let add = AuthCommand::AddUser {
             name: "new".to_owned(),
@@ -145,4 +163,64 @@ fn a_member_that_was_just_removed_does_not_miss_a_change_of_users() {
         known.ok().is_none_or(|known| known.users().contains_key("new")),
         "it relies on outdated users"
     );
+}
+
+#[test]
+fn a_member_that_missed_a_split_completes_the_quorum_of_the_new_shard_also_after_a_restart() {
+    let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
+    cluster.split(2);
+    cluster.world().crash(2);
+    cluster.pass(5 * SECOND);
+    cluster.split(3);
+    let child = cluster
+        .routes(0)
+        .shards()
+        .iter()
+        .map(|route| route.group)
+        .max()
+        .unwrap();
+    cluster.lose(&[1]);
+    cluster.pass(10 * SECOND);
+    for _ in 0..2 {
+        assert_eq!(cluster.world().leader(child), None);
+        cluster.world().later(0, Todo::Start { machine: 2 });
+        cluster.until("a leader of the new shard", || cluster.world().leader(child).is_some());
+        assert_eq!(
+            cluster.world().view(2, child).unwrap().applied.index.0,
+            0,
+            "it has missed the split"
+        );
+        cluster.world().crash(2);
+        cluster.pass(10 * SECOND);
+    }
+    cluster.world().later(0, Todo::Start { machine: 2 });
+    cluster.pass(MOVE_TIME);
+    for key in KEYS {
+        cluster.response(&cluster.request(2, put(key, "new")));
+    }
+    cluster.response(&cluster.request(2, Ask::Range));
+    cluster.check();
+}
+
+#[test]
+fn requests_that_a_member_retries_end_with_its_removal() {
+    let cluster = ScriptedCluster::with_leaders_apart(MEMBERS, HIBERNATE_AFTER);
+    cluster.split(2);
+    for machine in [0, 3, 4] {
+        cluster.drain(machine);
+    }
+    cluster.pass(MOVE_TIME);
+    let member = cluster.world().machines[0].member;
+    cluster.world().transfer(GroupId::META, Some(member), 0);
+    cluster.pass(SECOND);
+    cluster.lose(&[1, 2]);
+    cluster.pass(5 * SECOND);
+    let requests = [put(KEYS[0], "new"), Ask::Range].map(|ask| cluster.request(4, ask));
+    cluster.pass(SECOND / 2);
+    assert!(requests.iter().all(|request| request.borrow().is_none()));
+    cluster.remove(4);
+    cluster.pass(SECOND / 4);
+    for request in requests {
+        assert!(matches!(request.take(), Some(End::Failed(_) | End::Unknown(_))));
+    }
 }
