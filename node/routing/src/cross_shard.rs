@@ -13,7 +13,7 @@ use crate::task::{Task, Work};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
-use althing_shard::map::RouteTable;
+use althing_shard::map::{RouteTable, Sequencer};
 use althing_shard::route::Parts;
 use althing_shard::txn::{
     Answer, Cleanup, CommandKind, Failure, Input, LOCKS_LOOK, Order, Output, Propose, RECOVER_AFTER, ReadInput,
@@ -147,9 +147,18 @@ impl<P: Platform> CrossShard<P> {
         route.map(|route| route.replicas.clone()).unwrap_or_default()
     }
 
+    /// The same for the keyspace's sequencer.
+    pub(crate) fn sequencer(&self, table: &RouteTable) -> Option<Sequencer> {
+        let mut sequencer = table.sequencer.clone()?;
+        if let Some(record) = self.shard_maps.current().state.shards.get(&sequencer.group) {
+            sequencer.replicas.clone_from(&record.replicas);
+        }
+        Some(sequencer)
+    }
+
     /// The first of new revisions from the keyspace's sequencer.
     pub(crate) async fn stamp(&self, table: &RouteTable, count: u32) -> Result<Revision, KeyspaceError> {
-        let sequencer = table.sequencer.as_ref().ok_or(KeyspaceError::NoLeader)?;
+        let sequencer = self.sequencer(table).ok_or(KeyspaceError::NoLeader)?;
         let ask = ShardRequest::Stamp {
             group: sequencer.group,
             count,

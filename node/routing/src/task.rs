@@ -194,7 +194,10 @@ impl<P: Platform> Task<P> {
                 table,
                 inputs,
             } => {
-                let newest = cross_shard.newest.confirmed(table.sequencer.as_ref()).await;
+                let newest = cross_shard
+                    .newest
+                    .confirmed(cross_shard.sequencer(&table).as_ref())
+                    .await;
                 inputs.push(ReadInput::Newest(newest.ok()));
             }
             Work::Part {

@@ -12,6 +12,7 @@ use crate::{Profile, Run};
 use althing_raft::ids::GroupId;
 use althing_raft::mutant::Mutant;
 use althing_routing::platform::Replicas as _;
+use althing_shard::meta::MetaChange;
 use althing_store::codec::encode_command;
 use althing_store::ops::{Command, Partitioning, ShardCommand};
 
@@ -282,5 +283,33 @@ fn commands_that_were_forwarded_during_a_transfer_commit_when_it_fails() {
     cluster.response(&write);
     assert!(cluster.join(&other));
     assert_eq!(cluster.leader(PARTICIPANT.group), leader);
+    cluster.check();
+}
+
+#[test]
+fn requests_under_way_follow_a_sequencer_whose_replicas_have_all_moved() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let group = cluster.sequencer();
+    let list_sequencer_at = |machines: [usize; 3]| {
+        cluster.change_map(|map| {
+            let mut record = map.shards[&group].clone();
+            record.replicas = machines.map(|machine| cluster.world().machines[machine].member).into();
+            record.replicas.sort_unstable();
+            MetaChange {
+                shards: [(group, Some(record))].into(),
+                ..MetaChange::default()
+            }
+        });
+        cluster.pass(ROUND_TRIPS);
+    };
+    cluster.until("the meta group", || cluster.world().leader(GroupId::META).is_some());
+    list_sequencer_at(PARTICIPANT.machines);
+    let requests = [cluster.write_both(DRIVER), cluster.request(DRIVER, Ask::Range)];
+    cluster.pass(4 * ROUND_TRIPS);
+    assert!(requests.iter().all(|request| request.borrow().is_none()));
+    list_sequencer_at(SEQUENCER);
+    for request in requests {
+        cluster.response(&request);
+    }
     cluster.check();
 }
