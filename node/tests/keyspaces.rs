@@ -325,13 +325,20 @@ async fn a_keyspace_at_its_quota_refuses_puts_until_deletions_and_a_compaction_h
     assert_eq!(status.db_size_quota, i64::try_from(quota).unwrap());
     let told = becomes(&node, "small", |found| found.message.contains("bytes that it may take")).await;
     assert_eq!(told.quota_bytes, Some(quota));
-    let metrics = node.metrics().await;
-    for line in [
-        r#"althing_writes_refused{keyspace="small"} 1"#,
-        r#"althing_writes_refused{keyspace="default"} 0"#,
-    ] {
-        assert!(metrics.contains(line), "{line} is not in:\n{metrics}");
-    }
+    // The metric follows the map, which changes after the scheduler's message.
+    let metrics = eventually("the metric shows the full keyspace", || async {
+        let metrics = node.metrics().await;
+        if metrics.contains(r#"althing_writes_refused{keyspace="small"} 1"#) {
+            Ok(metrics)
+        } else {
+            Err(metrics)
+        }
+    })
+    .await;
+    assert!(
+        metrics.contains(r#"althing_writes_refused{keyspace="default"} 0"#),
+        "{metrics}"
+    );
     assert_eq!(get(&small, "000000").await, Some(value.clone()), "reads go on");
     put(&default, "a", "1").await;
 
