@@ -84,7 +84,14 @@ fn a_full_volume_stops_no_writes_and_is_enlarged_as_declared() {
     let testbed = testbed();
     install_operator(&testbed, &[]);
     let volume = testbed.small_volume(Node::N2, "e2e-full", "data-full-1", 1024).unwrap();
-    let cluster = Cluster::create(&testbed, "full", 3);
+    // Until a claim is bound, the scheduler takes any node that could provision it. The claim then gets its reserved volume
+    // all the same, and the pod can never mount it.
+    let on_volume_node = format!(
+        "  podTemplate: {{nodeSelector: {{kubernetes.io/hostname: {}}}}}\n",
+        Node::N2
+    );
+    let cluster = Cluster::declare(&testbed, "full", 3, &on_volume_node);
+    cluster.wait_ready(3, CHANGE_LIMIT);
     let load = cluster.load();
     volume.leave(FULL_MIB).unwrap();
     let message = cluster.wait_condition("Ready", "False", "WritesRefused", CHANGE_LIMIT);
