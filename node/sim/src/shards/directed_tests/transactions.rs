@@ -313,3 +313,23 @@ fn requests_under_way_follow_a_sequencer_whose_replicas_have_all_moved() {
     }
     cluster.check();
 }
+
+#[test]
+fn a_stopping_member_leaves_no_locks_and_waits_at_most_a_second() {
+    let cluster = ScriptedCluster::with_separate_groups();
+    let drain = || {
+        let (shell, start) = (cluster.shell(DRIVER), cluster.world().now);
+        cluster.join(&cluster.spawn(async move { shell.layer.cross_shard.drain().await }));
+        cluster.world().now - start
+    };
+    let participant = cluster.shell(PARTICIPANT.machines[0]);
+    let store = participant.node.store(PARTICIPANT.group).unwrap();
+    cluster.write_both(DRIVER);
+    cluster.until("the prepare", || !store.prepared().is_empty());
+    assert!(drain() < SECOND);
+    assert!(store.prepared().is_empty());
+
+    cluster.write_both_and_lose(&COORDINATOR);
+    let waited = drain();
+    assert!(waited.abs_diff(SECOND) <= 2 * ROUND_TRIPS, "{waited}");
+}
