@@ -9,6 +9,15 @@ use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn six_hundred_contending_transactions_each_get_a_revision_and_events_and_none_times_out() {
+    contend(|_| "a".to_owned()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn six_hundred_transactions_that_share_only_their_last_key_do_not_time_out() {
+    contend(|client| format!("a{client}")).await;
+}
+
+async fn contend(first_key: fn(usize) -> String) {
     const CLIENTS: usize = 600;
     let nodes = three().await;
     let all: Vec<_> = nodes.iter().collect();
@@ -23,7 +32,7 @@ async fn six_hundred_contending_transactions_each_get_a_revision_and_events_and_
     {
         let value = client.to_string();
         let txn = TxnRequest {
-            success: vec![put("a", &value), put("x", &value)],
+            success: vec![put(&first_key(client), &value), put("x", &value)],
             ..TxnRequest::default()
         };
         clients.spawn(async move {

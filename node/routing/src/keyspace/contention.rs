@@ -1,4 +1,4 @@
-//! Cross-shard transactions that want the same keys. Once one has met a lock, those of this member that begin with the same key
+//! Cross-shard transactions that want the same keys. Once one has met a lock, those of this member that write the same key
 //! wait here, where they hold no locks and cost no log entries. They are committed in batches, one batch at a time.
 
 use crate::cross_shard::{CrossShard, WriteAnswer};
@@ -15,6 +15,7 @@ use althing_store::KeyspaceError;
 use althing_store::ops::{Op, OpError, OpResult, Txn};
 use bytes::Bytes;
 use futures::channel::oneshot;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,6 +26,10 @@ const COMMIT_TIME: Duration = Duration::from_secs(3);
 const GATHER_TIME: Duration = Duration::from_millis(1);
 /// Such pauses without a transaction, after which a key no longer counts as contended.
 const EMPTY_PAUSES_MAX: u32 = 10;
+/// Keys with a queue of their own. Each queue has one transaction at the shards, whose work grows faster than the number that wait there.
+const CONTENDED_KEYS_MAX: usize = 16;
+/// The queue that all other contended transactions share. No client can write this key.
+static OTHER_KEYS: Bytes = Bytes::new();
 
 struct WaitingTxn {
     table: Arc<RouteTable>,
@@ -35,26 +40,67 @@ struct WaitingTxn {
     response: oneshot::Sender<WriteAnswer>,
 }
 
-/// One task serves each key.
 #[derive(Default)]
-struct TxnQueues(BTreeMap<Bytes, VecDeque<WaitingTxn>>);
+struct TxnQueues {
+    /// One task serves each key.
+    by_key: BTreeMap<Bytes, VecDeque<WaitingTxn>>,
+    /// How many contended transactions write each key.
+    writers: BTreeMap<Bytes, usize>,
+}
 
-/// The smallest key at which any branch writes.
-fn first_written(txn: &Txn) -> Option<&Bytes> {
-    let written = txn.success.iter().chain(&txn.failure).filter_map(|op| match op {
-        Op::Put(put) => Some(&put.key),
-        Op::Delete(delete) => Some(delete.keys.start()),
-        Op::Txn(inner) => first_written(inner),
-        Op::Range(_) | Op::Lease(_) => None,
-    });
-    written.min()
+/// The keys at which any branch writes.
+fn written_keys(txn: &Txn) -> Vec<Bytes> {
+    let mut keys = Vec::new();
+    for op in txn.success.iter().chain(&txn.failure) {
+        match op {
+            Op::Put(put) => keys.push(put.key.clone()),
+            Op::Delete(delete) => keys.push(delete.keys.start().clone()),
+            Op::Txn(inner) => keys.extend(written_keys(inner)),
+            Op::Range(_) | Op::Lease(_) => {}
+        }
+    }
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+/// Counts a transaction among the writers of its keys until it is dropped.
+struct WriterGuard<'a> {
+    queues: &'a Mutex<TxnQueues>,
+    keys: Vec<Bytes>,
+}
+
+impl Drop for WriterGuard<'_> {
+    fn drop(&mut self) {
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        for key in self.keys.drain(..) {
+            if let Entry::Occupied(mut writers) = queues.writers.entry(key) {
+                *writers.get_mut() -= 1;
+                if *writers.get() == 0 {
+                    writers.remove();
+                }
+            }
+        }
+    }
 }
 
 impl TxnQueues {
+    /// Counts a writer of these keys, and chooses its queue. A shard does not say which key was locked: the one with most writers
+    /// is the likeliest.
+    fn add_writer(&mut self, keys: &[Bytes]) -> Bytes {
+        for key in keys {
+            *self.writers.entry(key.clone()).or_default() += 1;
+        }
+        let has_queue = |key: &Bytes| self.by_key.contains_key(key);
+        let hottest = keys.iter().rev().max_by_key(|key| (self.writers[*key], has_queue(key)));
+        let own = hottest.filter(|key| has_queue(key) || self.by_key.len() < CONTENDED_KEYS_MAX);
+        own.unwrap_or(&OTHER_KEYS).clone()
+    }
+
     /// Returns whether the key needs a task.
     fn add(&mut self, key: &Bytes, txn: WaitingTxn) -> Result<bool, KeyspaceError> {
-        let is_new = !self.0.contains_key(key);
-        let queue = self.0.entry(key.clone()).or_default();
+        let is_new = !self.by_key.contains_key(key);
+        let queue = self.by_key.entry(key.clone()).or_default();
         if queue.len() >= LOCK_QUEUE_MAX {
             return Err(KeyspaceError::TooManyRequests);
         }
@@ -64,25 +110,29 @@ impl TxnQueues {
 
     /// Removes a transaction; `false` if it has begun.
     fn withdraw(&mut self, key: &Bytes, response: &oneshot::Receiver<WriteAnswer>) -> bool {
-        self.0.get_mut(key).is_some_and(|queue| {
+        self.by_key.get_mut(key).is_some_and(|queue| {
             let position = queue.iter().position(|txn| txn.response.is_connected_to(response));
             position.and_then(|position| queue.remove(position)).is_some()
         })
     }
 
-    /// The oldest transaction, and the next ones while they fit and need the same shards.
+    /// The oldest transaction, and the next ones for the same shards while they fit.
     fn take(&mut self, key: &Bytes, weight_max: usize) -> Vec<WaitingTxn> {
-        let queue = self.0.entry(key.clone()).or_default();
+        let queue = self.by_key.entry(key.clone()).or_default();
         queue.retain(|txn| !txn.response.is_canceled());
-        let mut room = Some(weight_max);
-        let fits = |txn: &&WaitingTxn| {
-            room = room.and_then(|room| room.checked_sub(txn.weight?));
-            room.is_some()
-                && Arc::ptr_eq(&txn.table, &queue[0].table)
-                && txn.parts.each().keys().eq(queue[0].parts.each().keys())
-        };
-        let count = queue.iter().take_while(fits).count().max(1).min(queue.len());
-        queue.drain(..count).collect()
+        let mut batch = Vec::from_iter(queue.pop_front());
+        let mut room = batch.first().and_then(|first| weight_max.checked_sub(first.weight?));
+        let mut position = 0;
+        while let (Some(left), Some(txn)) = (room, queue.get(position)) {
+            let first = &batch[0];
+            if Arc::ptr_eq(&txn.table, &first.table) && txn.parts.each().keys().eq(first.parts.each().keys()) {
+                room = txn.weight.and_then(|weight| left.checked_sub(weight));
+                batch.extend(room.and_then(|_| queue.remove(position)));
+            } else {
+                position += 1;
+            }
+        }
+        batch
     }
 }
 
@@ -115,10 +165,11 @@ impl<P: Platform> ContendedKeys<P> {
         order: Order,
         end: Now,
     ) -> WriteAnswer {
-        let is_contended = |key: &&Bytes| order == Order::InTurn || self.queues().0.contains_key(*key);
-        let Some(key) = first_written(parts.whole()).filter(is_contended).cloned() else {
+        let keys = written_keys(parts.whole());
+        let is_contended = |key: &Bytes| order == Order::InTurn || self.queues().by_key.contains_key(key);
+        if !keys.iter().any(is_contended) {
             return self.cross_shard.write(table, parts, order, end).await;
-        };
+        }
         let (response, mut responded) = oneshot::channel();
         let txn = WaitingTxn {
             weight: parts.batch_weight(),
@@ -127,7 +178,16 @@ impl<P: Platform> ContendedKeys<P> {
             end,
             response,
         };
-        if self.queues().add(&key, txn)? {
+        let (needs_task, key) = {
+            let mut queues = self.queues();
+            let key = queues.add_writer(&keys);
+            (queues.add(&key, txn), key)
+        };
+        let _writer = WriterGuard {
+            queues: &self.queues,
+            keys,
+        };
+        if needs_task? {
             self.platform.spawn(Task(Work::Contended {
                 keys: Arc::clone(self),
                 key: key.clone(),
@@ -159,7 +219,7 @@ impl<P: Platform> ContendedKeys<P> {
                 let mut queues = self.queues();
                 let batch = queues.take(&key, weight_max);
                 if batch.is_empty() && pauses == 0 {
-                    queues.0.remove(&key);
+                    queues.by_key.remove(&key);
                     return;
                 }
                 batch
@@ -254,6 +314,29 @@ mod tests {
     fn a_batch_ends_at_its_weight_and_at_a_transaction_that_runs_alone() {
         let (mut queues, _responses) = queued(&[Some(4), Some(6), Some(1), None, Some(11), Some(1), Some(1)]);
         assert_eq!([10; 6].map(|max| queues.take(&KEY, max).len()), [2, 1, 1, 1, 2, 0]);
+    }
+
+    #[test]
+    fn writers_meet_at_their_common_key_and_the_number_of_queues_is_bounded() {
+        let queues = Mutex::new(TxnQueues::default());
+        let mut guards = Vec::new();
+        let mut queue_of = |keys: [String; 2]| {
+            let (mut locked, keys) = (queues.lock().unwrap(), keys.map(Bytes::from).to_vec());
+            let key = locked.add_writer(&keys);
+            locked.by_key.entry(key.clone()).or_default();
+            guards.push(WriterGuard { queues: &queues, keys });
+            key
+        };
+        assert_eq!(
+            [0, 1, 2].map(|client| queue_of([format!("a{client}"), "x".into()])),
+            ["a0", "x", "x"]
+        );
+        for client in 2..2 * CONTENDED_KEYS_MAX {
+            let key = queue_of([format!("b{client}"), format!("y{client}")]);
+            assert_eq!(key == OTHER_KEYS, client >= CONTENDED_KEYS_MAX);
+        }
+        drop(guards);
+        assert!(queues.lock().unwrap().writers.is_empty());
     }
 
     #[test]
