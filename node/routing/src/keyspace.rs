@@ -307,7 +307,10 @@ impl<P: Platform> KeyspaceRouter<P> {
     ) -> Result<CommandResult, KeyspaceError> {
         // A request that met a lock waits at the shard's leader.
         let wait = retry.lock_wait(|| self.platform.now());
-        if wait.is_none() && self.platform.is_voter(route.group) {
+        if wait.is_none()
+            && self.platform.is_voter(route.group)
+            && self.shard_maps.leader_if_leaving(route.group).is_none()
+        {
             let memory = match command {
                 Command::Put(Put { prev_kv: false, .. }) => None,
                 Command::Put(_) | Command::Delete(_) | Command::Txn(_) | Command::Compact(_) | Command::Shard(_) => {

@@ -140,6 +140,15 @@ impl<P: Platform> RequestLayer<P> {
     }
 
     async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
+        // A member without clients of its own has not looked for the move yet.
+        drop(self.shard_maps.current());
+        if let Some(leader) = self.shard_maps.leader_if_leaving(group).filter(|_| wait.is_zero()) {
+            // The caller's map may not list that leader yet.
+            let request = ShardRequest::Execute { group, command, wait };
+            let timeout = self.platform.deadline().since(self.platform.now());
+            let relayed = Box::pin(self.shard_client.ask(group, &[leader], &request, timeout)).await;
+            return relayed.unwrap_or_else(ShardResponse::Failure);
+        }
         let decoded = decode_command(command.clone()).ok();
         // The member that sends it may have no replica of the shard, and room in its own memory.
         if self.platform.short_of_memory() && decoded.as_ref().is_some_and(needs_memory) {

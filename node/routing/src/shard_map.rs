@@ -5,7 +5,9 @@
 use crate::platform::{Platform, PlatformEvent};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
-use althing_shard::map::{FeatureLevel, KeyspaceId, KeyspaceState, MemberRecord, MemberState, RouteTable};
+use althing_shard::map::{
+    FeatureLevel, KeyspaceId, KeyspaceState, MemberRecord, MemberState, Operation, RouteTable, Work,
+};
 use althing_shard::meta::{MapIncrement, MetaError, MetaState, REPLICAS_MAX, VERSION_KEY, map_rows};
 use althing_store::ops::{KeyRange, Range, Revision};
 use althing_store::{ChangeQuery, KeyspaceError, Mvcc, StateStore};
@@ -134,6 +136,28 @@ impl<P: Platform> ShardMapCache<P> {
 
     pub(crate) fn platform(&self) -> &P {
         &self.platform
+    }
+
+    /// The leader of a shard, if this member is a follower that a move or merge will remove. Its replica would not learn the outcome
+    /// of the commands that it forwards last, so they go to the leader by a call.
+    pub(crate) fn leader_if_leaving(&self, group: GroupId) -> Option<MemberId> {
+        let map = self.shard_map.read().unwrap_or_else(PoisonError::into_inner);
+        let me = self.platform.me();
+        let lists = |group, member| {
+            map.state
+                .shards
+                .get(&group)
+                .is_some_and(|shard| shard.replicas.contains(&member))
+        };
+        let removes_me = |operation: &Operation| match &operation.work {
+            Work::Move { group: moved, to } => *moved == group && !to.contains(&me),
+            Work::Merge { left, right, .. } => *right == group && !lists(*left, me),
+            Work::Create { .. } | Work::Sequence { .. } | Work::Split { .. } => false,
+        };
+        if !map.state.operations.values().any(removes_me) {
+            return None;
+        }
+        self.platform.soft(group)?.leader.filter(|leader| *leader != me)
     }
 
     /// The map as [`ShardMapCache::current`] last found it: for the answer to a request, which has just asked for that.

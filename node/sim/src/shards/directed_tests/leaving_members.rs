@@ -224,3 +224,18 @@ fn requests_that_a_member_retries_end_with_its_removal() {
         assert!(matches!(request.take(), Some(End::Failed(_) | End::Unknown(_))));
     }
 }
+
+#[test]
+fn no_write_fails_at_a_member_whose_replica_leaves() {
+    let cluster = ScriptedCluster::with_leaders_apart(3, HIBERNATE_AFTER);
+    cluster.set_state(2, MemberState::Draining);
+    let mut writes = Vec::new();
+    while cluster.world().view(2, SHARD).is_some() {
+        assert!(writes.len() < 20_000, "the replica stays");
+        writes.push(cluster.request(2, put(KEYS[0], &writes.len().to_string())));
+        cluster.pass(SECOND / 1_000);
+    }
+    for write in &writes {
+        cluster.response(write);
+    }
+}
