@@ -6,10 +6,12 @@
 //!
 //! What it is not: it decides nothing (`crate::scheduler` does), and nothing of it is stored.
 
+mod extent;
 mod history;
 mod sample;
 mod window;
 
+pub use extent::RequestExtent;
 pub use history::LoadHistory;
 pub use sample::{LoadSample, RequestReservoir, SampledRequest};
 pub(crate) use window::{LOAD_UNIT, LoadWindow, RequestRate};

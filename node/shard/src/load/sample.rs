@@ -1,5 +1,6 @@
 //! A random sample of the requests of one member's clients.
 
+use crate::load::RequestExtent;
 use crate::map::KeyspaceId;
 use crate::meta::{MetaState, rows};
 use althing_raft::ids::Now;
@@ -26,6 +27,9 @@ pub struct SampledRequest {
     /// Its first key; in a [`LoadSample`] of a hashed keyspace, the slot.
     #[serde(with = "rows::key")]
     pub key: Bytes,
+    /// Its other keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub extent: Option<RequestExtent>,
     /// Whether it writes.
     pub writes: bool,
     /// How many small requests it counts for.
@@ -55,6 +59,19 @@ pub struct RequestReservoir {
 impl RequestReservoir {
     /// Offers a request. `random` decides whether it is drawn.
     pub fn offer(&mut self, keyspace: KeyspaceId, key: &[u8], writes: bool, weight: u32, random: u32) {
+        self.offer_with_extent(keyspace, key, None, writes, weight, random);
+    }
+
+    /// The same for a request that may have more keys.
+    pub fn offer_with_extent(
+        &mut self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        extent: Option<&RequestExtent>,
+        writes: bool,
+        weight: u32,
+        random: u32,
+    ) {
         self.population = self.population.saturating_add(1);
         let place = (random % self.population) as usize;
         if place >= REQUESTS_MAX {
@@ -64,6 +81,7 @@ impl RequestReservoir {
         self.requests.push(SampledRequest {
             keyspace,
             key: Bytes::copy_from_slice(&key[..key.len().min(KEY_BYTES_MAX)]),
+            extent: extent.map(|extent| extent.shortened(KEY_BYTES_MAX)),
             writes,
             weight,
         });
@@ -83,6 +101,11 @@ impl RequestReservoir {
         requests.truncate(CLUSTER_REQUESTS_MAX / state.members.len().max(1));
         for request in &mut requests {
             let keyspace = state.keyspaces.get(&request.keyspace);
+            request.extent = request
+                .extent
+                .take()
+                .and_then(|extent| extent.partitioned(keyspace?.partitioning, &request.key))
+                .map(|extent| extent.shortened(REPORTED_BYTES_MAX));
             match keyspace.and_then(|keyspace| keyspace.partitioning.slot(&request.key)) {
                 Some(slot) => request.key = Bytes::copy_from_slice(&slot.to_be_bytes()),
                 None => request.key.truncate(REPORTED_BYTES_MAX),

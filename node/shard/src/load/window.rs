@@ -1,6 +1,6 @@
 //! The load of all keys during some seconds.
 
-use crate::load::LoadSample;
+use crate::load::{LoadSample, RequestExtent};
 use crate::map::KeyspaceId;
 use althing_store::partition::Span;
 use bytes::Bytes;
@@ -19,6 +19,8 @@ const HOT_PERCENT: u64 = 125;
 const COLD_PARTS: u64 = 3;
 /// Each side of a split gets at least one part in so many of the load. So a single hot key ends the splits.
 const SIDE_PARTS: u64 = 5;
+/// At most one part in so many of the load may need both sides of a split. Such a request costs several times as much afterwards.
+const CROSSING_PARTS: u64 = 5;
 
 /// Requests a second, in [`LOAD_UNIT`]s.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -39,6 +41,8 @@ impl RequestRate {
 pub(crate) struct LoadWindow {
     /// In order, each with the sum of the rates up to it.
     keys: Vec<((KeyspaceId, Bytes), RequestRate)>,
+    /// The requests with more than one key, and their load, by their first key.
+    extents: BTreeMap<(KeyspaceId, Bytes), Vec<(RequestExtent, u64)>>,
     /// Number of members that have reported.
     members: u64,
 }
@@ -48,6 +52,7 @@ impl LoadWindow {
     pub(super) fn of(members: impl ExactSizeIterator<Item = Vec<LoadSample>>) -> Self {
         let count = members.len() as u64;
         let mut rates = BTreeMap::<(KeyspaceId, Bytes), RequestRate>::new();
+        let mut extents = BTreeMap::<_, Vec<_>>::new();
         for samples in members {
             let millis: u128 = samples.iter().map(|sample| u128::from(sample.millis)).sum();
             for sample in samples {
@@ -55,13 +60,16 @@ impl LoadWindow {
                 for request in sample.requests {
                     let requests = u128::from(request.weight) * u128::from(sample.population);
                     let rate = requests * 1_000 * u128::from(LOAD_UNIT) / divisor;
-                    let sum = rates.entry((request.keyspace, request.key)).or_default();
-                    let sum = if request.writes {
-                        &mut sum.writes
-                    } else {
-                        &mut sum.reads
-                    };
-                    *sum += u64::try_from(rate).unwrap_or(RATE_MAX).min(RATE_MAX);
+                    let rate = u64::try_from(rate).unwrap_or(RATE_MAX).min(RATE_MAX);
+                    let (reads, writes) = if request.writes { (0, rate) } else { (rate, 0) };
+                    let key = (request.keyspace, request.key);
+                    if let Some(extent) = request.extent {
+                        let load = RequestRate { reads, writes }.load();
+                        extents.entry(key.clone()).or_default().push((extent, load));
+                    }
+                    let sum = rates.entry(key).or_default();
+                    sum.reads += reads;
+                    sum.writes += writes;
                 }
             }
         }
@@ -72,6 +80,7 @@ impl LoadWindow {
         });
         Self {
             keys: keys.collect(),
+            extents,
             members: count,
         }
     }
@@ -128,10 +137,20 @@ impl LoadWindow {
         Some(key)
     }
 
-    /// Whether a key inside a span leaves a good part of its load on each side.
+    /// Whether a key inside a span leaves a good part of its load on each side, and few requests need both.
     pub(crate) fn divides(&self, keyspace: KeyspaceId, span: &Span, at: &Bytes) -> bool {
         let ((first, end), cut) = (self.places(keyspace, span), self.place(keyspace, Some(at)));
         let (left, right) = (self.between(first, cut).load(), self.between(cut, end).load());
         left.min(right) > (left + right) / SIDE_PARTS
+            && self.crossing(keyspace, span, at) <= (left + right) / CROSSING_PARTS
+    }
+
+    fn crossing(&self, keyspace: KeyspaceId, span: &Span, at: &Bytes) -> u64 {
+        self.extents
+            .range((keyspace, span.start.clone())..)
+            .take_while(|((id, first), _)| *id == keyspace && span.contains(first))
+            .flat_map(|((_, first), requests)| requests.iter().filter(|(extent, _)| extent.crosses(first, span, at)))
+            .map(|(_, load)| load)
+            .sum()
     }
 }

@@ -5,7 +5,7 @@ use super::traffic::key;
 use super::world::{Faults, World};
 use crate::search::amount;
 use althing_raft::ids::MemberId;
-use althing_shard::load::LoadHistory;
+use althing_shard::load::{LoadHistory, RequestExtent};
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::KeyspaceSpec;
 use althing_store::partition::Partitioning;
@@ -181,6 +181,21 @@ fn a_single_hot_key_ends_the_splits() {
     run(&mut world, 120);
     assert!((3..=10).contains(&shards(&world)), "{}", shards(&world));
     stays(&mut world, 400);
+}
+
+#[test]
+fn a_shard_is_not_split_where_many_requests_would_need_both_sides() {
+    let splits = |extent: fn(u64) -> RequestExtent| {
+        let mut world = cluster(1, 6, &bounded(1, 64));
+        heat(&mut world, 0..1_000);
+        world.traffic().extent = Some(extent);
+        run(&mut world, 60);
+        shards(&world) > 1
+    };
+    assert!(!splits(|_| RequestExtent::Until(key(1_000).into())));
+    assert!(!splits(|first| RequestExtent::SecondKey(key(999 - first).into())));
+    assert!(splits(|first| RequestExtent::Until(key(first + 5).into())));
+    assert!(splits(|first| RequestExtent::SecondKey(key(first + 1).into())));
 }
 
 #[test]

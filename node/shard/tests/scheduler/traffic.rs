@@ -2,7 +2,7 @@
 
 use super::world::World;
 use althing_raft::ids::MemberId;
-use althing_shard::load::RequestReservoir;
+use althing_shard::load::{RequestExtent, RequestReservoir};
 use althing_shard::map::{KeyspaceId, RouteTable};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,6 +15,8 @@ pub(crate) struct Traffic {
     /// Each range of keys gets equally many requests.
     pub(crate) ranges: Vec<Range<u64>>,
     pub(crate) reads: bool,
+    /// From the number of the first key.
+    pub(crate) extent: Option<fn(u64) -> RequestExtent>,
     /// A member of a release that reports no load.
     pub(crate) old_member: Option<MemberId>,
     reservoirs: BTreeMap<MemberId, RequestReservoir>,
@@ -34,9 +36,17 @@ impl World {
         let reservoir = traffic.reservoirs.entry(member).or_default();
         for range in &traffic.ranges {
             for _ in 0..REQUESTS_PER_ROUND {
-                let key = key(range.start + self.random(range.end - range.start));
+                let number = range.start + self.random(range.end - range.start);
+                let (key, extent) = (key(number), traffic.extent.map(|extent| extent(number)));
                 let random = self.random(1 << 31) as u32;
-                reservoir.offer(KeyspaceId::DEFAULT, key.as_bytes(), !traffic.reads, 10, random);
+                reservoir.offer_with_extent(
+                    KeyspaceId::DEFAULT,
+                    key.as_bytes(),
+                    extent.as_ref(),
+                    !traffic.reads,
+                    10,
+                    random,
+                );
             }
         }
         let sample = (traffic.old_member != Some(member)).then(|| reservoir.take(&self.meta, self.now));

@@ -18,7 +18,7 @@ use althing_admin::activity::{Heat, HeatRange, RequestKind, RequestOutcome, Slow
 use althing_admin::text::write_key;
 use althing_api::keyspace::KeyspaceError;
 use althing_raft::ids::MemberId;
-use althing_shard::load::RequestReservoir;
+use althing_shard::load::{RequestExtent, RequestReservoir};
 use althing_shard::map::KeyspaceId;
 use althing_store::ops::{Command, KeyRange, Op, Put, Txn};
 use bytes::Bytes;
@@ -53,6 +53,8 @@ pub(crate) struct Asked<'a> {
     reads: bool,
     /// Its first key, and whether it is about a range that begins there. `None`: it is not about keys.
     first: Option<(Bytes, bool)>,
+    /// Its other keys; only if it is counted.
+    extent: Option<RequestExtent>,
     /// How many requests it stands for in the heat map; 0: it is not counted.
     stands_for: u64,
     /// Bytes of keys and values; only if it is counted.
@@ -136,6 +138,7 @@ impl Activity {
         kind: RequestKind,
         reads: bool,
         first: Option<(&Bytes, bool)>,
+        extent: impl FnOnce(&Bytes) -> Option<RequestExtent>,
         bytes: impl FnOnce() -> usize,
     ) -> Asked<'_> {
         let share = self.share.load(Ordering::Relaxed);
@@ -146,6 +149,7 @@ impl Activity {
             kind,
             reads,
             first: first.map(|(key, is_range)| (key.clone(), is_range)),
+            extent: first.filter(|_| is_counted).and_then(|(key, _)| extent(key)),
             stands_for: if is_counted { 1 << share } else { 0 },
             bytes: if is_counted { bytes() } else { 0 },
             since: coarse_millis(),
@@ -157,12 +161,14 @@ impl Activity {
 
     /// A client reads a range.
     pub(crate) fn range(&self, keyspace: KeyspaceId, keys: &KeyRange) -> Asked<'_> {
-        self.ask(keyspace, RequestKind::Range, true, Some(first_of(keys)), || 0)
+        let extent = |_: &Bytes| RequestExtent::of_range(keys);
+        self.ask(keyspace, RequestKind::Range, true, Some(first_of(keys)), extent, || 0)
     }
 
     /// A client runs a transaction that only reads.
     pub(crate) fn read_txn(&self, keyspace: KeyspaceId, txn: &Txn) -> Asked<'_> {
-        self.ask(keyspace, RequestKind::Txn, true, first_of_txn(txn), || 0)
+        let extent = |first: &Bytes| RequestExtent::of_txn(txn, first);
+        self.ask(keyspace, RequestKind::Txn, true, first_of_txn(txn), extent, || 0)
     }
 
     /// A client sends a command.
@@ -174,7 +180,12 @@ impl Activity {
             // Clients send no commands about shards.
             Command::Compact(_) | Command::Shard(_) => (RequestKind::Compact, None),
         };
-        self.ask(keyspace, kind, false, first, || match command {
+        let extent = |first: &Bytes| match command {
+            Command::Delete(delete) => RequestExtent::of_range(&delete.keys),
+            Command::Txn(txn) => RequestExtent::of_txn(txn, first),
+            Command::Put(_) | Command::Compact(_) | Command::Shard(_) => None,
+        };
+        self.ask(keyspace, kind, false, first, extent, || match command {
             Command::Put(put) => bytes_of(put),
             Command::Txn(txn) => bytes_of_txn(txn),
             Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => 0,
@@ -197,7 +208,14 @@ impl Activity {
         let bytes = requests * asked.bytes as u64;
         let weight = requests * (1 + asked.bytes as u64 / BYTES_PER_REQUEST);
         let weight = u32::try_from(weight).unwrap_or(u32::MAX);
-        lock(&self.requests).offer(asked.keyspace, key, !asked.reads, weight, roll());
+        lock(&self.requests).offer_with_extent(
+            asked.keyspace,
+            key,
+            asked.extent.as_ref(),
+            !asked.reads,
+            weight,
+            roll(),
+        );
         let column = self.column();
         let mut heat = lock(&self.heat);
         heat.count(column, asked.keyspace.0, key, Load { reads, writes, bytes });
