@@ -255,6 +255,9 @@ pub struct KeyspaceStatus {
     pub retention: Option<RetentionStatus>,
     /// Its shards, ordered by range.
     pub shards: Vec<ShardInfo>,
+    /// The group that allocates its revisions, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sequencer: Option<ShardInfo>,
     /// Why it is not as declared, for a person; empty if it is.
     #[serde(default)]
     pub message: String,

@@ -190,6 +190,7 @@ mod tests {
                 limits: althing_admin::KeyspaceLimits::default(),
                 loading: false,
                 client_authorities: None,
+                sequencer: None,
                 retention: None,
                 shards,
                 message: String::new(),

@@ -18,6 +18,10 @@ use althing_shard::multi_raft::GroupView;
 use althing_shard::scheduler::{GroupReport, Observed, Pending, Subject};
 use althing_store::partition;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A report that is this much older than the newest one no longer says who leads.
+const LEADER_REPORT_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// One replica, as a member reported it.
 #[derive(Clone, Debug, Default)]
@@ -71,8 +75,16 @@ pub(super) struct ObservedGroups(BTreeMap<MemberId, BTreeMap<GroupId, Seen>>);
 impl ObservedGroups {
     /// What the scheduler saw when it last looked.
     pub(super) fn of_scheduler(observed: &Observed) -> Self {
+        let newest = observed.members.values().filter_map(|view| view.heard).max();
         let member = |(id, view): (&MemberId, &althing_shard::scheduler::MemberView)| {
-            let groups = view.groups.iter().map(|(group, seen)| (*group, seen.into()));
+            let is_outdated = view.heard.map(|heard| heard.after(LEADER_REPORT_AGE_MAX)) < newest;
+            let groups = view.groups.iter().map(|(group, report)| {
+                let mut seen = Seen::from(report);
+                if is_outdated {
+                    (seen.leads, seen.leader, seen.hibernating) = (false, None, false);
+                }
+                (*group, seen)
+            });
             (*id, groups.collect())
         };
         Self(observed.members.iter().map(member).collect())
@@ -204,6 +216,9 @@ impl View<'_> {
             .into_iter()
             .map(|(group, shard)| self.shard(group, shard, &partitioning))
             .collect();
+        let sequencer = record
+            .sequencer
+            .and_then(|group| Some(self.shard(group, self.state.shards.get(&group)?, &partitioning)));
         KeyspaceStatus {
             id: id.0,
             name: record.name.clone(),
@@ -235,6 +250,7 @@ impl View<'_> {
             client_authorities: record.client_authorities.clone(),
             retention,
             shards,
+            sequencer,
             message: self.message(id),
         }
     }

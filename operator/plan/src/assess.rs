@@ -469,7 +469,8 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
             kind,
             False,
             Reason::NoLeader,
-            "no member leads, so nothing can be read or written".to_owned(),
+            "no member leads the cluster, so none is ready; shards that have a quorum of their own keep their data"
+                .to_owned(),
         )
     } else {
         state(

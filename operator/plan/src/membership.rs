@@ -127,10 +127,17 @@ fn drained(draft: &mut Draft<'_>, placed: &[Placed<'_>], member: &Placed<'_>, wh
         return false;
     }
     if replicas > 0 {
+        let obstacle = if without_quorum(&draft.observed.groups).is_some() {
+            ". A shard has lost its quorum, and cannot move: see the condition Ready"
+        } else {
+            ""
+        };
         draft.wait(
             &name,
             Reason::Draining,
-            format!("{name} still holds {replicas} replica{plural}; it leaves when other members have taken over"),
+            format!(
+                "{name} still holds {replicas} replica{plural}; it leaves when other members have taken over{obstacle}"
+            ),
         );
     }
     replicas == 0

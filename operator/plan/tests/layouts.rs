@@ -494,6 +494,30 @@ fn conditions_tell_how_far_it_is() {
             Degraded False NoDamage: every shard that was heard of has a leader
         "#]],
     );
+    let lost_sequencer = KeyspaceStatus {
+        sequencer: Some(ShardInfo {
+            id: 9,
+            leader: None,
+            operation: Some(moving.id),
+            ..full().remove(0)
+        }),
+        ..keyspace(3, full())
+    };
+    let repair = OperationStatus {
+        shards: vec![9],
+        since_seconds: 30,
+        ..moving.clone()
+    };
+    told(
+        &three,
+        &seen(vec![lost_sequencer], vec![repair]),
+        None,
+        &expect![[r#"
+            Ready False NoLeader: the sequencer (shard 9) has no leader
+            Progressing True Moving: Move of shard 9 (CatchUp): orders-4 is being emptied
+            Degraded True NoLeader: the sequencer (shard 9) has no leader
+        "#]],
+    );
     let waiting = KeyspaceStatus {
         message: "shard 4: 1 replicas catch up".into(),
         ..keyspace(3, full())

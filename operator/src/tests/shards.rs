@@ -269,6 +269,7 @@ impl Group {
             limits: keyspace.request.limits,
             loading: keyspace.request.loading,
             client_authorities: keyspace.request.client_authorities.clone(),
+            sequencer: None,
             retention: keyspace.request.retention_seconds.map(|seconds| RetentionStatus {
                 seconds,
                 ..RetentionStatus::default()

@@ -266,3 +266,22 @@ fn writes_and_lags_are_those_that_the_present_leaders_see() {
     let expected = [(A, 0), (B, 7)].map(|(member, lag)| (member.to_string(), lag));
     assert_eq!(lags(&observed), BTreeMap::from(expected));
 }
+
+#[test]
+fn a_member_that_has_long_been_silent_leads_nothing() {
+    let only = |report| BTreeMap::from([(GroupId::FIRST_SHARD, report)]);
+    let survivor = GroupReport {
+        leader: None,
+        ..seen(Role::Follower, 3, 5)
+    };
+    let mut observed = observed([(A, only(seen(Role::Leader, 3, 9))), (B, only(survivor))]);
+    for (silence, leader) in [(LEADER_REPORT_AGE_MAX, Some(A)), (2 * LEADER_REPORT_AGE_MAX, None)] {
+        observed.members.get_mut(&B).unwrap().heard = Some(Now(1).after(silence));
+        assert_eq!(
+            ObservedGroups::of_scheduler(&observed)
+                .group(GroupId::FIRST_SHARD)
+                .leader,
+            leader
+        );
+    }
+}

@@ -145,7 +145,8 @@ fn judged(
     use ConditionStatus::{False, True};
     let operations: Vec<&OperationStatus> = of(layout, present).collect();
     let under_way = progress(present, &operations);
-    let leaderless = present.shards.iter().find(|shard| leaderless(shard));
+    let mut groups = present.shards.iter().chain(&present.sequencer);
+    let leaderless = groups.find(|shard| leaderless(shard) || moves_without_leader(shard, &operations));
     let shards = |number: u32| format!("{number} shard{}", if number == 1 { "" } else { "s" });
     let full_in = present.full_in_seconds;
     let full_in = full_in.and_then(|seconds| within_hours(seconds, told_hours));
@@ -188,7 +189,11 @@ fn judged(
         (KeyspaceState::Active, Some(shard), _) => (
             False,
             Reason::NoLeader,
-            format!("shard {} {} has no leader", shard.id, range(shard)),
+            if present.sequencer.as_ref() == Some(shard) {
+                format!("the sequencer (shard {}) has no leader", shard.id)
+            } else {
+                format!("shard {} {} has no leader", shard.id, range(shard))
+            },
         ),
         (KeyspaceState::Active, None, _) if present.full => (False, Reason::QuotaExceeded, refusal(present)),
         (KeyspaceState::Active, None, Some(operation)) => (
@@ -331,6 +336,18 @@ fn progress(present: &KeyspaceStatus, operations: &[&OperationStatus]) -> String
 /// A shard without a leader. A shard that is being created has none yet, and a hibernating one may have forgotten it.
 fn leaderless(shard: &ShardInfo) -> bool {
     shard.leader.is_none() && !shard.hibernating && shard.operation.is_none()
+}
+
+/// The repair of a shard that has lost its quorum is a move that cannot end.
+fn moves_without_leader(shard: &ShardInfo, operations: &[&OperationStatus]) -> bool {
+    /// A younger move may just be transferring the leadership.
+    const GRACE_SECONDS: u64 = 10;
+    let is_old_move = |operation: &&OperationStatus| {
+        Some(operation.id) == shard.operation
+            && operation.kind == OperationKind::Move
+            && operation.since_seconds >= GRACE_SECONDS
+    };
+    shard.leader.is_none() && !shard.hibernating && operations.iter().any(is_old_move)
 }
 
 fn table(layout: &LayoutStatus, present: &KeyspaceStatus) -> Table {
