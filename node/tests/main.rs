@@ -31,6 +31,7 @@ mod one;
 mod otlp;
 mod peers;
 mod power_cut;
+mod remote_shards;
 mod retention;
 mod sequencer_cost;
 mod shards;

@@ -181,6 +181,19 @@ impl Gate {
         Ok((client.into_keyspace(), request.into_inner()))
     }
 
+    /// As [`Gate::admit_stream`], for a snapshot. Once the group with the users has lost its quorum, that is the way to save the
+    /// keys. So the users that this member knows decide then, as they do for serializable reads.
+    ///
+    /// # Errors
+    /// If the client requires a leader and none is known.
+    pub(crate) fn admit_to_snapshot<M>(&self, request: &Request<M>) -> Result<Arc<dyn Keyspace>, tonic::Status> {
+        self.check_data()?;
+        self.check_leader(request)?;
+        let mut client = self.client(request.metadata().as_ref(), request.extensions());
+        client.takes_snapshot = true;
+        Ok(client.into_keyspace())
+    }
+
     /// As [`Gate::admit`], for the calls that a client makes before it logs in. They must not read or change anything
     /// else than they say.
     ///
@@ -221,6 +234,7 @@ impl Gate {
             token: token_in(headers).map(str::to_owned),
             common_name: extensions.get::<CommonName>().cloned(),
             identity: OnceLock::new(),
+            takes_snapshot: false,
         }
     }
 }
@@ -247,12 +261,22 @@ struct Client {
     common_name: Option<CommonName>,
     /// The user, once authentication was on and the client has shown to be one.
     identity: OnceLock<Identity>,
+    takes_snapshot: bool,
 }
 
 impl Client {
     /// The keyspace as this client may use it.
     fn into_keyspace(self) -> Arc<dyn Keyspace> {
         Arc::new(Guarded(Arc::new(self)))
+    }
+
+    /// See [`Gate::admit_to_snapshot`].
+    fn users_consistency(&self, wanted: Consistency) -> Consistency {
+        if self.takes_snapshot && !self.keyspace.can_confirm_users() {
+            Consistency::Serializable
+        } else {
+            wanted
+        }
     }
 
     /// The users to decide by; `None` while authentication is off. Those of a linearizable request have every change that
@@ -263,7 +287,7 @@ impl Client {
         if knows_users && (known.is_none() || consistency == Consistency::Serializable) {
             return Ok(known);
         }
-        let present = self.keyspace.users(consistency).await?;
+        let present = self.keyspace.users(self.users_consistency(consistency)).await?;
         Ok(present.enabled().then_some(present))
     }
 
@@ -495,12 +519,17 @@ impl Auth for Guarded {
         self.0.keyspace.knows_users()
     }
 
+    fn can_confirm_users(&self) -> bool {
+        self.0.keyspace.can_confirm_users()
+    }
+
     async fn users(&self, consistency: Consistency) -> Result<Arc<AuthState>, KeyspaceError> {
         self.0.keyspace.users(consistency).await
     }
 
     async fn users_for(&self, asked: Asked<'_>) -> Result<Arc<AuthState>, KeyspaceError> {
-        let users = self.0.keyspace.users(Consistency::Linearizable).await?;
+        let consistency = self.0.users_consistency(Consistency::Linearizable);
+        let users = self.0.keyspace.users(consistency).await?;
         self.0.decide(&users, asked)?;
         Ok(users)
     }

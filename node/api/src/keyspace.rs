@@ -316,6 +316,11 @@ pub trait Auth: Send + Sync + 'static {
         true
     }
 
+    /// Whether the group that holds the users has a leader. Shards may serve without it.
+    fn can_confirm_users(&self) -> bool {
+        true
+    }
+
     /// The users. Linearizable: with every change that was acknowledged before this was called. Serializable: as this
     /// member knows them, without other members unless it has just started.
     async fn users(&self, _consistency: Consistency) -> Result<Arc<AuthState>, KeyspaceError> {

@@ -118,7 +118,10 @@ impl RoutedKeyspace {
             cluster_id: self.member.node.cluster().unwrap_or_default(),
             member_id: self.member.listed_id(),
             revision,
-            raft_term: self.member.status.term(first),
+            raft_term: match self.member.status.term(first) {
+                0 => self.member.status.term(GroupId::META),
+                term => term,
+            },
         }
     }
 }
@@ -195,6 +198,7 @@ impl Cluster for RoutedKeyspace {
 #[async_trait]
 impl Maintenance for RoutedKeyspace {
     async fn status(&self) -> Result<(Header, Status), KeyspaceError> {
+        self.router.refresh_revision().await;
         self.status_here().await
     }
 
@@ -228,6 +232,7 @@ impl Maintenance for RoutedKeyspace {
 
     async fn hash(&self, query: HashQuery) -> Result<(Header, HistoryHash), KeyspaceError> {
         let hash = self.router.hash(query).await?;
+        self.router.refresh_revision().await;
         Ok((self.header(), hash))
     }
 
@@ -269,6 +274,10 @@ impl Auth for RoutedKeyspace {
     /// A member is ready only once a linearizable read in the meta group, which has the users, was answered here.
     fn knows_users(&self) -> bool {
         self.member.health.has_been_ready() || self.router.knows_users()
+    }
+
+    fn can_confirm_users(&self) -> bool {
+        self.member.status.all_led([GroupId::META])
     }
 
     async fn users(&self, consistency: Consistency) -> Result<Arc<AuthState>, KeyspaceError> {

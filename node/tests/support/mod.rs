@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
 
 pub(crate) const CLUSTER: &str = "00000000000000c1";
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// An address for this test alone, so that fixed ports are free: all of 127.0.0.0/8 is loopback.
 pub(crate) fn loopback() -> String {

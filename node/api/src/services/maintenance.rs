@@ -168,7 +168,7 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         let (end, wants_users) = (closed(&request), snapshot::wants_users(request.metadata()));
-        let (keyspace, _) = self.gate.admit_stream(request)?;
+        let keyspace = self.gate.admit_to_snapshot(&request)?;
         if wants_users {
             return snapshot::users_alone(&*keyspace).await;
         }

@@ -2,9 +2,14 @@
 
 use super::KeyspaceRouter;
 use crate::platform::Platform;
+use crate::queue::within;
 use althing_shard::route::home_of_leases;
 use althing_store::ops::Revision;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+/// Maintenance calls must be answered without a quorum too.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The newest revision that a client of this member was told.
 #[derive(Debug, Default)]
@@ -41,6 +46,17 @@ impl<P: Platform> KeyspaceRouter<P> {
         // The replica may leave this member before the next answer.
         self.answered
             .or_newer(store.map_or(known, |store| known.max(store.current_revision())))
+    }
+
+    /// Brings [`KeyspaceRouter::present_revision`] up to date at a member that has no replica to take it from.
+    pub async fn refresh_revision(&self) {
+        if self
+            .table()
+            .is_ok_and(|table| !self.local.has(home_of_leases(&table).group))
+        {
+            let present = within(self.watches.ask_present(self.id), self.platform.sleep(REFRESH_TIMEOUT));
+            self.answered.tell(present.await.flatten().unwrap_or_default());
+        }
     }
 
     /// Notes the revision of an answer about keys.

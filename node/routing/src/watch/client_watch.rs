@@ -119,6 +119,10 @@ impl ClientWatch {
         self.parts.iter().map(|part| part.seat.feed.group)
     }
 
+    pub(super) fn misses_remote_leader(&self) -> bool {
+        self.parts.iter().any(|part| part.seat.feed.is_leaderless())
+    }
+
     /// Bytes of changes that wait here for other shards.
     pub(super) fn bytes(&self) -> usize {
         self.merge.bytes()

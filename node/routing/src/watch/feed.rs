@@ -17,6 +17,7 @@ use althing_shard::watch::{Batch, Hub, Most, News, Place};
 use althing_store::ops::{KeyRange, Revision, Span};
 use althing_store::{Changes, ChangesEnd, KeyspaceError};
 use bytes::Bytes;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -46,6 +47,7 @@ pub(crate) struct Feed {
     state: RwLock<State>,
     pub(super) history: History,
     resolving: Mutex<Resolving>,
+    is_leaderless: AtomicBool,
 }
 
 struct State {
@@ -79,7 +81,13 @@ impl Feed {
             }),
             history: History::default(),
             resolving: Mutex::default(),
+            is_leaderless: AtomicBool::new(false),
         }
+    }
+
+    /// Whether its last read went to other members, and none of them knew a leader.
+    pub(super) fn is_leaderless(&self) -> bool {
+        self.is_leaderless.load(Ordering::Relaxed)
     }
 
     fn read(&self) -> RwLockReadGuard<'_, State> {
@@ -146,7 +154,9 @@ impl Feed {
             let state = self.read();
             (state.hub.upto(), state.hub.wants_prev())
         };
-        self.request(Some(upto), prev_kv, NEWS_WAIT)
+        // Only a response shows that there is a leader again.
+        let wait = if self.is_leaderless() { RETRY_PAUSE } else { NEWS_WAIT };
+        self.request(Some(upto), prev_kv, wait)
     }
 
     /// Takes in the answer to a request.
@@ -327,7 +337,7 @@ impl<P: Platform> Watches<P> {
         while !self.is_idle(feed, &mut empty_since) {
             let request = feed.next_request();
             let here = self.replica(feed.group).is_some();
-            let read = self.read(&request, hold).await;
+            let read = self.read(feed, &request, hold).await;
             let round = self
                 .round_length(feed.group)
                 .filter(|_| matches!(&read, Ok(Ok(changes)) if !is_full_read(changes)));
@@ -361,7 +371,7 @@ impl<P: Platform> Watches<P> {
         let first = feed.request(None, false, Duration::ZERO);
         let Ok(Ok(Changes {
             upto: present, epoch, ..
-        })) = self.read(&first, hold).await
+        })) = self.read(feed, &first, hold).await
         else {
             return false;
         };
@@ -371,7 +381,7 @@ impl<P: Platform> Watches<P> {
             let after = Revision((present.0 - reach).max(0));
             let prev_kv = feed.read().hub.wants_prev();
             let request = feed.request(Some(after), prev_kv, Duration::ZERO);
-            match self.read(&request, hold).await {
+            match self.read(feed, &request, hold).await {
                 Ok(Ok(changes)) if changes.epoch == epoch => {
                     {
                         let mut state = feed.write();
@@ -390,8 +400,13 @@ impl<P: Platform> Watches<P> {
     }
 
     /// Reads here or at another member.
-    async fn read(&self, request: &ChangesRequest, hold: &mut Hold) -> Result<ChangesAnswer, KeyspaceError> {
-        match self.replica(request.group) {
+    async fn read(
+        &self,
+        feed: &Feed,
+        request: &ChangesRequest,
+        hold: &mut Hold,
+    ) -> Result<ChangesAnswer, KeyspaceError> {
+        let found = match self.replica(request.group) {
             Some(store) => {
                 if let Some(after) = request.after {
                     hold.keep(&store, after, self.platform.now());
@@ -402,7 +417,10 @@ impl<P: Platform> Watches<P> {
                 hold.release();
                 self.changes_elsewhere(request.clone()).await
             }
-        }
+        };
+        feed.is_leaderless
+            .store(matches!(found, Err(KeyspaceError::NoLeader)), Ordering::Relaxed);
+        found
     }
 
     /// Reads once more at another member, with what is known now.

@@ -23,7 +23,7 @@ impl<P: Platform> Watches<P> {
         }
     }
 
-    async fn ask_present(&self, keyspace: KeyspaceId) -> Option<Revision> {
+    pub(crate) async fn ask_present(&self, keyspace: KeyspaceId) -> Option<Revision> {
         let here = self.present_here(keyspace);
         if here.is_some() {
             return here;

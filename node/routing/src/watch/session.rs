@@ -169,6 +169,12 @@ impl<P: Platform> WatchSession<P> {
         self.all.values().flat_map(|watch| watch.groups())
     }
 
+    /// Whether one of these shards has no replica here, and no leader as far as other members tell.
+    #[must_use]
+    pub fn misses_remote_leader(&self) -> bool {
+        self.all.values().any(|watch| watch.misses_remote_leader())
+    }
+
     /// What to send next. Nothing is lost if the future is dropped before it ends. Waits for ever without watches.
     pub async fn next(&mut self) -> WatchUpdate {
         loop {

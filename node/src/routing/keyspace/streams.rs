@@ -43,7 +43,7 @@ impl WatchStream for Watches {
     }
 
     fn has_leader(&self) -> bool {
-        self.status.all_led(self.session.groups())
+        self.status.all_led(self.session.groups()) && !self.session.misses_remote_leader()
     }
 
     async fn next(&mut self) -> WatchUpdate {
