@@ -5,6 +5,7 @@
 use althing_crds::{InvalidResource, Problem, RaftCluster, ShardLayout, ValidatedCluster, ValidatedLayout, names};
 use kube::{CustomResourceExt, Resource, ResourceExt};
 use serde_json::Value;
+use std::sync::LazyLock;
 
 use crate::schema::{self, distance};
 
@@ -134,17 +135,20 @@ fn object(document: Value, namespace: &str) -> Result<Object, Vec<String>> {
         _ => {}
     }
     if kind == KINDS[0] {
-        let cluster = typed::<RaftCluster>(document, namespace)?;
+        let cluster = typed::<RaftCluster>(document, &CLUSTER_SCHEMA, namespace)?;
         ValidatedCluster::try_from(&cluster).map_err(|invalid| said(&invalid))?;
         Ok(Object::Cluster(Box::new(cluster)))
     } else {
-        let layout = typed::<ShardLayout>(document, namespace)?;
+        let layout = typed::<ShardLayout>(document, &LAYOUT_SCHEMA, namespace)?;
         ValidatedLayout::try_from(&layout).map_err(|invalid| said(&invalid))?;
         Ok(Object::Layout(Box::new(layout)))
     }
 }
 
-fn typed<T>(mut document: Value, namespace: &str) -> Result<T, Vec<String>>
+static CLUSTER_SCHEMA: LazyLock<Value> = LazyLock::new(schema_of::<RaftCluster>);
+static LAYOUT_SCHEMA: LazyLock<Value> = LazyLock::new(schema_of::<ShardLayout>);
+
+fn typed<T>(mut document: Value, schema: &Value, namespace: &str) -> Result<T, Vec<String>>
 where
     T: CustomResourceExt + Resource + serde::de::DeserializeOwned,
 {
@@ -154,7 +158,7 @@ where
         fields.remove("status");
     }
     complaints.extend(
-        schema::check(&document, &schema_of::<T>())
+        schema::check(&document, schema)
             .into_iter()
             .filter(|complaint| complaint.field != "metadata")
             .map(|complaint| format!("{}: {}", complaint.field, complaint.message)),

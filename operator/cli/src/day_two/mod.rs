@@ -79,7 +79,7 @@ pub(crate) async fn explain_here(
 /// The command needs Kubernetes, and this machine's clusters are meant.
 pub(crate) fn only_in_kubernetes() -> Error {
     Error::DayTwo(
-        "this is for clusters in Kubernetes\n  add --kube, or --context NAME; here, `althing status NAME` shows a cluster".to_owned(),
+        "this is for clusters in Kubernetes\n  add --kube, or --context NAME; here, `althing status NAME` shows a cluster, and docs/operate/disaster-recovery.md says how to recover one".to_owned(),
     )
 }
 

@@ -285,7 +285,7 @@ pub(super) async fn run(
             reason: why.clone(),
             ..Usage::default()
         }));
-        all.sort_by(|one, other| one.name.cmp(&other.name));
+        all.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));
         let text = shown(paint(), args.output, &all).map_err(Error::Supervisor)?;
         if !screen.show(text, args.watch).await? {
             return Ok(());
