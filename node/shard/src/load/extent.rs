@@ -2,7 +2,7 @@
 
 use crate::meta::rows;
 use althing_store::ops::{KeyRange, Op, Txn};
-use althing_store::partition::{Partitioning, ShardRange, Span};
+use althing_store::partition::{Partitioning, Span};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -55,20 +55,17 @@ impl RequestExtent {
     /// The same in partition keys.
     pub(super) fn partitioned(self, partitioning: Partitioning, first: &Bytes) -> Option<Self> {
         let slot_of = |key: &Bytes| Some(Bytes::copy_from_slice(&partitioning.slot(key)?.to_be_bytes()));
-        let Some(start) = slot_of(first) else { return Some(self) };
+        if partitioning == Partitioning::Range {
+            return Some(self);
+        }
         match self {
             Self::SecondKey(key) => slot_of(&key).map(Self::SecondKey),
-            Self::Until(end) if end > first => {
-                let span = Span {
-                    end: Some([&start[..], &[0]].concat().into()),
-                    start,
-                };
-                let slot = ShardRange {
-                    partitioning,
-                    span,
-                    epoch: 0,
-                };
-                (!slot.owns_all(&KeyRange::Between(first.clone(), end))).then_some(Self::AllSlots)
+            Self::Until(end)
+                if partitioning
+                    .slot_of_all(&KeyRange::Between(first.clone(), end.clone()))
+                    .is_some() =>
+            {
+                None
             }
             Self::Until(_) | Self::AllSlots => Some(Self::AllSlots),
         }

@@ -5,11 +5,12 @@ use super::traffic::key;
 use super::world::{Faults, World};
 use crate::search::amount;
 use althing_raft::ids::MemberId;
-use althing_shard::load::{LoadHistory, RequestExtent};
+use althing_shard::load::{LoadHistory, RequestExtent, RequestReservoir};
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::KeyspaceSpec;
 use althing_store::partition::Partitioning;
 use std::ops::Range;
+use std::time::Duration;
 
 fn bounded(min: u32, max: u32) -> KeyspaceSpec {
     KeyspaceSpec {
@@ -324,5 +325,29 @@ fn faults_lose_no_key_and_break_no_bound_while_shards_follow_the_load() {
         world.settle(ROUNDS_MAX);
         world.check_rest();
         assert!(world.ended.contains_key("merge"), "seed {seed}: {:?}", world.ended);
+    }
+}
+
+#[test]
+fn a_hashed_range_needs_all_slots_unless_it_stays_under_one_prefix() {
+    let partitioning = Some(Partitioning::Hash {
+        slots: 1_024,
+        prefix_segments: Some(1),
+    });
+    let world = cluster(
+        1,
+        3,
+        &KeyspaceSpec {
+            partitioning,
+            ..bounded(1, 16)
+        },
+    );
+    for (end, expected) in [("/a0", None), ("/b", Some(RequestExtent::AllSlots))] {
+        let mut reservoir = RequestReservoir::default();
+        reservoir.take(&world.meta, world.now);
+        let extent = RequestExtent::Until(end.into());
+        reservoir.offer_with_extent(KeyspaceId::DEFAULT, b"/a/", Some(&extent), false, 1, 0);
+        let sample = reservoir.take(&world.meta, world.now.after(Duration::from_secs(1)));
+        assert_eq!(sample.requests[0].extent, expected, "{end}");
     }
 }
