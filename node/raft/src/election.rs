@@ -35,6 +35,7 @@ impl Raft {
             self.acknowledged = Index::ZERO;
         }
         self.leader_roster = None;
+        self.survivors = None;
         self.loss_reported = false;
         self.stall = Stall::default();
         let led = self.role == Role::Leader;
@@ -106,7 +107,7 @@ impl Raft {
 
     fn tick_leader(&mut self) {
         if self.quorum_deadline <= self.now {
-            let active = self.members.is_majority(|voter| {
+            let active = self.is_quorum(|voter| {
                 voter == self.config.id
                     || self
                         .progress
@@ -137,20 +138,21 @@ impl Raft {
         }
     }
 
-    /// Only a voter campaigns. It waits while a committed configuration change is not handed out yet (pitfall P8), and
+    /// A candidate waits while a committed configuration change is not handed out yet (pitfall P8), and
     /// while a snapshot replaces its log.
     fn may_campaign(&self) -> bool {
         let waits = self.log.first_config(self.emitted.next(), self.commit).is_some();
         if waits {
             Mark::CampaignWaitsForChange.hit();
         }
-        self.is_voter() && self.installing.is_none() && self.lost.is_none() && !waits && !self.cannot_promise()
+        self.may_lead() && self.installing.is_none() && self.lost.is_none() && !waits && !self.cannot_promise()
     }
 
     pub(crate) fn campaign_early(&mut self) {
         let waits = match self.role {
             Role::Follower | Role::PreCandidate => self.leader.is_none(),
-            Role::Learner | Role::Candidate | Role::Leader => false,
+            Role::Learner => self.survivors.is_some(),
+            Role::Candidate | Role::Leader => false,
         };
         if waits && self.may_campaign() {
             self.campaign(Campaign::PreVote);
@@ -195,7 +197,7 @@ impl Raft {
             }
             Campaign::Vote { .. } => {}
         }
-        for peer in self.members.voting() {
+        for peer in self.electorate() {
             if peer != self.config.id {
                 match kind {
                     Campaign::PreVote => self.send_at(peer, term, body.clone()),
@@ -219,20 +221,20 @@ impl Raft {
     fn count_ballots(&mut self) {
         let granted = |voter| self.ballots.get(&voter) == Some(&true);
         let open = |voter| self.ballots.get(&voter) != Some(&false);
-        if self.members.is_majority(granted) {
+        if self.is_quorum(granted) {
             match self.role {
                 Role::PreCandidate => self.campaign(Campaign::Vote { transfer: false }),
                 Role::Candidate => self.become_leader(),
                 Role::Learner | Role::Follower | Role::Leader => {}
             }
-        } else if !self.members.is_majority(open) {
+        } else if !self.is_quorum(open) {
             let term = self.term;
             self.become_follower(term, None);
         }
     }
 
     fn become_leader(&mut self) {
-        assert!(self.is_voter(), "invariant: a candidate has a vote (pitfall P8)");
+        assert!(self.may_lead(), "invariant: a candidate has a vote (pitfall P8)");
         self.role = Role::Leader;
         self.leader = Some(self.config.id);
         self.transfer = None;

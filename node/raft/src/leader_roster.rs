@@ -290,13 +290,11 @@ impl Raft {
     /// 5.4.2). It is decided only here, and everything that clients can see follows this index.
     pub(crate) fn advance_commit(&mut self) {
         let early = Mutant::ShowUncovered.active() && !self.committed_in_term();
-        let majority = self
-            .members
-            .reached_by_majority(|voter| match self.progress.get(&voter) {
-                Some(progress) if early => progress.copied(),
-                Some(_) | None if early => self.log.stable().index,
-                Some(_) | None => self.covered(voter),
-            });
+        let majority = self.reached_by_quorum(|voter| match self.progress.get(&voter) {
+            Some(progress) if early => progress.copied(),
+            Some(_) | None if early => self.log.stable().index,
+            Some(_) | None => self.covered(voter),
+        });
         let candidate = if early {
             majority
         } else {

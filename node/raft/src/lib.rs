@@ -61,6 +61,7 @@ pub mod sole_survivor;
 pub mod spec_codec;
 mod stall;
 mod step_scope;
+mod survivor_quorum;
 
 pub use lost_state::FOLLOWER_SNAPSHOT_TERM;
 pub use membership::PROMOTE_LAG_MAX;

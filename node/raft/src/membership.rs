@@ -68,7 +68,7 @@ impl Raft {
 
     /// One change at a time (pitfall P8), and none before this leader has committed an entry of its term. Otherwise two
     /// leaders with neighbouring configurations could both have a majority (Ongaro's correction of 2015 to the thesis).
-    fn may_change_config(&self) -> bool {
+    pub(crate) fn may_change_config(&self) -> bool {
         let pending = self.log.first_config(self.emitted.next(), self.log.last_index());
         (pending.is_none() || Mutant::ChangeWhileChanging.active())
             && (self.committed_in_term() || Mutant::ChangeBeforeOwnTerm.active())
@@ -94,13 +94,18 @@ impl Raft {
     pub(crate) fn leave_joint(&mut self) {
         let may = self.transfer.is_none() && self.may_change_config() && !Mutant::JointIsNeverLeft.active();
         if self.members.is_joint() && may {
-            let change = ConfigChange {
-                request: 0,
-                step: ConfigStep::LeaveJoint,
-                context: Bytes::new(),
-            };
-            self.log.push(self.term, Payload::Config(change));
+            self.push_own_config(ConfigStep::LeaveJoint);
         }
+    }
+
+    /// Proposes a change that no client waits for.
+    pub(crate) fn push_own_config(&mut self, step: ConfigStep) {
+        let change = ConfigChange {
+            request: 0,
+            step,
+            context: Bytes::new(),
+        };
+        self.log.push(self.term, Payload::Config(change));
     }
 
     /// Whether this change ends this member's own vote.
@@ -119,9 +124,13 @@ impl Raft {
         }
         self.members = next;
         self.settle_role();
+        if self.survivors.is_some() && !self.may_lead() {
+            // It cannot hand over: a successor would find no majority.
+            self.become_follower(self.term, None);
+        }
         if self.role == Role::Leader {
             assert!(
-                self.is_voter(),
+                self.may_lead(),
                 "invariant: a leader hands over before its own vote ends (pitfall P10)"
             );
             let (next, now) = (self.log.last_index().next(), self.now);

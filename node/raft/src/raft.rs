@@ -57,6 +57,8 @@ pub struct Raft {
     pub(crate) role: Role,
     pub(crate) leader: Option<MemberId>,
     pub(crate) members: ConfigState,
+    /// See [`Self::rely_on_survivors`].
+    pub(crate) survivors: Option<BTreeSet<MemberId>>,
     /// How reads are to be answered, as of the last entry handed out for apply.
     pub(crate) reads_state: ReadsState,
 
@@ -187,6 +189,7 @@ impl Raft {
             role: Role::Learner,
             leader: None,
             members: start.applied.config,
+            survivors: None,
             reads_state: start.applied.reads,
             log,
             commit,
@@ -515,7 +518,7 @@ impl Raft {
             // One change at a time: the entries after it are handed out under the new configuration.
             if let Some(change) = self.log.first_config(self.emitted.next(), to) {
                 to = change;
-                self.resigns = self.role == Role::Leader && self.resigns_at(change);
+                self.resigns = self.role == Role::Leader && self.survivors.is_none() && self.resigns_at(change);
                 if self.resigns {
                     to = change.prev();
                 }
@@ -581,6 +584,7 @@ impl Raft {
                 self.transfer_leader(None);
             }
             self.leave_joint();
+            self.remove_lost();
             let followers = self.concerned(scope);
             self.replicate(followers.clone());
             self.tell_commit(followers);

@@ -11,3 +11,4 @@ mod pitfalls;
 mod schedules;
 mod stalls;
 mod support;
+mod survivor_quorum;

@@ -113,6 +113,14 @@ impl MultiRaft {
         }
     }
 
+    /// Campaigns in a group that has lost its quorum: see [`althing_raft::Raft::rely_on_survivors`].
+    pub fn campaign_among(&mut self, now: Now, id: GroupId, survivors: BTreeSet<MemberId>) {
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.raft.rely_on_survivors(survivors);
+            self.step(now, id, Input::Campaign);
+        }
+    }
+
     /// Gives every group an input that concerns the whole node.
     pub(super) fn tell_all(&mut self, now: Now, input: &Input) {
         let groups: Vec<_> = self.groups.keys().copied().collect();
