@@ -22,6 +22,7 @@ mod create;
 mod even_counts;
 mod failed_merges;
 mod limits;
+mod lost_changes;
 mod meta_voters;
 mod observed;
 mod operations;
@@ -52,6 +53,9 @@ pub fn schedule(state: &MetaState, seen: &Observed, now: Now, limits: &Limits) -
     let mut builder = PlanBuilder::new(state, seen, now, limits);
     if state.version == 0 || seen.members.is_empty() {
         // No map or no reports yet. A member without a report has not left the cluster.
+        return builder.finish();
+    }
+    if builder.restore_lost_changes() {
         return builder.finish();
     }
     builder.tend_members();

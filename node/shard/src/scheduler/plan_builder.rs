@@ -208,6 +208,11 @@ impl<'a> PlanBuilder<'a> {
         group
     }
 
+    /// No new group gets an id up to this one.
+    pub(super) fn skip_groups_to(&mut self, last: GroupId) {
+        self.counters.next_group = last.0 + 1;
+    }
+
     /// Whether another operation may begin.
     pub(super) fn may_begin(&self) -> bool {
         self.operations < self.limits.operations && self.has_room()

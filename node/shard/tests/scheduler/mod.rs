@@ -5,6 +5,7 @@ mod effects;
 mod group;
 mod load;
 mod look;
+mod lost_changes;
 mod rules;
 mod scale;
 mod steps;
