@@ -175,10 +175,13 @@ impl Gate {
     /// # Errors
     /// If the client requires a leader and none is known.
     pub(crate) fn admit_stream<M>(&self, request: Request<M>) -> Result<(Arc<dyn Keyspace>, M), tonic::Status> {
+        Ok((self.stream_client(&request)?.into_keyspace(), request.into_inner()))
+    }
+
+    fn stream_client<M>(&self, request: &Request<M>) -> Result<Client, tonic::Status> {
         self.check_data()?;
-        self.check_leader(&request)?;
-        let client = self.client(request.metadata().as_ref(), request.extensions());
-        Ok((client.into_keyspace(), request.into_inner()))
+        self.check_leader(request)?;
+        Ok(self.client(request.metadata().as_ref(), request.extensions()))
     }
 
     /// As [`Gate::admit_stream`], for a snapshot. Once the group with the users has lost its quorum, that is the way to save the
@@ -187,9 +190,7 @@ impl Gate {
     /// # Errors
     /// If the client requires a leader and none is known.
     pub(crate) fn admit_to_snapshot<M>(&self, request: &Request<M>) -> Result<Arc<dyn Keyspace>, tonic::Status> {
-        self.check_data()?;
-        self.check_leader(request)?;
-        let mut client = self.client(request.metadata().as_ref(), request.extensions());
+        let mut client = self.stream_client(request)?;
         client.takes_snapshot = true;
         Ok(client.into_keyspace())
     }
