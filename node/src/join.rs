@@ -235,6 +235,12 @@ impl Joiner {
         tokio::task::block_in_place(|| recovery::decide(state.identity.dir(), decision))
     }
 
+    /// See [`recovery::change_cluster`]. The new id counts from the next start.
+    pub(crate) async fn change_cluster(&self, cluster: u64, next: u64) -> Result<bool, RecoveryError> {
+        let mut state = self.state.lock().await;
+        tokio::task::block_in_place(|| recovery::change_cluster(&mut state.identity, cluster, next))
+    }
+
     /// Writes down which shards go on from this member alone. The next start carries it out.
     ///
     /// # Errors

@@ -15,13 +15,13 @@ fn auth(node: &Node) -> AuthClient<Channel> {
     AuthClient::new(node.channel())
 }
 
-fn with<M>(token: &str, message: M) -> Request<M> {
+pub(crate) fn with<M>(token: &str, message: M) -> Request<M> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("token", token.parse().unwrap());
     request
 }
 
-async fn log_in(node: &Node, name: &str) -> String {
+pub(crate) async fn log_in(node: &Node, name: &str) -> String {
     let request = AuthenticateRequest {
         name: name.to_owned(),
         password: "secret".to_owned(),

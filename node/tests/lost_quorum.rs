@@ -4,16 +4,25 @@ use crate::support::{CLUSTER, Node, eventually, lay_out, leader_of, shard, three
 use althing_admin::KeyspaceRequest;
 use althing_admin::recovery::{FENCE_PATH, RecoveryAnswer, RecoveryRequest, SHARDS_PATH, next_cluster_id};
 use althing_store::load::REVISION_JUMP;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const RANDOM: &str = "00000000000000c2";
 
-async fn ended(node: &mut Node) {
+pub(crate) async fn ended(node: &mut Node) {
     eventually("the process ends", || {
         let ended = node.has_ended();
         async move { ended.then_some(()).ok_or_else(|| "it runs".to_owned()) }
     })
     .await;
+}
+
+/// The body of the response, as an error if it is a refusal.
+pub(crate) async fn post(node: &Node, path: &str, request: &Value) -> Result<String, String> {
+    let client = althing_admin::http::direct().build().unwrap();
+    let response = client.post(node.admin_url() + path).json(request).send().await.unwrap();
+    let is_success = response.status().is_success();
+    let body = response.text().await.unwrap();
+    if is_success { Ok(body) } else { Err(body) }
 }
 
 /// Asks until the member notices that its quorum is lost.
@@ -152,20 +161,7 @@ async fn a_shard_goes_on_from_its_last_replica_and_its_old_majority_cannot_come_
     };
     assert_eq!(read(&left[0]).await.as_deref(), Some("v"));
     let request = json!({"clusterId": CLUSTER, "lost": voters[1..], "shards": [1]});
-    let post = async |node: &Node, path: &str| {
-        let client = althing_admin::http::direct().build().unwrap();
-        let response = client
-            .post(node.admin_url() + path)
-            .json(&request)
-            .send()
-            .await
-            .unwrap();
-        if response.status().is_success() {
-            Ok(())
-        } else {
-            Err(response.text().await.unwrap())
-        }
-    };
+    let post = async |node: &Node, path: &str| post(node, path, &request).await;
     for node in left.iter().chain(&lost) {
         post(node, FENCE_PATH).await.unwrap_err();
     }

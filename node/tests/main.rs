@@ -26,6 +26,7 @@ mod leader_transfers;
 mod leases;
 mod loads;
 mod lost_quorum;
+mod lost_voters;
 mod memory_limit;
 mod one;
 mod otlp;

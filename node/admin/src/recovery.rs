@@ -21,6 +21,7 @@
 //! are asked to. Then they are two clusters, and their members refuse each other: the next id names the survivor.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use utoipa::ToSchema;
 
 /// Digits that the next cluster's id has from the survivor's id. The others are random.
@@ -79,4 +80,83 @@ pub struct ShardRecoveryRequest {
     /// The shards that go on from this member's replicas. Fencing ignores them.
     #[serde(default)]
     pub shards: Vec<u64>,
+}
+
+/// `POST` a [`MetaRecoveryRequest`] to survivors.
+pub const META_PATH: &str = "/v1/recovery/meta";
+
+/// Recovers the meta group from a lost quorum. All survivors stay members, and keep their shards.
+///
+/// 1. Send it to every survivor. Each restarts with a new cluster id, which keeps the lost members out.
+/// 2. Send it again, to the one with the newest log of shard 0. It needs the votes of all survivors, so no other can succeed.
+/// 3. Recover the shards that have lost their own majority, under the new id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct MetaRecoveryRequest {
+    /// Id of the cluster that has lost its quorum, sixteen hex digits.
+    pub cluster_id: String,
+    /// Ids of the members that are gone for good, with their data.
+    pub lost: Vec<String>,
+    /// Ids of all other members. Learners may be left out, and are removed then.
+    pub survivors: Vec<String>,
+}
+
+/// The id that the survivors of a [`MetaRecoveryRequest`] take; `None` if an id is malformed. Member ids are random, so survivors
+/// that were told of different losses do not mix their logs, and an interrupted recovery can be taken up again.
+#[must_use]
+pub fn cluster_id_without(cluster_id: &str, lost: &[String]) -> Option<u64> {
+    let parse = |id: &str| u64::from_str_radix(id, 16).ok();
+    let cluster = parse(cluster_id)?;
+    let lost: BTreeSet<u64> = lost.iter().map(|id| parse(id)).collect::<Option<_>>()?;
+    let loss = lost.into_iter().fold(cluster, u64::wrapping_add) & u64::from(u32::MAX);
+    Some(u64::from(prefix(cluster).wrapping_add(1)) << 32 | loss).filter(|next| *next != 0)
+}
+
+/// The first eight digits of an id.
+fn prefix(id: u64) -> u32 {
+    (id >> 32) as u32
+}
+
+/// Whether a `member` of `cluster` that now names the `other` one has got there by a recovery. If not, its volume may be an
+/// old copy.
+#[must_use]
+pub fn has_gone_on(member: u64, cluster: u64, other: u64) -> bool {
+    /// Recoveries of the meta group in a row that are recognised.
+    const RECOVERIES_MAX: u32 = 16;
+    let [member, cluster, other] = [member, cluster, other].map(prefix);
+    let is_older = cluster.wrapping_sub(other) <= RECOVERIES_MAX;
+    !is_older && (other == member || other.wrapping_sub(cluster) <= RECOVERIES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn without(cluster: u64, lost: &str) -> Option<u64> {
+        let lost: Vec<_> = lost.split(' ').map(str::to_owned).collect();
+        cluster_id_without(&format!("{cluster:x}"), &lost)
+    }
+
+    #[test]
+    fn the_next_id_depends_on_the_set_of_lost_members_alone() {
+        assert_eq!(without(0xc1, "a b"), Some(0x1_0000_00d6));
+        assert_eq!(without(0xc1, "0b a a"), without(0xc1, "a b"));
+        assert_ne!(without(0xc1, "a c"), without(0xc1, "a b"));
+        assert_eq!(without(0xc1, "orders-1"), None);
+    }
+
+    #[test]
+    fn a_later_cluster_is_told_from_an_earlier_one() {
+        let (member, first, alone) = (0x8e9e_05c5_2164_694d, 0xffff_ffff_0000_0001, 0x8e9e_05c5_0000_0002);
+        let next = |cluster| without(cluster, "a").unwrap();
+        for (earlier, later) in [
+            (first, next(first)),
+            (first, next(next(first))),
+            (first, alone),
+            (alone, next(alone)),
+        ] {
+            assert!(has_gone_on(member, earlier, later), "{later:x}");
+            assert!(!has_gone_on(member, later, earlier), "{later:x}");
+        }
+    }
 }

@@ -10,6 +10,7 @@ mod layout_view;
 mod load;
 mod members;
 mod memory;
+mod meta_recovery;
 mod overview;
 mod page;
 mod port;
@@ -33,7 +34,7 @@ use crate::transport::Transport;
 use access::Caller;
 use althing_admin::load::{BODY_BYTES_MAX, BOOTSTRAP_LOADING_PATH, TOKEN_PATH, USERS_BYTES_MAX};
 use althing_admin::paths;
-use althing_admin::recovery::{FENCE_PATH, SHARDS_PATH};
+use althing_admin::recovery::{FENCE_PATH, META_PATH, SHARDS_PATH};
 use althing_api::keyspace::Keyspace;
 use althing_api::{Clients, LoginSettings, VirtualHosts};
 use axum::Router;
@@ -94,6 +95,7 @@ fn router(context: Context) -> Router {
         .route(paths::BOOTSTRAP, post(members::bootstrap))
         .route(paths::RECOVERY, post(recovery::recover))
         .route(BOOTSTRAP_LOADING_PATH, post(members::bootstrap_loading))
+        .route(META_PATH, post(meta_recovery::recover_meta))
         .route(FENCE_PATH, post(shard_recovery::fence))
         .route(SHARDS_PATH, post(shard_recovery::recover_shards))
         .route(TOKEN_PATH, post(root_token::root_token))

@@ -1,8 +1,8 @@
 //! The OpenAPI document, and the pages for people. They are files of this program, and need nothing from elsewhere.
 
 use super::{
-    activity, health, history, layout, load, members, memory, overview, reads, recovery, retention, root_token, scrape,
-    shard_recovery, shards, why,
+    activity, health, history, layout, load, members, memory, meta_recovery, overview, reads, recovery, retention,
+    root_token, scrape, shard_recovery, shards, why,
 };
 use axum::http::header;
 use axum::response::IntoResponse;
@@ -76,6 +76,7 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         members::bootstrap,
         members::bootstrap_loading,
         recovery::recover,
+        meta_recovery::recover_meta,
         shard_recovery::fence,
         shard_recovery::recover_shards,
         root_token::root_token,

@@ -5,7 +5,7 @@ use super::error::{ApiError, refuse};
 use crate::storage::recovery::{Decision, RecoveryError, in_use};
 use crate::transport::frame_io::WireError;
 use crate::transport::handshake::{Place, Standing};
-use althing_admin::recovery::{RecoveryAnswer, RecoveryRequest};
+use althing_admin::recovery::{META_PATH, RecoveryAnswer, RecoveryRequest};
 use althing_admin::{Problem, ProblemReason, paths};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId};
@@ -79,7 +79,7 @@ impl Survey {
                 .map(ToString::to_string)
                 .collect();
             return Some(format!(
-                "member {survivor} lacks {} shards, among them {}; choose one that has all, or restore a backup",
+                "member {survivor} lacks {} shards, among them {}; choose one that has all, or keep all survivors with {META_PATH}",
                 self.missing.len(),
                 named.join(", ")
             ));
@@ -129,7 +129,9 @@ async fn survey(context: &Context, decision: &Decision) -> Result<Survey, ApiErr
             missing.push(group);
         }
     }
-    let living = living(context, decision.cluster, &meta.config).await.into_iter();
+    let living = living(context, decision.cluster, &meta.config.members())
+        .await
+        .into_iter();
     let (answering, went_on): (BTreeMap<_, _>, _) = living.partition(|(_, cluster)| *cluster == decision.cluster);
     Ok(Survey {
         me,
@@ -155,14 +157,14 @@ fn found_at(member: MemberId, cluster: u64, answer: Result<Standing, WireError>)
     }
 }
 
-/// The other members that live, as far as this one can reach them, each with its cluster.
-pub(super) async fn living(context: &Context, cluster: u64, config: &ConfigState) -> BTreeMap<MemberId, u64> {
+/// The others `among` these members that live, as far as this one can reach them, each with its cluster.
+pub(super) async fn living(context: &Context, cluster: u64, among: &BTreeSet<MemberId>) -> BTreeMap<MemberId, u64> {
     let me = context.member.node.me;
     let store = context.member.stores.get(GroupId::META);
     let known = store.map(|store| store.members()).unwrap_or_default();
     let mut asked = JoinSet::new();
     for (member, info) in known {
-        if member == me || !config.contains(member) {
+        if member == me || !among.contains(&member) {
             continue;
         }
         let transport = Arc::clone(&context.transport);
@@ -176,7 +178,7 @@ pub(super) async fn living(context: &Context, cluster: u64, config: &ConfigState
     while let Some(answer) = asked.join_next().await {
         living.extend(answer.ok().flatten());
     }
-    living.retain(|member, _| *member != me && config.contains(*member));
+    living.retain(|member, _| *member != me && among.contains(member));
     living
 }
 
@@ -209,15 +211,11 @@ pub(super) async fn recover(
     if let Some(objection) = survey(&context, &decision).await?.objection(&decision) {
         return Err(refuse(ProblemReason::Conflict, objection));
     }
-    context.joiner.decide(&decision).await.map_err(|error| match error {
-        RecoveryError::Decided { .. } => refuse(ProblemReason::Conflict, error.to_string()),
-        RecoveryError::Io { .. }
-        | RecoveryError::Unreadable { .. }
-        | RecoveryError::GaveWay { .. }
-        | RecoveryError::NoMember { .. }
-        | RecoveryError::Wal(_)
-        | RecoveryError::Identity(_) => refuse(ProblemReason::Unavailable, error.to_string()),
-    })?;
+    context
+        .joiner
+        .decide(&decision)
+        .await
+        .map_err(|error| not_stored(&error))?;
     tracing::warn!(
         ?decision,
         "the quorum is lost, and the survivor is chosen; the process ends, and the next one carries out the decision"
@@ -228,6 +226,18 @@ pub(super) async fn recover(
     } else {
         RecoveryAnswer::GivesWay
     }))
+}
+
+pub(super) fn not_stored(error: &RecoveryError) -> ApiError {
+    match error {
+        RecoveryError::Decided { .. } => refuse(ProblemReason::Conflict, error.to_string()),
+        RecoveryError::Io { .. }
+        | RecoveryError::Unreadable { .. }
+        | RecoveryError::GaveWay { .. }
+        | RecoveryError::NoMember { .. }
+        | RecoveryError::Wal(_)
+        | RecoveryError::Identity(_) => refuse(ProblemReason::Unavailable, error.to_string()),
+    }
 }
 
 /// Ends the process as a supervisor does: in order, after the response.

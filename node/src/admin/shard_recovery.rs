@@ -56,7 +56,9 @@ pub(super) async fn fence(
 ) -> Result<Json<()>, ApiError> {
     let MemberLoss { cluster, lost, members } = parse(&context, &request)?;
     check_leads(&context)?;
-    let answering = living(&context, cluster, &members).await;
+    let mut answering = living(&context, cluster, &lost).await;
+    // The new id of a recovered meta group keeps those out that have the old one.
+    answering.retain(|_, its| *its == cluster);
     let mut answering = answering.into_keys().chain([context.member.node.me]);
     if let Some(alive) = answering.find(|member| lost.contains(member)) {
         return Err(conflict(format!("member {alive} is said to be lost, and answers")));

@@ -73,6 +73,7 @@ pub(crate) async fn run(
                 Job::Event(event) => events.extend(intake.pass(event, &shares)),
                 Job::Reads => {}
                 Job::LostEntries => multi_raft.volume_lost_entries(now),
+                Job::CampaignAmong(group, survivors) => multi_raft.campaign_among(now, group, survivors),
                 Job::Start(start) => multi_raft.add_group(now, *start),
                 Job::Views(reply) => views.push(reply),
             }

@@ -17,7 +17,7 @@ use althing_routing::platform::{GroupRequest, ReplicaError};
 use althing_shard::multi_raft::{GROUP_REQUESTS_RESERVED, GroupView, REQUESTS_MAX};
 use althing_shard::{Done, Event, Refusal, WriteToken};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -158,7 +158,12 @@ impl ReplicaHandle {
         self.event_loops.tell(event);
     }
 
-    /// Tells it unless `limit` events wait already.
+    /// See [`althing_raft::Raft::rely_on_survivors`].
+    pub(crate) fn campaign_among(&self, group: GroupId, survivors: BTreeSet<MemberId>) {
+        self.event_loops.of(group).push(Job::CampaignAmong(group, survivors));
+    }
+
+    /// Tells the event loop unless `limit` events wait already.
     ///
     /// # Errors
     /// If they do, or the event loop has ended; the event is dropped.

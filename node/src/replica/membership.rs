@@ -10,8 +10,8 @@ use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
 use althing_routing::group_status::GroupStatus;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// How often a connection asks whether its peer is still a member.
@@ -35,6 +35,8 @@ pub(crate) struct Membership {
     replicas: Arc<ReplicaHandle>,
     /// The newest configuration of which a leader said that this member is not in it; 0 if none did.
     removed_by: AtomicU64,
+    /// A peer that has left this cluster behind in a recovery.
+    survivor: OnceLock<MemberId>,
 }
 
 impl Membership {
@@ -46,12 +48,23 @@ impl Membership {
             status,
             replicas,
             removed_by: AtomicU64::new(0),
+            survivor: OnceLock::new(),
         }
     }
 
     /// A leader says that this member is not in that configuration.
     pub(crate) fn set_removed_by(&self, config: Index) {
         self.removed_by.fetch_max(config.0, Ordering::AcqRel);
+    }
+
+    pub(crate) fn note_survivor(&self, peer: MemberId) {
+        self.survivor.get_or_init(|| peer);
+    }
+
+    /// A member of this configuration that has gone on in a recovery, for which this one counted as lost.
+    #[must_use]
+    pub(crate) fn superseded_by(&self, config: &ConfigState) -> Option<MemberId> {
+        self.survivor.get().copied().filter(|peer| config.contains(*peer))
     }
 
     /// Whether this member was removed from its cluster, as far as it knows.

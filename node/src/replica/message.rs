@@ -1,11 +1,12 @@
 //! Messages between the threads that run this node's replicas: event loop, log writer and apply thread. Each thread has one mailbox.
 
 use althing_raft::entry::SnapshotMeta;
-use althing_raft::ids::{GroupId, Index, LogPosition};
+use althing_raft::ids::{GroupId, Index, LogPosition, MemberId};
 use althing_raft::io::StoredAppend;
 use althing_shard::multi_raft::GroupView;
 use althing_shard::{Event, GroupStart, Item, WriteToken};
 use althing_wal::GroupWrite;
+use std::collections::BTreeSet;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
@@ -17,6 +18,8 @@ pub(crate) enum Job {
     Reads,
     /// Another loop has found that the volume has lost entries.
     LostEntries,
+    /// Campaign among the survivors of a lost quorum.
+    CampaignAmong(GroupId, BTreeSet<MemberId>),
     /// Start a group.
     Start(Box<GroupStart>),
     /// Say how the groups are.

@@ -230,6 +230,19 @@ impl Identity {
         self.write().inspect_err(|_| self.cluster = before)
     }
 
+    /// As [`Self::begin_next_cluster`], without a [`decision_file`] that would explain a stale copy after a crash.
+    pub(crate) fn change_cluster(&mut self, next: u64) -> Result<(), IdentityError> {
+        let copy = self.dir.join(IDENTITY_COPY);
+        if copy.exists() {
+            let unbound = VolumeIdentity {
+                cluster_id: None,
+                ..self.stored()
+            };
+            store(&copy, &unbound)?;
+        }
+        self.begin_next_cluster(next)
+    }
+
     /// The volume.
     pub(crate) fn dir(&self) -> &Path {
         &self.dir

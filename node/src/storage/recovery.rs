@@ -214,6 +214,21 @@ pub(crate) fn decide(dir: &Path, decision: &Decision) -> Result<(), RecoveryErro
     write_checked(path, &decision.request())
 }
 
+/// Moves the volume from one cluster id to the next, with its logs unchanged. Returns whether it has that id then: it may have
+/// moved to another.
+///
+/// # Errors
+/// If it has agreed to a sole survivor, or the disk refuses.
+pub(crate) fn change_cluster(identity: &mut Identity, cluster: u64, next: u64) -> Result<bool, RecoveryError> {
+    if let Some(Decision { survivor, next, .. }) = read(identity.dir(), cluster)? {
+        return Err(RecoveryError::Decided { survivor, next });
+    }
+    if identity.cluster() == Some(cluster) {
+        identity.change_cluster(next)?;
+    }
+    Ok(identity.cluster() == Some(next))
+}
+
 /// Writes what [`read_checked`] reads.
 pub(super) fn write_checked(path: PathBuf, object: &impl Serialize) -> Result<(), RecoveryError> {
     atomic_file::replace(&path, &checked_json::encode(object)).map_err(|source| RecoveryError::Io {

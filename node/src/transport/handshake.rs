@@ -14,6 +14,7 @@ use crate::node_info::NodeInfo;
 use crate::replica::membership::Membership;
 use crate::transport::frame_io::{WireError, read_frame, read_hello, write_frame};
 use crate::transport::incumbents::IncumbentStreams;
+use althing_admin::recovery::has_gone_on;
 use althing_raft::ids::MemberId;
 use althing_shard::frame::{Frame, Hello, HelloReply, PROTOCOL_VERSION, Purpose};
 use async_trait::async_trait;
@@ -199,6 +200,11 @@ impl Handshake {
         let reply = self.hello(self.cluster(), peer, &mut socket, purpose).await?;
         if purpose == Purpose::Messages {
             self.note_duplicate(peer, &reply);
+        }
+        if let HelloReply::OtherCluster { cluster: other @ 1.. } = reply
+            && self.node.cluster().is_some_and(|own| has_gone_on(peer.0, own, other))
+        {
+            self.membership.note_survivor(peer);
         }
         match refusal(&reply) {
             None => Ok(socket),
