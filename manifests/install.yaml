@@ -3559,7 +3559,7 @@ spec:
                   orders-1.
                 items:
                   type: string
-                maxItems: 9
+                maxItems: 1000
                 minItems: 1
                 type: array
                 x-kubernetes-validations:
@@ -3612,7 +3612,7 @@ spec:
                     type: string
                   survivorId:
                     default: ""
-                    description: The survivor.
+                    description: The survivor; empty if all survivors go on.
                     type: string
                 type: object
               mayBeLost:
@@ -3643,7 +3643,7 @@ spec:
                 nullable: true
                 type: string
               shardDecision:
-                description: The same if only some shards have lost their majority.
+                description: The same for single shards that have lost their majority.
                 nullable: true
                 properties:
                   clusterId:
@@ -3664,7 +3664,7 @@ spec:
                     type: object
                 type: object
               survivor:
-                description: "The member that the cluster is rebuilt from: the most up-to-date survivor."
+                description: "The member that the cluster is rebuilt from: the most up-to-date survivor. Absent if all survivors go on."
                 nullable: true
                 type: string
             type: object

@@ -1,4 +1,4 @@
-//! `RaftRecovery`: one survivor of a lost quorum goes on alone.
+//! `RaftRecovery`: the survivors of a lost quorum go on.
 
 #![allow(
     unreachable_pub,
@@ -50,7 +50,7 @@ pub struct RaftRecoverySpec {
     #[x_kube(validation = Rule::new("self == oldSelf").message("spec.cluster cannot change; make another RaftRecovery"))]
     pub cluster: String,
     /// Names of the members that are permanently lost, with their data, such as orders-1.
-    #[schemars(length(min = 1, max = 9))]
+    #[schemars(length(min = 1, max = 1000))]
     #[x_kube(validation = Rule::new("self == oldSelf").message("spec.lost cannot change: consent was given for these members; make another RaftRecovery"))]
     pub lost: Vec<String>,
     /// Set it to `status.consent` to start the recovery. Read `status.mayBeLost` first: acknowledged writes can be
@@ -76,7 +76,7 @@ pub enum RecoveryPhase {
     Refused,
     /// It waits for `spec.consent`.
     AwaitsConsent,
-    /// The survivor is being made the only member.
+    /// The survivors carry it out.
     Recovering,
     /// The survivor serves, and the cluster grows again. This object does nothing any more.
     Recovered,
@@ -103,7 +103,7 @@ pub struct RaftRecoveryStatus {
     pub phase: RecoveryPhase,
     /// Human-readable reason for the phase.
     pub message: String,
-    /// The member that the cluster is rebuilt from: the most up-to-date survivor.
+    /// The member that the cluster is rebuilt from: the most up-to-date survivor. Absent if all survivors go on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub survivor: Option<String>,
     /// What the cluster may lose, one sentence each.
@@ -115,7 +115,7 @@ pub struct RaftRecoveryStatus {
     /// The recovery request that is sent to the members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decision: Option<RecoveryDecision>,
-    /// The same if only some shards have lost their majority.
+    /// The same for single shards that have lost their majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shard_decision: Option<ShardRecoveryDecision>,
     /// The UID of the RaftCluster that this is bound to. It never acts on a later cluster of the same name.
@@ -134,7 +134,7 @@ pub struct RecoveryDecision {
     pub cluster_id: String,
     /// The cluster that the survivor begins.
     pub next_cluster_id: String,
-    /// The survivor.
+    /// The survivor; empty if all survivors go on.
     pub survivor_id: String,
     /// The lost members.
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

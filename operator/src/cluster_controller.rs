@@ -324,7 +324,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
         report(context, &raw, &told).await?;
         return Err(error);
     }
-    let answers = ask(&context.admin(&key), &cluster, &objects.pods).await;
+    let answers = ask(&context.admin(&key), &raw, &objects.pods).await;
     let mut look = Look::new(context, &raw, &cluster, objects.clone(), held.clone(), answers).await;
     look.try_new_pod(context, &cluster).await;
     act(context, &raw, &cluster, &look, layouts.as_deref(), &mut outcome).await;
@@ -361,7 +361,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
 /// before. Returns `None` if there is a step to take or a status to write.
 async fn idle(context: &Context, key: &str, known: &Known) -> Option<Duration> {
     let (raw, cluster) = (&known.cluster, &known.valid);
-    let answers = ask(&context.admin(key), cluster, &known.objects.pods).await;
+    let answers = ask(&context.admin(key), raw, &known.objects.pods).await;
     let certificates = context
         .standings()
         .get(key)

@@ -72,7 +72,7 @@ spec:
                   orders-1.
                 items:
                   type: string
-                maxItems: 9
+                maxItems: 1000
                 minItems: 1
                 type: array
                 x-kubernetes-validations:
@@ -125,7 +125,7 @@ spec:
                     type: string
                   survivorId:
                     default: ""
-                    description: The survivor.
+                    description: The survivor; empty if all survivors go on.
                     type: string
                 type: object
               mayBeLost:
@@ -156,7 +156,7 @@ spec:
                 nullable: true
                 type: string
               shardDecision:
-                description: The same if only some shards have lost their majority.
+                description: The same for single shards that have lost their majority.
                 nullable: true
                 properties:
                   clusterId:
@@ -177,7 +177,7 @@ spec:
                     type: object
                 type: object
               survivor:
-                description: "The member that the cluster is rebuilt from: the most up-to-date survivor."
+                description: "The member that the cluster is rebuilt from: the most up-to-date survivor. Absent if all survivors go on."
                 nullable: true
                 type: string
             type: object

@@ -1,4 +1,4 @@
-//! All tenants come back from S3 after their namespace was deleted, and shards after they have lost their majority.
+//! All tenants come back from S3 after their namespace was deleted, and shards or the meta group after they have lost their majority.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -282,29 +282,10 @@ fn shards_that_have_lost_their_majority_go_on_while_the_cluster_has_its_quorum()
     let testbed = testbed();
     install_operator(&testbed, &[]);
     let cluster = Cluster::create(&testbed, "partly", 5);
-    let spec = json!({"clusterRef": {"name": "partly"}, "shards": 4, "replicas": 3, "partitioning": {"range": {
-        "splitKeys": ["/orders/025", "/orders/050", "/orders/075"]
-    }}});
-    write(&cluster, "acknowledged");
-    let before = Keyspace::read(&cluster);
-    // After the writes: every replica of a shard that was split off has them.
-    apply(&cluster, [object(&cluster, "ShardLayout", "partly", &spec)]);
-    cluster.wait_layout("partly", 4);
+    let before = write_four_shards(&cluster, 3);
     let id = cluster.status()["status"]["clusterId"].clone();
 
-    cluster.edit(&json!({"paused": true}));
-    cluster.wait_condition("Progressing", "False", "Paused", CHANGE_LIMIT);
-    let lost = majority_of_sequencer_and_shard(&cluster);
-    let lost = [lost[0].as_str(), lost[1].as_str()];
-    for member in lost {
-        cluster.kubectl(&["delete", "pvc", &format!("data-{member}"), "--wait=false"]);
-    }
-    cluster.kubectl(&["delete", "pod", lost[0], lost[1], "--grace-period=1", "--timeout=120s"]);
-    cluster.edit(&json!({"paused": false}));
-    println!(
-        "{}",
-        cluster.wait_condition("QuorumHealthy", "False", "QuorumLost", CHANGE_LIMIT)
-    );
+    let lost = lose(&cluster, || majority_of_sequencer_and_shard(&cluster)[..2].to_vec());
     run(cluster.client().args(ALL).arg("--command-timeout=3s")).unwrap_err();
 
     let spec = json!({"clusterRef": {"name": "partly"}, "lost": lost});
@@ -320,5 +301,95 @@ fn shards_that_have_lost_their_majority_go_on_while_the_cluster_has_its_quorum()
     cluster.wait_ready(5, CHANGE_LIMIT);
     cluster.wait_layout("partly", 4);
     assert_eq!(cluster.status()["status"]["clusterId"], id);
+    cluster.delete();
+}
+
+fn write_four_shards(cluster: &Cluster<'_>, replicas: u32) -> Keyspace {
+    let spec = json!({"clusterRef": {"name": cluster.name}, "shards": 4, "replicas": replicas, "partitioning": {"range": {
+        "splitKeys": ["/orders/025", "/orders/050", "/orders/075"]
+    }}});
+    write(cluster, "acknowledged");
+    let before = Keyspace::read(cluster);
+    // After the writes: every replica of a shard that was split off has them.
+    apply(cluster, [object(cluster, "ShardLayout", &cluster.name, &spec)]);
+    cluster.wait_layout(&cluster.name, 4);
+    before
+}
+
+/// Deletes the chosen members with their volumes, before the operator can replace one.
+fn lose(cluster: &Cluster<'_>, choose: impl FnOnce() -> Vec<String>) -> Vec<String> {
+    cluster.edit(&json!({"paused": true}));
+    cluster.wait_condition("Progressing", "False", "Paused", CHANGE_LIMIT);
+    let lost = choose();
+    let mut delete = vec!["delete", "pod", "--grace-period=1", "--timeout=120s"];
+    for member in &lost {
+        cluster.kubectl(&["delete", "pvc", &format!("data-{member}"), "--wait=false"]);
+        delete.push(member);
+    }
+    cluster.kubectl(&delete);
+    cluster.edit(&json!({"paused": false}));
+    println!(
+        "{}",
+        cluster.wait_condition("QuorumHealthy", "False", "QuorumLost", CHANGE_LIMIT)
+    );
+    lost
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn all_survivors_go_on_if_none_has_all_shards() {
+    lose_most_voters(7, 7);
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e --release"]
+fn long_all_survivors_of_twelve_members_go_on_without_three_voters() {
+    lose_most_voters(12, 5);
+}
+
+fn lose_most_voters(members: u32, voters: usize) {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, &format!("voters{members}"), members);
+    // More replicas than lost members.
+    let before = write_four_shards(&cluster, 5);
+    let names = cluster.wait_object(
+        &format!("raftcluster/{}", cluster.name),
+        "has spread its shards",
+        |found| {
+            let all = found["status"]["members"].as_array().unwrap();
+            let voting = all.iter().filter(|member| member["role"] != "NonVoter");
+            let names: Vec<_> = voting
+                .map(|member| member["name"].as_str().unwrap().to_owned())
+                .collect();
+            let counts: Vec<_> = cluster.replicas().into_iter().map(|(_, count)| count).collect();
+            let is_spread = counts.iter().sum::<u64>() == 25 && counts.iter().all(|count| *count < 5);
+            (is_spread && names.len() == voters)
+                .then_some(names)
+                .ok_or(format!("{all:?}"))
+        },
+    );
+    let survivor = cluster.member_id(&names[voters - 1]);
+    let lost = lose(&cluster, || names[..=voters / 2].to_vec());
+
+    let spec = json!({"clusterRef": {"name": cluster.name}, "lost": lost});
+    apply(&cluster, [object(&cluster, "RaftRecovery", "all", &spec)]);
+    let offer = wait_phase(&cluster, "raftrecovery/all", "AwaitsConsent");
+    println!("may be lost: {}", offer["mayBeLost"]);
+    assert!(
+        offer["consent"].as_str().unwrap().starts_with("all survivors"),
+        "{offer}"
+    );
+    cluster.edit_object("raftrecovery/all", &json!({"consent": offer["consent"]}));
+    let done = wait_phase(&cluster, "raftrecovery/all", "Recovered");
+    cluster.wait_ready(members, CHANGE_LIMIT);
+    cluster.wait_layout(&cluster.name, 4);
+    Keyspace::read(&cluster).assert_same_keys(&before);
+    write(&cluster, "later");
+    assert_eq!(
+        cluster.status()["status"]["clusterId"],
+        done["decision"]["nextClusterId"]
+    );
+    assert_eq!(cluster.member_id(&names[voters - 1]), survivor);
     cluster.delete();
 }

@@ -19,6 +19,7 @@ pub mod grace;
 mod guard;
 pub mod layout;
 mod membership;
+pub mod meta_recovery;
 pub mod model;
 mod planner;
 mod reason;

@@ -50,18 +50,104 @@ pub fn is_needless(statuses: &[NodeStatus], consent: &str) -> bool {
 }
 
 /// The last words of a consent.
-fn in_place_of(cluster_id: &str) -> String {
+pub(crate) fn in_place_of(cluster_id: &str) -> String {
     format!("in place of cluster {cluster_id}")
 }
 
-fn has_leader(statuses: &[NodeStatus], cluster_id: &str) -> bool {
+pub(crate) fn has_leader(statuses: &[NodeStatus], cluster_id: &str) -> bool {
     let members = statuses
         .iter()
         .filter(|status| status.cluster_id.as_deref() == Some(cluster_id));
     leader(members).is_some()
 }
 
-/// Judges a recovery. `statuses` are those of all members that answer, `members` the list of the members as one of them
+/// Joins the first members of a list. A consent has at most 1,024 characters.
+pub(crate) fn abridged(members: &[String], separator: &str) -> String {
+    const MEMBERS_NAMED: usize = 9;
+    match members.split_at_checked(MEMBERS_NAMED) {
+        Some((named, more @ [_, ..])) => format!("{} and {} more", named.join(separator), more.len()),
+        Some(_) | None => members.join(separator),
+    }
+}
+
+/// A meta group whose majority is declared lost and silent, while all other members answer.
+pub(crate) struct QuorumLoss<'a> {
+    pub(crate) lost: Vec<String>,
+    pub(crate) lost_names: Vec<String>,
+    pub(crate) survivors: Vec<&'a NodeStatus>,
+    pub(crate) has_non_voters: bool,
+    /// The survivor that would lose least if it went on alone.
+    best: &'a NodeStatus,
+}
+
+impl<'a> QuorumLoss<'a> {
+    /// Arguments and errors are those of [`judge`].
+    pub(crate) fn assess(statuses: &'a [NodeStatus], members: &MemberList, lost: &[String]) -> Result<Self, String> {
+        let known: BTreeMap<&str, &str> = members
+            .members
+            .iter()
+            .map(|member| (member.id.as_str(), member.name.as_str()))
+            .collect();
+        let newest = statuses.iter().filter_map(meta).max_by_key(|shard| shard.config_index);
+        let Some(voters) = newest.map(|shard| &shard.voters).filter(|voters| !voters.is_empty()) else {
+            return Err("no member that answers knows the voters".to_owned());
+        };
+        let name = |id: &str| known.get(id).copied().unwrap_or(id).to_owned();
+        // A non-voter has the log of the meta group too, and may have the newest of a shard.
+        let is_promoted = |id: &&String| {
+            members
+                .members
+                .iter()
+                .any(|member| member.id == **id && !member.learner)
+        };
+        let non_voters = newest.iter().flat_map(|shard| &shard.learners).filter(is_promoted);
+        let promoted: Vec<&String> = voters.iter().chain(non_voters).collect();
+        let (gone, left): (Vec<&String>, Vec<&String>) =
+            promoted.iter().copied().partition(|id| lost.contains(&name(id)));
+        if let Some(unknown) = lost.iter().find(|lost| !promoted.iter().any(|id| name(id) == **lost)) {
+            return Err(format!("spec.lost: {unknown} has no vote in this cluster"));
+        }
+        let voters_left = left.iter().filter(|id| voters.contains(id)).count();
+        if voters_left >= quorum(voters.len()) {
+            return Err(format!(
+                "{voters_left} of {} voters are not lost, which is a quorum: bring them back with their volumes",
+                voters.len()
+            ));
+        }
+        let answers = |id: &String| statuses.iter().find(|status| status.member_id == *id);
+        if let Some(alive) = gone.iter().find(|id| answers(id).is_some()) {
+            return Err(format!("spec.lost: {} answers, with its data", name(alive)));
+        }
+        if let Some(silent) = left.iter().find(|id| answers(id).is_none()) {
+            return Err(format!(
+                "{} does not answer, and may have more than the others: bring it back with its volume, or name it in spec.lost of another \
+             RaftRecovery",
+                name(silent)
+            ));
+        }
+        let survivors: Vec<&NodeStatus> = left.iter().filter_map(|id| answers(id)).collect();
+        let most = most(&survivors);
+        let Some(best) = survivors.iter().copied().max_by_key(|status| worth(status, &most)) else {
+            return Err("no voter is left: restore a backup".to_owned());
+        };
+        Ok(Self {
+            lost_names: gone.iter().map(|id| name(id)).collect(),
+            lost: gone.into_iter().cloned().collect(),
+            has_non_voters: promoted.len() > voters.len(),
+            survivors,
+            best,
+        })
+    }
+
+    /// A shard that the best survivor lacks, and another one has.
+    pub(crate) fn lacking_shard(&self) -> Option<u64> {
+        most(&self.survivors)
+            .into_keys()
+            .find(|group| shard(self.best, *group).is_none())
+    }
+}
+
+/// Judges a recovery from one survivor. `statuses` are those of all members that answer, `members` the list of the members as one of them
 /// knows it, `lost` the names of those that a person has declared to be gone.
 ///
 /// # Errors
@@ -82,70 +168,26 @@ pub fn judge(statuses: &[NodeStatus], members: &MemberList, lost: &[String]) -> 
         [] => return Err("no member with data answers: start the survivors first".to_owned()),
         _ => return Err("members of different clusters answer; delete the volumes that are not wanted".to_owned()),
     };
-    let known: BTreeMap<&str, &str> = members
-        .members
-        .iter()
-        .map(|member| (member.id.as_str(), member.name.as_str()))
-        .collect();
-    let newest = statuses.iter().filter_map(meta).max_by_key(|shard| shard.config_index);
-    let Some(voters) = newest.map(|shard| &shard.voters).filter(|voters| !voters.is_empty()) else {
-        return Err("no member that answers knows the voters".to_owned());
-    };
-    let name = |id: &str| known.get(id).copied().unwrap_or(id).to_owned();
-    // A non-voter has the log of the meta group too, and may have the newest of a shard.
-    let is_promoted = |id: &&String| {
-        members
-            .members
-            .iter()
-            .any(|member| member.id == **id && !member.learner)
-    };
-    let non_voters = newest.iter().flat_map(|shard| &shard.learners).filter(is_promoted);
-    let promoted: Vec<&String> = voters.iter().chain(non_voters).collect();
-    let (gone, left): (Vec<&String>, Vec<&String>) = promoted.iter().copied().partition(|id| lost.contains(&name(id)));
-    if let Some(unknown) = lost.iter().find(|lost| !promoted.iter().any(|id| name(id) == **lost)) {
-        return Err(format!("spec.lost: {unknown} has no vote in this cluster"));
-    }
-    let voters_left = left.iter().filter(|id| voters.contains(id)).count();
-    if voters_left >= quorum(voters.len()) {
-        return Err(format!(
-            "{voters_left} of {} voters are not lost, which is a quorum: bring them back with their volumes",
-            voters.len()
-        ));
-    }
-    let answers = |id: &String| statuses.iter().find(|status| status.member_id == *id);
-    if let Some(alive) = gone.iter().find(|id| answers(id).is_some()) {
-        return Err(format!("spec.lost: {} answers, with its data", name(alive)));
-    }
-    if let Some(silent) = left.iter().find(|id| answers(id).is_none()) {
-        return Err(format!(
-            "{} does not answer, and may have more than the others: bring it back with its volume, or name it in spec.lost of another \
-             RaftRecovery",
-            name(silent)
-        ));
-    }
-    let survivors: Vec<&NodeStatus> = left.iter().filter_map(|id| answers(id)).collect();
-    let Some(best) = survivors.iter().max_by_key(|status| worth(status, &survivors)) else {
-        return Err("no voter is left: restore a backup".to_owned());
-    };
-    if let Some(group) = most(&survivors).into_keys().find(|group| shard(best, *group).is_none()) {
+    let loss = QuorumLoss::assess(statuses, members, lost)?;
+    let (best, survivors) = (loss.best, &loss.survivors);
+    if let Some(group) = loss.lacking_shard() {
         return Err(format!(
             "{} has most, and no replica of shard {group}: no survivor can go on with all shards; restore a backup",
             best.name
         ));
     }
-    let lost: Vec<String> = gone.iter().map(|id| name(id)).collect();
-    let lost = lost.join(" and ");
+    let lost = abridged(&loss.lost_names, " and ");
     let mut may_be_lost = vec![
         format!("the newest writes, if only {lost} had them, also those that clients were told of"),
         "the history of all keys: revisions go far ahead, so each watch ends, and its client reads the keys again"
             .to_owned(),
     ];
     may_be_lost.extend(half_applied(best));
-    may_be_lost.extend(behind(best, &survivors));
+    may_be_lost.extend(behind(best, survivors));
     Ok(Offer {
         consent: format!("{} goes on without {lost} {}", best.name, in_place_of(&cluster_id)),
         survivor: (best.name.clone(), best.member_id.clone()),
-        lost: gone.into_iter().cloned().collect(),
+        lost: loss.lost,
         may_be_lost,
         cluster_id,
     })
@@ -194,7 +236,7 @@ pub fn next(statuses: &[NodeStatus], request: &RecoveryRequest, recorded: Option
     Next::Ask(other.unwrap_or(survivor).member_id.clone())
 }
 
-fn meta(status: &NodeStatus) -> Option<&ShardStatus> {
+pub(crate) fn meta(status: &NodeStatus) -> Option<&ShardStatus> {
     shard(status, META)
 }
 
@@ -214,8 +256,7 @@ fn most(survivors: &[&NodeStatus]) -> BTreeMap<u64, (Option<u64>, u64)> {
 }
 
 /// First, in how many groups no other survivor has more; then, how much it has of the members' own group.
-fn worth(status: &NodeStatus, survivors: &[&NodeStatus]) -> (usize, Option<(Option<u64>, u64)>) {
-    let most = most(survivors);
+fn worth(status: &NodeStatus, most: &BTreeMap<u64, (Option<u64>, u64)>) -> (usize, Option<(Option<u64>, u64)>) {
     let best = status
         .shards
         .iter()

@@ -1,12 +1,12 @@
 //! Recovery of shards that have lost their majority while the meta group has a leader. Each goes on from its newest replica,
 //! and all other shards lose nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use althing_admin::{LayoutStatus, NodeStatus};
+use althing_admin::{KeyspaceState, LayoutStatus, NodeStatus};
 
 use crate::guard::quorum;
-use crate::recovery::end;
+use crate::recovery::{abridged, end};
 use crate::view::{META, leader, shard};
 
 /// Shards that an offer names one by one.
@@ -88,55 +88,99 @@ pub fn judge(statuses: &[NodeStatus], layout: &LayoutStatus, lost_names: &[Strin
             }
         }
     }
-    let names = lost_names.join(" and ");
-    let mapped = layout.keyspaces.iter().flat_map(|keyspace| &keyspace.shards);
-    // The layout does not list sequencers.
-    let reported = left
-        .iter()
-        .flat_map(|status| &status.shards)
-        .filter(|replica| replica.keyspace.is_some());
-    let groups: BTreeSet<u64> = mapped.map(|one| one.id).chain(reported.map(|one| one.id)).collect();
-    let (mut survivors, mut may_be_lost) = (BTreeMap::new(), Vec::new());
-    for group in groups.into_iter().filter(|group| !is_led(statuses, *group)) {
-        let replicas = left.iter().filter_map(|status| Some((status, shard(status, group)?)));
-        let replicas = replicas.filter(|(status, replica)| {
-            replica.voters.contains(&status.member_id) || replica.learners.contains(&status.member_id)
+    let names = abridged(lost_names, " and ");
+    let damage = ShardDamage::assess(&left, layout, &lost);
+    if damage.survivors.is_empty() {
+        return Err(match damage.destroyed.first() {
+            Some(group) => format!("no replica of shard {group} is left: restore a backup into a new cluster"),
+            None => {
+                format!("every shard has a quorum without {names}, and the cluster replaces lost members by itself")
+            }
         });
-        let Some((best, replica)) = replicas.max_by_key(|(_, replica)| end(replica)) else {
-            return Err(format!(
-                "no replica of shard {group} is left: restore a backup into a new cluster"
-            ));
-        };
-        if lacks_majority(&replica.voters, &lost) {
-            survivors.insert(group, best.member_id.clone());
-            may_be_lost.push(format!(
-                "the newest writes of shard {group} of keyspace {}, also acknowledged ones, unless {} has them",
-                replica.keyspace.as_deref().unwrap_or_default(),
-                best.name
-            ));
-        }
     }
-    if survivors.is_empty() {
-        return Err(format!(
-            "every shard has a quorum without {names}, and the cluster replaces lost members by itself"
-        ));
-    }
-    if survivors.len() > SHARDS_NAMED {
-        may_be_lost.truncate(SHARDS_NAMED);
-        may_be_lost.push(format!("the same of {} more shards", survivors.len() - SHARDS_NAMED));
-    }
-    may_be_lost.push(
-        "parts of transactions over several shards, while caches may keep lost writes; \
-         docs/operate/disaster-recovery.md says what to do"
-            .to_owned(),
-    );
     Ok(ShardOffer {
-        consent: format!("shards go on without {names} ({})", lost.join(", ")),
+        consent: format!("shards go on without {names} ({})", abridged(&lost, ", ")),
         cluster_id,
         lost,
-        survivors,
-        may_be_lost,
+        survivors: damage.survivors,
+        may_be_lost: damage.may_be_lost,
     })
+}
+
+/// What the loss of members means for shards and sequencers.
+#[derive(Default, Debug)]
+pub struct ShardDamage {
+    /// For each that has lost its majority, the id of the member with the newest replica.
+    pub survivors: BTreeMap<u64, String>,
+    /// Those without any replica.
+    pub destroyed: Vec<u64>,
+    /// One sentence each.
+    pub may_be_lost: Vec<String>,
+}
+
+impl ShardDamage {
+    /// `left` are all members that are not `lost`.
+    #[must_use]
+    pub fn assess(left: &[&NodeStatus], layout: &LayoutStatus, lost: &[String]) -> Self {
+        let mut groups: BTreeMap<u64, (&str, Vec<_>)> = BTreeMap::new();
+        for keyspace in layout
+            .keyspaces
+            .iter()
+            .filter(|keyspace| keyspace.state == KeyspaceState::Active)
+        {
+            let mapped = keyspace.shards.iter().chain(&keyspace.sequencer);
+            groups.extend(mapped.map(|one| (one.id, (keyspace.name.as_str(), Vec::new()))));
+        }
+        for status in left {
+            let id = &status.member_id;
+            for replica in &status.shards {
+                // Earlier releases list no sequencers in the layout.
+                if let Some(keyspace) = &replica.keyspace {
+                    groups.entry(replica.id).or_insert((keyspace, Vec::new()));
+                }
+                if let Some((_, replicas)) = groups.get_mut(&replica.id)
+                    && (replica.voters.contains(id) || replica.learners.contains(id))
+                {
+                    replicas.push((status, replica));
+                }
+            }
+        }
+        groups.retain(|_, (_, replicas)| replicas.iter().all(|(_, replica)| replica.role != "Leader"));
+        let (mut damage, mut writes) = (Self::default(), Vec::new());
+        for (group, (keyspace, replicas)) in groups {
+            match replicas.into_iter().max_by_key(|(_, replica)| end(replica)) {
+                None => {
+                    damage.destroyed.push(group);
+                    damage.may_be_lost.push(format!(
+                        "all of shard {group}, of which no replica is left: keyspace {keyspace} needs a backup"
+                    ));
+                }
+                Some((best, replica)) if lacks_majority(&replica.voters, lost) => {
+                    damage.survivors.insert(group, best.member_id.clone());
+                    writes.push(format!(
+                        "the newest writes of shard {group} of keyspace {keyspace}, also acknowledged ones, unless {} has them",
+                        best.name
+                    ));
+                }
+                Some(_) => {}
+            }
+        }
+        for sentences in [&mut damage.may_be_lost, &mut writes] {
+            if sentences.len() > SHARDS_NAMED {
+                let more = sentences.split_off(SHARDS_NAMED).len();
+                sentences.push(format!("the same of {more} more shards"));
+            }
+        }
+        if !writes.is_empty() {
+            writes.push(
+                "parts of transactions over several shards, while caches may keep lost writes; \
+                 docs/operate/disaster-recovery.md says what to do"
+                    .to_owned(),
+            );
+        }
+        damage.may_be_lost.extend(writes);
+        damage
+    }
 }
 
 /// Says what is next after consent. One survivor restarts at a time, so that the meta group keeps its quorum.
@@ -224,6 +268,18 @@ mod tests {
         survivor.shards[1].role = "Leader".to_owned();
         left.push(survivor);
         assert_eq!(next(&left), ShardStep::Done);
+    }
+
+    #[test]
+    fn a_shard_without_replicas_is_named_and_does_not_hold_up_the_others() {
+        let mut left = left();
+        for member in &mut left[..2] {
+            // Blank replicas.
+            member.shards[2].voters.clear();
+        }
+        let offer = judge(&left, &layout(), &texts("m4 m5 m6")).unwrap();
+        assert_eq!(offer.survivors, [(1, "1".to_owned())].into());
+        assert!(offer.may_be_lost[0].starts_with("all of shard 2"), "{offer:?}");
     }
 
     #[test]

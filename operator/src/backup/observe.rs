@@ -89,7 +89,7 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
     let (mut leader, mut layout, mut free_bytes) = (None, Seen::NoLeader, None);
     if let Some(cluster) = cluster.as_ref().filter(|_| wanted.work.loads() && !works) {
         let objects = read(&context.client, cluster).await?;
-        leader = leader_url(&admin, &wanted.cluster, cluster.uid().as_deref(), &objects).await;
+        leader = leader_url(&admin, cluster, &objects).await;
         layout = shard_map(&admin, leader.as_deref()).await;
         if wanted.work == Work::RestoreTest && job == JobSeen::Absent {
             free_bytes = least_free(&admin, &objects).await;

@@ -158,7 +158,7 @@ async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<Seen
     let name = cluster.name_any();
     let admin = context.admin(&format!("{}/{name}", namespace_of(cluster)));
     let objects = read(&context.client, cluster).await?;
-    let leader = leader_url(&admin, &name, cluster.uid().as_deref(), &objects).await;
+    let leader = leader_url(&admin, cluster, &objects).await;
     Ok(match shard_map(&admin, leader.as_deref()).await {
         // Before the first map.
         Seen::Layout(map) if map.keyspaces.is_empty() => Seen::NoLeader,

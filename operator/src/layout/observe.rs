@@ -73,7 +73,7 @@ async fn ask(
     let unread = objects.pods.values().any(has_tls) && !context.standings().contains_key(&key);
     let admin = context.admin(&key);
     let Listeners { leader, ports } = match cluster {
-        Some(cluster) => listeners(&admin, &cluster.name_any(), cluster.uid().as_deref(), objects).await,
+        Some(cluster) => listeners(&admin, cluster, objects).await,
         None => Listeners::default(),
     };
     let observed = LayoutObserved {

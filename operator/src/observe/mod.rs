@@ -65,17 +65,17 @@ impl ObservedCluster {
 }
 
 /// The admin URL of a cluster's leader; `None` if there is no leader.
-pub(crate) async fn leader_url(
-    admin: &AdminClient,
-    cluster: &str,
-    uid: Option<&str>,
-    objects: &Objects,
-) -> Option<String> {
-    listeners(admin, cluster, uid, objects).await.leader
+pub(crate) async fn leader_url(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Option<String> {
+    listeners(admin, cluster, objects).await.leader
 }
 
-pub(crate) async fn listeners(admin: &AdminClient, cluster: &str, uid: Option<&str>, objects: &Objects) -> Listeners {
-    nodes::listeners(admin, cluster, &admin_urls(&objects.pods, uid)).await
+pub(crate) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Listeners {
+    nodes::listeners(admin, cluster, &admin_urls(&objects.pods, cluster.uid().as_deref())).await
+}
+
+/// The cluster id in the status.
+pub(crate) fn recorded_id(cluster: &RaftCluster) -> Option<&str> {
+    cluster.status.as_ref()?.cluster_id.as_deref()
 }
 
 fn admin_urls(pods: &BTreeMap<Ordinal, Pod>, uid: Option<&str>) -> BTreeMap<Ordinal, String> {
@@ -91,12 +91,8 @@ pub(crate) fn admin_url(pod: &Pod) -> Option<String> {
 }
 
 /// Asks the members that run in these pods.
-pub(crate) async fn ask(
-    admin: &AdminClient,
-    cluster: &ValidatedCluster,
-    pods: &BTreeMap<Ordinal, Pod>,
-) -> MemberAnswers {
-    nodes::ask(admin, &cluster.name, &admin_urls(pods, cluster.uid.as_deref())).await
+pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTreeMap<Ordinal, Pod>) -> MemberAnswers {
+    nodes::ask(admin, cluster, &admin_urls(pods, cluster.uid().as_deref())).await
 }
 
 /// Puts together what the objects are and what the members have answered.

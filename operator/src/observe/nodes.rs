@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use althing_admin::NodeStatus;
-use althing_crds::{KeyspaceSummary, names};
+use althing_crds::{KeyspaceSummary, RaftCluster, names};
 use althing_plan::backup::run::is_loading;
 use althing_plan::layout::keyspaces;
 use althing_plan::model::{Consensus, Group, MemberId, Ordinal, Place, Report};
 use althing_plan::view;
 use futures::future::join_all;
+use kube::ResourceExt;
 
 use crate::admin::AdminClient;
 
@@ -66,6 +67,22 @@ async fn statuses(
     statuses
 }
 
+/// Lost members may return after a recovery, and elect a leader. By its configuration, the members that have joined since
+/// would count as removed, and lose their volumes. If no member has the recorded id, a person has recovered the cluster.
+fn without_strangers(
+    cluster: &RaftCluster,
+    mut statuses: BTreeMap<Ordinal, NodeStatus>,
+) -> BTreeMap<Ordinal, NodeStatus> {
+    if let Some(recorded) = super::recorded_id(cluster)
+        && statuses
+            .values()
+            .any(|status| status.cluster_id.as_deref() == Some(recorded))
+    {
+        statuses.retain(|_, status| status.cluster_id.as_ref().is_none_or(|id| id == recorded));
+    }
+    statuses
+}
+
 fn leader(statuses: &BTreeMap<Ordinal, NodeStatus>) -> Option<(Ordinal, &NodeStatus)> {
     let leader = view::leader(statuses.values())?;
     statuses
@@ -83,8 +100,12 @@ pub(crate) struct Listeners {
     pub(crate) ports: BTreeMap<String, Vec<u16>>,
 }
 
-pub(super) async fn listeners(admin: &AdminClient, cluster: &str, urls: &BTreeMap<Ordinal, String>) -> Listeners {
-    let statuses = statuses(admin, cluster, urls).await;
+pub(super) async fn listeners(
+    admin: &AdminClient,
+    cluster: &RaftCluster,
+    urls: &BTreeMap<Ordinal, String>,
+) -> Listeners {
+    let statuses = without_strangers(cluster, statuses(admin, &cluster.name_any(), urls).await);
     Listeners {
         leader: leader(&statuses).and_then(|(ordinal, _)| urls.get(&ordinal).cloned()),
         ports: statuses
@@ -96,8 +117,13 @@ pub(super) async fn listeners(admin: &AdminClient, cluster: &str, urls: &BTreeMa
 }
 
 /// Asks all members for their status, and the leader for the configuration and the shard map.
-pub(super) async fn ask(admin: &AdminClient, cluster: &str, urls: &BTreeMap<Ordinal, String>) -> MemberAnswers {
-    let statuses = statuses(admin, cluster, urls).await;
+pub(super) async fn ask(admin: &AdminClient, cluster: &RaftCluster, urls: &BTreeMap<Ordinal, String>) -> MemberAnswers {
+    let statuses = statuses(admin, &cluster.name_any(), urls).await;
+    let reports = statuses
+        .iter()
+        .map(|(ordinal, status)| (*ordinal, view::report(status)))
+        .collect();
+    let statuses = without_strangers(cluster, statuses);
     let url_of = |ordinal: Ordinal| urls.get(&ordinal);
     let leader = leader(&statuses);
     let consensus = match leader {
@@ -145,10 +171,7 @@ pub(super) async fn ask(admin: &AdminClient, cluster: &str, urls: &BTreeMap<Ordi
             .flat_map(|layout| &layout.keyspaces)
             .filter_map(|keyspace| Some((keyspace.port?, keyspace.name.clone())))
             .collect(),
-        reports: statuses
-            .iter()
-            .map(|(ordinal, status)| (*ordinal, view::report(status)))
-            .collect(),
+        reports,
         consensus,
     }
 }

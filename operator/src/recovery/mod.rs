@@ -1,16 +1,19 @@
-//! One reconciliation of a `RaftRecovery`: a cluster that has lost its quorum for good goes on with one survivor.
+//! One reconciliation of a `RaftRecovery`: a cluster that has lost its quorum for good goes on with one survivor, or
+//! with all ([`meta`]).
 //!
 //! Nothing happens without consent. Then the survivor and the ids are written into the status, before any member is asked;
 //! they never change afterwards. So a crash, or another operator, goes on with the same survivor.
 
+mod meta;
 mod shards;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_admin::NodeStatus;
 use althing_admin::recovery::{self, RecoveryRequest};
+use althing_admin::{LayoutStatus, MemberList, NodeStatus};
 use althing_crds::{RaftCluster, RaftRecovery, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase};
+use althing_plan::meta_recovery;
 use althing_plan::recovery::{Next, Offer, is_needless, judge, next};
 use althing_plan::view::leader;
 use futures::future::join_all;
@@ -28,7 +31,7 @@ use crate::error::Error;
 use crate::execute::draw_cluster_id;
 use crate::health::RARELY;
 use crate::installation::{ELSEWHERE, is_anothers};
-use crate::observe::{admin_url, read};
+use crate::observe::{admin_url, read, recorded_id};
 use crate::turn;
 use crate::update_status::record_cluster_id;
 
@@ -44,6 +47,27 @@ const ASK_CONSENT: &str = "read status.mayBeLost, and write the words of status.
 struct Survivor {
     url: String,
     status: NodeStatus,
+}
+
+impl Survivor {
+    async fn members(&self, admin: &AdminClient) -> Result<MemberList, Error> {
+        admin.members(&self.url).await.map_err(|source| Error::Node {
+            doing: "read the list of members".to_owned(),
+            source,
+        })
+    }
+
+    async fn layout(&self, admin: &AdminClient) -> Result<LayoutStatus, Error> {
+        admin.layout(&self.url).await.map_err(|source| Error::Node {
+            doing: "read the shard map".to_owned(),
+            source,
+        })
+    }
+}
+
+fn find<'a>(survivors: &'a [Survivor], id: &str) -> &'a Survivor {
+    let found = survivors.iter().find(|survivor| survivor.status.member_id == id);
+    found.expect("invariant: the planner names only members that answer")
 }
 
 /// Reconciles one recovery.
@@ -118,10 +142,18 @@ async fn advance(
     cluster: &RaftCluster,
 ) -> Result<RaftRecoveryStatus, Error> {
     let admin = context.admin(&format!("{}/{}", namespace_of(cluster), cluster.name_any()));
-    let survivors = survivors(context, &admin, cluster).await?;
+    let mut survivors = survivors(context, &admin, cluster).await?;
     match (&status.decision, &status.shard_decision) {
-        (Some(decision), _) => go_on(context, raw, cluster, &admin, &survivors, decision).await,
-        (None, Some(decision)) => Ok(shards::go_on(status, &admin, &survivors, decision).await),
+        (Some(decision), None) if decision.survivor_id.is_empty() => {
+            meta::go_on(context, status, cluster, &admin, &survivors, decision).await
+        }
+        (Some(decision), None) => go_on(context, raw, cluster, &admin, &survivors, decision).await,
+        (earlier, Some(decision)) => {
+            if let Some(earlier) = earlier {
+                survivors.retain(|member| member.status.cluster_id.as_ref() != Some(&earlier.cluster_id));
+            }
+            Ok(shards::go_on(status, &admin, &survivors, decision).await)
+        }
         (None, None) => decide(raw, &admin, &survivors).await,
     }
 }
@@ -138,6 +170,14 @@ async fn survivors(context: &Context, admin: &AdminClient, cluster: &RaftCluster
         Some(Survivor { url, status })
     });
     Ok(join_all(asked).await.into_iter().flatten().collect())
+}
+
+fn told(status: &RaftRecoveryStatus, phase: RecoveryPhase, message: &str) -> RaftRecoveryStatus {
+    RaftRecoveryStatus {
+        phase,
+        message: message.to_owned(),
+        ..status.clone()
+    }
 }
 
 fn refused(message: String) -> RaftRecoveryStatus {
@@ -167,12 +207,13 @@ async fn decide(raw: &RaftRecovery, admin: &AdminClient, survivors: &[Survivor])
     if let Some(leader) = leader(&statuses) {
         return shards::decide(raw, admin, survivors, leader).await;
     }
-    let judged = match survivors.iter().find(|survivor| survivor.status.cluster_id.is_some()) {
-        Some(member) => {
-            let members = admin.members(&member.url).await.map_err(|source| Error::Node {
-                doing: "read the list of members".to_owned(),
-                source,
-            })?;
+    let judged = match meta_recovery::best_informed(&statuses) {
+        Some(informed) => {
+            let member = find(survivors, &informed.member_id);
+            let (members, layout) = (member.members(admin).await?, member.layout(admin).await?);
+            if let Some(offer) = meta_recovery::judge(&statuses, &members, &layout, &raw.spec.lost) {
+                return Ok(meta::offered(raw, offer));
+            }
             judge(&statuses, &members, &raw.spec.lost)
         }
         None => Err("no member with data answers: start the survivors first".to_owned()),
@@ -233,7 +274,7 @@ async fn go_on(
     };
     let statuses = statuses(survivors);
     let status = raw.status.clone().unwrap_or_default();
-    let recorded = cluster.status.as_ref().and_then(|status| status.cluster_id.as_deref());
+    let recorded = recorded_id(cluster);
     let (phase, message) = match next(&statuses, &request, recorded) {
         Next::Ask(id) => {
             let mut asked = survivors.iter().filter(|survivor| survivor.status.member_id == id);

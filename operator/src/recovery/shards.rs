@@ -1,17 +1,30 @@
 //! A `RaftRecovery` of a cluster whose meta group has a leader: only some shards have lost their majority.
 
+use std::collections::BTreeMap;
+
 use althing_admin::NodeStatus;
 use althing_admin::recovery::{FENCE_PATH, SHARDS_PATH, ShardRecoveryRequest};
 use althing_crds::{RaftRecovery, RaftRecoveryStatus, RecoveryPhase, ShardRecoveryDecision};
 use althing_plan::shard_recovery::{ShardStep, judge, next};
 
-use super::{ASK_CONSENT, Survivor, not_needed, refused, statuses};
+use super::{ASK_CONSENT, Survivor, find, not_needed, refused, statuses, told};
 use crate::admin::AdminClient;
 use crate::error::Error;
 
-fn find<'a>(survivors: &'a [Survivor], id: &str) -> &'a Survivor {
-    let found = survivors.iter().find(|survivor| survivor.status.member_id == id);
-    found.expect("invariant: the planner names only members that answer")
+pub(super) fn decision(
+    cluster_id: String,
+    lost_ids: Vec<String>,
+    survivors: BTreeMap<u64, String>,
+) -> ShardRecoveryDecision {
+    let survivor_ids = survivors
+        .into_iter()
+        .map(|(shard, id)| (shard.to_string(), id))
+        .collect();
+    ShardRecoveryDecision {
+        cluster_id,
+        lost_ids,
+        survivor_ids,
+    }
 }
 
 /// Finds out what may be lost. With consent, the status has the decision.
@@ -21,11 +34,7 @@ pub(super) async fn decide(
     survivors: &[Survivor],
     leader: &NodeStatus,
 ) -> Result<RaftRecoveryStatus, Error> {
-    let layout = admin.layout(&find(survivors, &leader.member_id).url).await;
-    let layout = layout.map_err(|source| Error::Node {
-        doing: "read the shard map".to_owned(),
-        source,
-    })?;
+    let layout = find(survivors, &leader.member_id).layout(admin).await?;
     let offer = match judge(&statuses(survivors), &layout, &raw.spec.lost) {
         Ok(offer) => offer,
         Err(message) => return Ok(refused(message)),
@@ -39,17 +48,12 @@ pub(super) async fn decide(
     } else {
         (RecoveryPhase::AwaitsConsent, ASK_CONSENT)
     };
-    let survivor_ids = offer.survivors.into_iter().map(|(shard, id)| (shard.to_string(), id));
     Ok(RaftRecoveryStatus {
         phase,
         message: message.to_owned(),
         may_be_lost: offer.may_be_lost,
         consent: Some(offer.consent),
-        shard_decision: agreed.then(|| ShardRecoveryDecision {
-            cluster_id: offer.cluster_id,
-            lost_ids: offer.lost,
-            survivor_ids: survivor_ids.collect(),
-        }),
+        shard_decision: agreed.then(|| decision(offer.cluster_id, offer.lost, offer.survivors)),
         ..RaftRecoveryStatus::default()
     })
 }
@@ -61,11 +65,7 @@ pub(super) async fn go_on(
     survivors: &[Survivor],
     decision: &ShardRecoveryDecision,
 ) -> RaftRecoveryStatus {
-    let told = |phase, message: &str| RaftRecoveryStatus {
-        phase,
-        message: message.to_owned(),
-        ..status.clone()
-    };
+    let told = |phase, message: &str| told(status, phase, message);
     let mut serving = survivors.iter().filter(|survivor| survivor.status.ready);
     if serving.any(|survivor| survivor.status.cluster_id.as_ref() != Some(&decision.cluster_id)) {
         return told(RecoveryPhase::Failed, "another cluster serves under this name by now");
@@ -82,7 +82,12 @@ pub(super) async fn go_on(
             );
         }
         ShardStep::NotNeeded => return not_needed(),
-        ShardStep::Done => return told(RecoveryPhase::Recovered, "the shards serve, and get new replicas"),
+        ShardStep::Done => {
+            return told(
+                RecoveryPhase::Recovered,
+                "the shards that have a replica serve, and get new ones",
+            );
+        }
     };
     let request = ShardRecoveryRequest {
         cluster_id: decision.cluster_id.clone(),

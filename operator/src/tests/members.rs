@@ -38,7 +38,7 @@ pub(super) struct Group {
     /// The files that each member has for TLS.
     pub(super) files: BTreeMap<u32, Files>,
     /// The cluster id on each volume.
-    clusters: BTreeMap<String, String>,
+    pub(super) clusters: BTreeMap<String, String>,
     pub(super) voters: BTreeSet<String>,
     learners: BTreeSet<String>,
     pub(super) names: BTreeMap<String, (String, String)>,

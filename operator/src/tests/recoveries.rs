@@ -94,3 +94,23 @@ async fn a_recovery_without_consent_stays_refused_while_the_cluster_has_its_quor
     harness.reconcile_recovery("lost").await.unwrap();
     assert_eq!(status(&harness)["phase"], "Refused");
 }
+
+#[tokio::test]
+async fn lost_members_that_return_with_a_leader_cost_the_recovered_cluster_no_volume() {
+    let mut harness = Harness::new(229, spec(3)).await;
+    harness.settle().await;
+    let volume = |harness: &Harness| harness.object("persistentvolumeclaims", "data-orders-2")["metadata"].clone();
+    let before = volume(&harness);
+    {
+        // Only orders-2 is of the recorded cluster, and the two others have never heard of it.
+        let mut group = harness.members.0.lock().unwrap();
+        let joined = group.running[&2].clone();
+        group.voters.remove(&joined);
+        group.names.remove(&joined);
+        for id in group.voters.clone() {
+            group.clusters.insert(id, "00000000000000c1".to_owned());
+        }
+    }
+    harness.reconcile_times(10).await;
+    assert_eq!(volume(&harness), before);
+}

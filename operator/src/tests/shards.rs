@@ -311,7 +311,7 @@ pub(super) fn routes() -> Router<Here> {
 
 async fn layout(State(here): State<Here>) -> Answer {
     let mut group = here.members.0.lock().expect("no panic while it is held");
-    let group = group.at_leader(here.ordinal, None)?;
+    group.pass_time();
     Ok(Json(LayoutStatus {
         version: group.layout.version,
         members: group.names.keys().map(|id| group.member(id)).collect(),

@@ -20,7 +20,7 @@ pub(crate) enum DayTwo {
     Split(Split),
     /// Collect objects, events, logs and metrics in one archive, without Secrets
     SupportBundle(SupportBundle),
-    /// Disaster recovery: rebuild a cluster from one survivor after permanent quorum loss; can lose acknowledged writes
+    /// Disaster recovery: rebuild a cluster from its survivors after permanent quorum loss; can lose acknowledged writes
     Recover(Recover),
 }
 
@@ -116,7 +116,7 @@ pub(crate) struct Recover {
     /// Accept the possible data loss without a prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Wait until the survivor serves, and show progress
+    /// Wait until the survivors serve, and show progress
     #[arg(long)]
     pub(crate) wait: bool,
 }
