@@ -1,7 +1,7 @@
 //! Recovery of shards that have lost their majority while the meta group has a leader. Each goes on from its newest replica,
 //! and all other shards lose nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::{KeyspaceState, LayoutStatus, NodeStatus};
 
@@ -123,13 +123,17 @@ impl ShardDamage {
     #[must_use]
     pub fn assess(left: &[&NodeStatus], layout: &LayoutStatus, lost: &[String]) -> Self {
         let mut groups: BTreeMap<u64, (&str, Vec<_>)> = BTreeMap::new();
+        // In the middle of a move, replicas report the new voters, but also need a majority of those in the map.
+        let mut lost_by_map = BTreeSet::new();
         for keyspace in layout
             .keyspaces
             .iter()
             .filter(|keyspace| keyspace.state == KeyspaceState::Active)
         {
-            let mapped = keyspace.shards.iter().chain(&keyspace.sequencer);
-            groups.extend(mapped.map(|one| (one.id, (keyspace.name.as_str(), Vec::new()))));
+            for mapped in keyspace.shards.iter().chain(&keyspace.sequencer) {
+                groups.insert(mapped.id, (&keyspace.name, Vec::new()));
+                lost_by_map.extend(lacks_majority(&mapped.replicas, lost).then_some(mapped.id));
+            }
         }
         for status in left {
             let id = &status.member_id;
@@ -155,7 +159,7 @@ impl ShardDamage {
                         "all of shard {group}, of which no replica is left: keyspace {keyspace} needs a backup"
                     ));
                 }
-                Some((best, replica)) if lacks_majority(&replica.voters, lost) => {
+                Some((best, replica)) if lacks_majority(&replica.voters, lost) || lost_by_map.contains(&group) => {
                     damage.survivors.insert(group, best.member_id.clone());
                     writes.push(format!(
                         "the newest writes of shard {group} of keyspace {keyspace}, also acknowledged ones, unless {} has them",
@@ -200,7 +204,8 @@ pub fn next(statuses: &[NodeStatus], lost: &[String], survivors: &BTreeMap<u64, 
     let mut pending: BTreeMap<&String, Vec<u64>> = BTreeMap::new();
     for (group, id) in survivors.iter().filter(|(group, _)| !is_led(statuses, **group)) {
         match find(id).map(|status| (status.ready, shard(status, *group))) {
-            Some((_, Some(replica))) if lacks_majority(&replica.voters, lost) => {
+            // The member refuses if the shard has a majority after all.
+            Some((_, Some(replica))) if replica.leader.as_ref().is_none_or(|leader| lost.contains(leader)) => {
                 pending.entry(id).or_default().push(*group)
             }
             // It was merged or dropped since.
@@ -280,6 +285,23 @@ mod tests {
         let offer = judge(&left, &layout(), &texts("m4 m5 m6")).unwrap();
         assert_eq!(offer.survivors, [(1, "1".to_owned())].into());
         assert!(offer.may_be_lost[0].starts_with("all of shard 2"), "{offer:?}");
+    }
+
+    #[test]
+    fn a_moving_shard_is_recovered_if_its_former_voters_have_lost_their_majority() {
+        let (mut left, mut layout) = (left(), layout());
+        let shard = json!({"id": 2, "start": "", "end": "", "epoch": 1, "replicas": texts("0 4 5"), "voters": [], "learners": []});
+        let keyspace = json!({
+            "id": 1, "name": "blue", "state": "Active", "source": "Dense", "desiredShards": 1, "currentShards": 1,
+            "partitioning": {"range": {}}, "shards": [shard]
+        });
+        layout.keyspaces.push(serde_json::from_value(keyspace).unwrap());
+        let offer = judge(&left, &layout, &texts("m4 m5 m6")).unwrap();
+        left[3].shards[0].voters = texts("0 1 2 3");
+        assert_eq!(
+            next(&left, &offer.lost, &offer.survivors),
+            ShardStep::Force("1".to_owned(), vec![1, 2])
+        );
     }
 
     #[test]
