@@ -358,7 +358,12 @@ fn lose_most_voters(members: u32, voters: usize) {
         "has spread its shards",
         |found| {
             let all = found["status"]["members"].as_array().unwrap();
-            let voting = all.iter().filter(|member| member["role"] != "NonVoter");
+            // The role `Leader` is that of the first shard, and says nothing about a vote.
+            let first = format!("{}-0", cluster.name);
+            let address = cluster.kubectl(&["get", "pod", &first, "-o=jsonpath={.status.podIP}"]);
+            let status = admin_get(&cluster, &format!("http://{address}:2381/v1/status"));
+            let ids = status["shards"][0]["voters"].as_array().unwrap();
+            let voting = all.iter().filter(|member| ids.contains(&member["memberId"]));
             let names: Vec<_> = voting
                 .map(|member| member["name"].as_str().unwrap().to_owned())
                 .collect();
