@@ -34,6 +34,7 @@ mod peers;
 mod power_cut;
 mod remote_shards;
 mod retention;
+mod returned_members;
 mod sequencer_cost;
 mod shards;
 mod snapshots;

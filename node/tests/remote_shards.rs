@@ -1,10 +1,10 @@
 //! Clusters in which not every member has a replica of the shard.
 
-use crate::support::requests::{changes_of, next, open_with};
+use crate::support::requests::{changes_of, next, open_with, snapshot};
 use crate::support::{Node, PATIENCE, eventually, lay_out, three};
 use althing_admin::KeyspaceRequest;
+use althing_api::pb::etcdserverpb::StatusRequest;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
-use althing_api::pb::etcdserverpb::{SnapshotRequest, StatusRequest};
 use tonic::metadata::MetadataMap;
 
 /// The member with the only replica, and two others.
@@ -65,18 +65,7 @@ async fn a_snapshot_saves_a_shard_that_outlives_the_quorum_of_the_meta_group_als
     others.iter_mut().for_each(Node::kill);
     holder.put("a", "written after the loss").await.unwrap();
     for _ in 0..2 {
-        let file = eventually("a snapshot", || async {
-            let text = |status: tonic::Status| status.to_string();
-            let snapshot = MaintenanceClient::new(holder.channel())
-                .snapshot(SnapshotRequest {})
-                .await;
-            let (mut pieces, mut file) = (snapshot.map_err(text)?.into_inner(), Vec::new());
-            while let Some(piece) = pieces.message().await.map_err(text)? {
-                file.extend(piece.blob);
-            }
-            Ok(file)
-        })
-        .await;
+        let file = snapshot(&holder).await;
         assert!(String::from_utf8_lossy(&file).contains("written after the loss"));
         holder.kill();
         holder.run();

@@ -54,8 +54,6 @@ pub(crate) struct ReadinessProbe {
     disk_patience: Duration,
     /// Whether this process has seen non-voters.
     was_large: bool,
-    /// Otherwise a peer may have left by `--force-new-cluster`, which says nothing about the rest of its cluster.
-    is_operated: bool,
 }
 
 /// What the keyspace lacks before clients may use it.
@@ -83,7 +81,6 @@ impl ReadinessProbe {
             reads: setup.config.reads.clone(),
             disk_patience: setup.config.election_timeout * DISK_WAIT_ELECTION_TIMEOUTS,
             was_large: false,
-            is_operated: !setup.config.self_managed,
         };
         if let Some(reason) = probe.obstacle() {
             probe.health.set_readiness(Readiness { ready: false, reason });
@@ -120,7 +117,7 @@ impl ReadinessProbe {
             let reason = "this member was removed from its cluster and serves nothing any more; keep its volume until another member shows the data";
             return Some(reason.to_owned());
         }
-        if let Some(survivor) = self.membership.superseded_by(&soft.config).filter(|_| self.is_operated) {
+        if let Some(survivor) = self.membership.superseded_by() {
             return Some(format!(
                 "member {survivor} has gone on without this one after a lost quorum; finish that recovery, then delete the volumes of the lost members"
             ));

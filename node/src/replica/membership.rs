@@ -37,18 +37,21 @@ pub(crate) struct Membership {
     removed_by: AtomicU64,
     /// A peer that has left this cluster behind in a recovery.
     survivor: OnceLock<MemberId>,
+    /// Otherwise a peer may have left by `--force-new-cluster`, which says nothing about the rest of its cluster.
+    is_operated: bool,
 }
 
 impl Membership {
     /// As the configuration of group 0 says it.
     #[must_use]
-    pub(super) fn new(me: MemberId, status: Arc<GroupStatus>, replicas: Arc<ReplicaHandle>) -> Self {
+    pub(super) fn new(me: MemberId, status: Arc<GroupStatus>, replicas: Arc<ReplicaHandle>, is_operated: bool) -> Self {
         Self {
             me,
             status,
             replicas,
             removed_by: AtomicU64::new(0),
             survivor: OnceLock::new(),
+            is_operated,
         }
     }
 
@@ -58,13 +61,16 @@ impl Membership {
     }
 
     pub(crate) fn note_survivor(&self, peer: MemberId) {
-        self.survivor.get_or_init(|| peer);
+        if self.is_operated && self.survivor.set(peer).is_ok() {
+            tracing::warn!(%peer, "a peer has recovered the cluster under a new id; only serializable reads are served here");
+        }
     }
 
-    /// A member of this configuration that has gone on in a recovery, for which this one counted as lost.
+    /// A member that has gone on without this one in a recovery.
     #[must_use]
-    pub(crate) fn superseded_by(&self, config: &ConfigState) -> Option<MemberId> {
-        self.survivor.get().copied().filter(|peer| config.contains(*peer))
+    pub(crate) fn superseded_by(&self) -> Option<MemberId> {
+        let peer = *self.survivor.get()?;
+        self.status.soft(GroupId::META)?.config.contains(peer).then_some(peer)
     }
 
     /// Whether this member was removed from its cluster, as far as it knows.

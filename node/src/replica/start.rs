@@ -62,7 +62,12 @@ impl Replicas {
     #[must_use]
     pub(crate) fn new(setup: &Setup, workers: usize) -> Self {
         let shared = Shared::new(setup, workers);
-        let membership = Membership::new(shared.me, Arc::clone(&shared.status), Arc::clone(&shared.handle));
+        let membership = Membership::new(
+            shared.me,
+            Arc::clone(&shared.status),
+            Arc::clone(&shared.handle),
+            !setup.config.self_managed,
+        );
         Self {
             handle: Arc::clone(&shared.handle),
             status: Arc::clone(&shared.status),

@@ -367,7 +367,7 @@ impl Keyspace for RoutedKeyspace {
     fn has_leader(&self) -> bool {
         self.table().is_ok_and(|table| {
             let shards = table.shards().iter().map(|route| route.group);
-            self.member.status.any_led(shards)
+            self.member.status.any_led(shards) && self.member.membership.superseded_by().is_none()
         })
     }
 

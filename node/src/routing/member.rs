@@ -55,6 +55,8 @@ use tokio::sync::Semaphore;
 
 /// From here on it is noted what a command has waited for: less makes no request slow.
 const EXPLAINED_MIN: Duration = Duration::from_millis(20);
+/// Callers expect `NoLeader` only after a wait for one, and may retry at once.
+const SUPERSEDED_PAUSE: Duration = Duration::from_millis(100);
 
 /// What a segment needs beside a command and the states of groups: 16 KiB for compactions, and less than one for
 /// headers and the command's envelope.
@@ -220,6 +222,16 @@ impl Member {
         }
     }
 
+    /// Lost members that return after a recovery may form a quorum again. What that acknowledges would be lost, and what it
+    /// confirms is outdated.
+    async fn refuse_if_superseded(&self) -> Result<(), ReplicaError> {
+        if self.0.membership.superseded_by().is_none() {
+            return Ok(());
+        }
+        Box::pin(tokio::time::sleep(SUPERSEDED_PAUSE)).await;
+        Err(ReplicaError::Refused(Refusal::NoLeader))
+    }
+
     fn count(&self, group: GroupId, outcome: Outcome) {
         let proposal = Proposal {
             shard: group.0,
@@ -344,6 +356,7 @@ impl Replicas for Member {
     }
 
     async fn propose(&self, group: GroupId, command: Bytes) -> Result<(CommandResult, Timeline), ReplicaError> {
+        self.refuse_if_superseded().await?;
         let _counted = self.0.metrics.pending(group.0);
         let answer = {
             let _proposes = wait_for(WaitPlace::Quorum);
@@ -395,11 +408,18 @@ impl Replicas for Member {
     }
 
     async fn catch_up(&self, group: GroupId, footprint: Footprint) -> Result<(), ReplicaError> {
+        // Users still log in, to save keys that the survivors lack.
+        if group != GroupId::META {
+            self.refuse_if_superseded().await?;
+        }
         let _confirms = wait_for(WaitPlace::Quorum);
         self.0.replicas.catch_up(group, footprint).await
     }
 
     async fn ask(&self, group: GroupId, request: GroupRequest) -> Result<Done, ReplicaError> {
+        if group != GroupId::META {
+            self.refuse_if_superseded().await?;
+        }
         let _asks = wait_for(WaitPlace::Quorum);
         self.0.replicas.request(group, request).await
     }

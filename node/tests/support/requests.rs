@@ -1,10 +1,13 @@
 //! Requests of clients that several tests make.
 
-use super::PATIENCE;
+use super::{Node, PATIENCE, eventually};
+use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::request_op;
 use althing_api::pb::etcdserverpb::watch_client::WatchClient;
 use althing_api::pb::etcdserverpb::watch_request::RequestUnion;
-use althing_api::pb::etcdserverpb::{PutRequest, RequestOp, WatchCreateRequest, WatchRequest, WatchResponse};
+use althing_api::pb::etcdserverpb::{
+    PutRequest, RequestOp, SnapshotRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+};
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tonic::metadata::MetadataMap;
@@ -64,4 +67,20 @@ pub(crate) async fn next(responses: &mut Streaming<WatchResponse>) -> WatchRespo
         .expect("a response comes")
         .unwrap()
         .expect("the stream goes on")
+}
+
+/// The file of `etcdctl snapshot save`.
+pub(crate) async fn snapshot(node: &Node) -> Vec<u8> {
+    eventually("a snapshot", || async {
+        let text = |status: Status| status.to_string();
+        let snapshot = MaintenanceClient::new(node.channel())
+            .snapshot(SnapshotRequest {})
+            .await;
+        let (mut pieces, mut file) = (snapshot.map_err(text)?.into_inner(), Vec::new());
+        while let Some(piece) = pieces.message().await.map_err(text)? {
+            file.extend(piece.blob);
+        }
+        Ok(file)
+    })
+    .await
 }
