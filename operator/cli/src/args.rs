@@ -175,7 +175,7 @@ pub(crate) struct Kv {
     /// One of its keyspaces [default: default]
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) keyspace: Option<String>,
-    /// Client endpoints of any other cluster, or of an etcd: the first that responds is used
+    /// Client endpoints of any other cluster, or of an etcd: the first healthy one is used
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',', conflicts_with_all = ["cluster", "keyspace"])]
     pub(crate) endpoint: Vec<String>,
     #[command(flatten)]

@@ -47,6 +47,13 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
     let refused = run("restore backups").unwrap_err();
     assert!(refused.contains("\"default\" cannot be loaded"), "{refused}");
 
+    // As a frozen member, it accepts connections and never responds.
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints = format!("--endpoint {},127.0.0.1:{PORT}", frozen.local_addr().unwrap());
+    for line in ["kv get c", "export other.db", "backup other"] {
+        run(&format!("{line} {endpoints}")).unwrap();
+    }
+
     let said = run("export etcd.db").unwrap();
     assert!(said.contains("etcdutl snapshot restore etcd.db"), "{said}");
     // A snapshot ends one revision after its keys.

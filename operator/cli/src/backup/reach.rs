@@ -1,7 +1,6 @@
 //! Finds the members that a command means, and connects to them.
 
 use std::path::Path;
-use std::time::Duration;
 
 use althing_admin::KeyspaceRequest;
 use althing_backup::source::etcd::EtcdSource;
@@ -14,14 +13,9 @@ use tonic::transport::Channel;
 use super::args::Members;
 use crate::args::Place;
 use crate::error::Error;
-use crate::kv::{Server, cause, configure, endpoint};
+use crate::kv::{Server, cause, configure, endpoint, healthiest};
 use crate::local::ports::admin_beside;
 use crate::run;
-
-/// A server that is gone without closing its connection is noticed after these two. An etcd ends connections that ask more
-/// often than every 5 s.
-const KEEP_ALIVE: Duration = Duration::from_secs(10);
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What was said about the place of clusters.
 #[derive(Clone, Copy)]
@@ -149,49 +143,39 @@ impl Reach {
         !self.clients.is_empty()
     }
 
-    /// Connects to the first member that answers.
+    /// Connects to a member, and logs in.
     pub(super) async fn source(&self) -> Result<EtcdSource, Error> {
-        let mut causes = Vec::new();
-        for address in &self.clients {
-            match self.connect(address).await {
-                Ok(channel) => {
-                    let source = EtcdSource::new(channel, address.clone());
-                    let source = match &self.host {
-                        Some(keyspace) => source.of_keyspace(keyspace)?,
-                        None => source,
-                    };
-                    if self.as_admin {
-                        match source
-                            .clone()
-                            .with_admin(self.target()?.members, self.keyspace.clone())
-                            .await
-                        {
-                            Ok(source) => return Ok(source),
-                            // Members of an earlier release give none, and a keyspace without users needs none.
-                            Err(error) if self.user.is_none() => {
-                                eprintln!("warning: no login by the admin API: {error}")
-                            }
-                            Err(_) => {}
-                        }
-                    }
-                    let Some(user) = &self.user else { return Ok(source) };
-                    let Some((name, password)) = user.split_once(':') else {
-                        return Err(Error::Data("a user is written NAME:PASSWORD".to_owned()));
-                    };
-                    return Ok(source.with_user(name.to_owned(), password.to_owned()).await?);
+        let (address, channel) = healthiest(&self.clients, |address| self.connect(address)).await?;
+        let source = EtcdSource::new(channel, address.to_owned());
+        let source = match &self.host {
+            Some(keyspace) => source.of_keyspace(keyspace)?,
+            None => source,
+        };
+        if self.as_admin {
+            match source
+                .clone()
+                .with_admin(self.target()?.members, self.keyspace.clone())
+                .await
+            {
+                Ok(source) => return Ok(source),
+                // Members of an earlier release give none, and a keyspace without users needs none.
+                Err(error) if self.user.is_none() => {
+                    eprintln!("warning: no login by the admin API: {error}")
                 }
-                Err(error) => causes.push(format!("{address}: {error}")),
+                Err(_) => {}
             }
         }
-        Err(Error::Unreachable { causes })
+        let Some(user) = &self.user else { return Ok(source) };
+        let Some((name, password)) = user.split_once(':') else {
+            return Err(Error::Data("a user is written NAME:PASSWORD".to_owned()));
+        };
+        Ok(source.with_user(name.to_owned(), password.to_owned()).await?)
     }
 
     async fn connect(&self, address: &str) -> Result<Channel, String> {
         let server = endpoint(address)?.uri().clone();
         let (endpoint, connector) = self.tls.grpc(server.clone()).map_err(|error| error.to_string())?;
         configure(endpoint, &server, self.host.as_deref())
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .connect_with_connector(connector)
             .await
             .map_err(|error| cause(&error))

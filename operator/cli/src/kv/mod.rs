@@ -3,6 +3,7 @@
 //! It speaks etcd's API: every member and every etcd answers it. `server` says which members to ask.
 
 mod credentials;
+mod failover;
 mod server;
 
 use std::io::Read;
@@ -15,6 +16,7 @@ use althing_proto::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use credentials::Token;
+pub(crate) use failover::healthiest;
 use futures::{StreamExt, stream};
 pub(crate) use server::Server;
 use tonic::service::interceptor::InterceptedService;
@@ -30,6 +32,10 @@ use crate::view::keys as view;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit of a request. A member gives up after 5 s and two election timeouts, so its own answer still arrives.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// A server that is gone without closing its connection is noticed after these two. An etcd ends connections that ask more
+/// often than every 5 s.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a watch looks for a member after it has lost one: longer than a restart of all members takes.
 const SEARCH_MAX: Duration = Duration::from_secs(60);
 /// Pause between two looks for a member.
@@ -205,9 +211,12 @@ pub(crate) fn endpoint(address: &str) -> Result<Endpoint, String> {
     Endpoint::from_shared(url).map_err(|error| cause(&error))
 }
 
-/// Limits the time for connecting to `server`. `host` is the host name in requests, which chooses the keyspace.
+/// Limits the waits for `server`. `host` is the host name in requests, which chooses the keyspace.
 pub(crate) fn configure(endpoint: Endpoint, server: &Uri, host: Option<&str>) -> Endpoint {
-    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
+    let endpoint = endpoint
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
     let scheme = server.scheme_str().unwrap_or("http");
     match host.and_then(|host| format!("{scheme}://{host}").parse::<Uri>().ok()) {
         Some(origin) => endpoint.origin(origin),
@@ -216,19 +225,11 @@ pub(crate) fn configure(endpoint: Endpoint, server: &Uri, host: Option<&str>) ->
 }
 
 impl Server {
-    /// Connects to the first member that answers, and logs the user in.
+    /// Connects to a member, and logs the user in.
     async fn connect(&self) -> Result<Connection, Error> {
-        let mut causes = Vec::new();
-        for address in &self.addresses {
-            match self.connect_to(address).await {
-                Ok(channel) => {
-                    let token = self.credentials.log_in(&channel).await?;
-                    return Ok(InterceptedService::new(channel, token));
-                }
-                Err(cause) => causes.push(format!("{address}: {cause}")),
-            }
-        }
-        Err(Error::Unreachable { causes })
+        let (_, channel) = healthiest(&self.addresses, |address| self.connect_to(address)).await?;
+        let token = self.credentials.log_in(&channel).await?;
+        Ok(InterceptedService::new(channel, token))
     }
 
     async fn connect_to(&self, address: &str) -> Result<Channel, String> {

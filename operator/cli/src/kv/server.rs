@@ -11,7 +11,7 @@ use crate::show::{ON_THIS_MACHINE, not_found, only_cluster};
 /// Some members, or an etcd, and one of their keyspaces.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Server {
-    /// Their addresses, `HOST:PORT` or a URL. The first one that answers is used.
+    /// Their addresses, `HOST:PORT` or a URL. The first healthy one is used.
     pub(crate) addresses: Vec<String>,
     /// The host name in requests, which chooses the keyspace. Without it, the address chooses.
     pub(super) host: Option<String>,
