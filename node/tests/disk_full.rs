@@ -1,7 +1,6 @@
 //! A volume that fills up: a real file system of some megabytes, and a real process on it.
 
-use crate::support::{Node, cut, eventually, http1, leader};
-use althing_admin::TransferLeaderRequest;
+use crate::support::{Node, cut, eventually, hand_over, http1};
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{
     AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest, StatusRequest,
@@ -314,27 +313,12 @@ async fn three_on(volume: &Small) -> (Node, [Node; 2]) {
     (small, others)
 }
 
-/// Makes a member the leader of the first shard.
-async fn let_lead(all: &[&Node], heir: &Node) {
-    let id = heir.status().await.member_id;
-    eventually("the member with the small volume leads", || async {
-        let leader = leader(all).await;
-        if leader.name == heir.name {
-            return Ok(());
-        }
-        let to = TransferLeaderRequest { to: Some(id.clone()) };
-        let asked = leader.admin().transfer_leader(1, &to).await;
-        Err(format!("{asked:?}"))
-    })
-    .await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, to mount a small file system"]
 async fn a_leader_whose_log_has_no_room_gives_way_to_members_that_have() {
     let volume = Small::mount(96);
     let (mut small, others) = three_on(&volume).await;
-    let_lead(&[&small, &others[0], &others[1]], &small).await;
+    hand_over(&[&small, &others[0], &others[1]], 1, &small).await;
     volume.leave(10 * MIB);
     let value = "x".repeat(100_000);
     let mut last = Instant::now();
@@ -380,7 +364,7 @@ async fn a_leader_whose_state_store_has_no_room_gives_way_although_its_log_goes_
     let all = [&small, &others[0], &others[1]];
     // Reads of one of several shards need its leader's state.
     cut(&all, &["m"]).await;
-    let_lead(&all, &small).await;
+    hand_over(&all, 1, &small).await;
 
     // Less than the state store needs free, and plenty for a log of some small entries.
     volume.leave(3 * MIB);

@@ -1,8 +1,8 @@
 //! Real processes with a keyspace of several shards, which are split and merged while it serves.
 
 use crate::support::requests::put;
-use crate::support::{Node, balanced, cut, eventually, lay_out, leader_of, three};
-use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning, TransferLeaderRequest};
+use crate::support::{Node, balanced, cut, eventually, hand_over, lay_out, leader_of, three};
+use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning};
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, HashKvRequest, MoveLeaderRequest, PutRequest, RangeRequest,
@@ -465,18 +465,7 @@ async fn a_member_without_the_first_shard_moves_the_leadership_that_its_status_s
     })
     .await;
     let [(from, from_id), (to, to_id)] = without;
-    let to_first = TransferLeaderRequest {
-        to: Some(from_id.clone()),
-    };
-    eventually("the first of them leads the meta group", || async {
-        let leader = leader_of(&nodes, 0).await;
-        if leader.name == from.name {
-            return Ok(());
-        }
-        let asked = leader.admin().transfer_leader(0, &to_first).await;
-        Err(format!("{asked:?}"))
-    })
-    .await;
+    hand_over(&nodes, 0, from).await;
 
     // As `etcdctl move-leader` does: it asks the endpoint that shows itself as the leader.
     let mut maintenance = MaintenanceClient::new(from.channel());

@@ -1,11 +1,12 @@
 //! Snapshots between real processes.
 
-use crate::support::{Node, eventually, leader, logs, loopback, proxy, shard, three};
+use crate::support::{Node, eventually, hand_over, leader, logs, loopback, proxy, shard, three};
 use althing_api::pb::etcdserverpb::PutRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tonic::transport::Channel;
@@ -162,10 +163,11 @@ async fn a_snapshot_whose_connection_breaks_is_carried_on_and_not_begun_anew() {
     has_all(&behind).await;
 }
 
-/// A proxy before a member. It holds a connection after a number of bytes until it is released.
+/// A proxy before a member. It holds a connection after a number of bytes until it is released, and slows it down afterwards.
 struct Brake {
     address: String,
-    held: watch::Receiver<bool>,
+    /// How many connections it has held.
+    held: watch::Receiver<usize>,
     released: watch::Sender<bool>,
 }
 
@@ -173,20 +175,24 @@ impl Brake {
     async fn before(member: &Node, bytes: usize) -> Self {
         let listener = TcpListener::bind((loopback(), 2390)).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (holds, held) = watch::channel(false);
+        let (holds, held) = watch::channel(0);
         let (released, may_go) = watch::channel(false);
         let holds = Arc::new(holds);
         let ear = move || {
             let (holds, may_go, mut passed) = (Arc::clone(&holds), may_go.clone(), 0);
             move |said: &[u8]| {
+                let is_next_mebibyte = (passed + said.len()) >> 20 > passed >> 20;
                 passed += said.len();
                 let (holds, mut may_go, is_far) = (Arc::clone(&holds), may_go.clone(), passed > bytes);
                 async move {
-                    if is_far {
-                        let _ = holds.send(true);
+                    if is_far && !*may_go.borrow() {
+                        holds.send_modify(|held| *held += 1);
                         if may_go.wait_for(|released| *released).await.is_err() {
                             return false;
                         }
+                    }
+                    if is_next_mebibyte {
+                        tokio::time::sleep(Duration::from_millis(40)).await;
                     }
                     true
                 }
@@ -212,7 +218,7 @@ async fn a_member_that_joins_under_writes_needs_one_snapshot_however_long_it_tak
     write_past_the_log(&[&first]).await;
 
     let writes = async {
-        brake.held.wait_for(|held| *held).await.unwrap();
+        brake.held.wait_for(|held| *held > 0).await.unwrap();
         // More than a leader keeps in memory, so that it compacts its log while the snapshot is under way.
         let value = "y".repeat(64 << 10);
         let kv = first.kv().await;
@@ -238,4 +244,39 @@ async fn a_member_that_joins_under_writes_needs_one_snapshot_however_long_it_tak
     );
     let log = std::fs::read_to_string(first.log_path()).unwrap();
     assert_eq!(log.matches("sent a snapshot").count(), 1, "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_snapshots_of_a_leader_that_is_elected_again_do_not_displace_each_other() {
+    let (first, second) = (Node::start("orders-0"), Node::start("orders-1"));
+    let mut joining = Node::prepare("orders-2", tempfile::tempdir().unwrap(), &[]);
+    let brake = Brake::before(&joining, 4 << 20).await;
+    joining.require(&["--advertise-peer", &brake.address]);
+    joining.run();
+    first.bootstrap().await;
+    first.add(&second).await;
+    let voters = [&first, &second];
+    write_past_the_log(&voters).await;
+    hand_over(&voters, 1, &first).await;
+
+    let elections = async {
+        for (before, next) in [&first, &second, &first].into_iter().enumerate() {
+            hand_over(&voters, 1, next).await;
+            eventually("the leader's snapshot is under way", || {
+                let held = *brake.held.borrow();
+                ready((held > before).then_some(()).ok_or(held.to_string()))
+            })
+            .await;
+        }
+        let logged = std::fs::read(first.log_path()).unwrap().len();
+        brake.released.send(true).unwrap();
+        logged
+    };
+    let ((), logged) = tokio::join!(first.add(&joining), elections);
+
+    has_all(&joining).await;
+    let log = &std::fs::read_to_string(first.log_path()).unwrap()[logged..];
+    let is_displaced = |line: &&str| line.contains("cannot send a snapshot") && !line.contains("being installed");
+    // The other member displaces one if the scheduler has made it the leader.
+    assert!(log.lines().filter(is_displaced).count() <= 1, "{log}");
 }

@@ -277,6 +277,9 @@ pub enum Effect {
         result: Result<Done, Refusal>,
     },
     /// Build a snapshot and stream it.
+    ///
+    /// An earlier transfer of the group to this receiver, as from a former term, must not report [`Event::SnapshotSent`] any more.
+    /// The receiver drops it for the new one; its failure would count for the new one and start a third, and so on.
     SendSnapshot {
         /// The group.
         group: GroupId,

@@ -154,7 +154,9 @@ impl SnapshotSender {
         transfers.get(&(group, to)).is_some_and(|task| !task.is_finished())
     }
 
-    /// Streams the group's state to a peer and tells the event loop how it went. The core asks for one at a time per peer.
+    /// Streams the group's state to a peer and tells the event loop how it went.
+    ///
+    /// An earlier transfer ends without a report: see [`althing_shard::Effect::SendSnapshot`].
     pub(crate) fn send(&self, group: GroupId, to: MemberId, term: Term) {
         let (exports, places) = (Arc::clone(&self.exports), Arc::clone(&self.places));
         let address = self.peers.address(to);
@@ -181,7 +183,9 @@ impl SnapshotSender {
         });
         let mut transfers = self.transfers.lock().unwrap_or_else(PoisonError::into_inner);
         transfers.retain(|_, task| !task.is_finished());
-        transfers.insert((group, to), task);
+        if let Some(earlier) = transfers.insert((group, to), task) {
+            earlier.abort();
+        }
     }
 }
 

@@ -496,6 +496,21 @@ pub(crate) fn shard(status: &NodeStatus, group: u64) -> &althing_admin::ShardSta
     status.shards.iter().find(|shard| shard.id == group).unwrap()
 }
 
+/// Makes one of the nodes the leader of a group.
+pub(crate) async fn hand_over(nodes: &[&Node], group: u64, to: &Node) {
+    let request = althing_admin::TransferLeaderRequest {
+        to: Some(to.status().await.member_id),
+    };
+    eventually("the member leads", || async {
+        let leader = leader_of(nodes, group).await;
+        if leader.name == to.name {
+            return Ok(());
+        }
+        Err(format!("{:?}", leader.admin().transfer_leader(group, &request).await))
+    })
+    .await;
+}
+
 /// Three members, of which the first one was bootstrapped.
 pub(crate) async fn three() -> Vec<Node> {
     cluster_of(3).await

@@ -16,7 +16,7 @@ use althing_store::{MemStore, Mvcc};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// The leader that sent a snapshot, by its process and term. Unknown for stray and repeated snapshots.
+/// The leader that sent a snapshot, by its process and term. Unknown for stray, repeated and superseded snapshots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Origin {
     pub(crate) machine: usize,
@@ -62,7 +62,7 @@ pub(crate) struct SnapshotTransfer {
     pub(super) group: GroupId,
     pub(super) parcel: Parcel,
     pub(super) lost: bool,
-    /// Whether it is stray or repeated, so that the sender does not learn the result.
+    /// Whether it is stray, repeated or superseded, so that the sender does not learn the result.
     unasked: bool,
 }
 
@@ -181,6 +181,9 @@ impl World {
             &[group.0, to.0, at.index.0],
             || format!("group {group}: {at:?} to {to}"),
         );
+        if !stray {
+            self.supersede_snapshots(number, group, to);
+        }
         // As in production, a receiver that installs a snapshot refuses the next one before the transfer begins.
         let receiver = self.machines[target].process.as_ref();
         let refused = !stray && receiver.is_some_and(|process| process.imports.is_installing(group));
@@ -226,6 +229,15 @@ impl World {
             self.later(delay + after, Todo::Snapshot(again));
         }
         self.later(delay, Todo::Snapshot(transfer));
+    }
+
+    /// As in production, the sender forgets them. They may still arrive.
+    fn supersede_snapshots(&mut self, number: usize, group: GroupId, to: MemberId) {
+        for todo in self.queue.values_mut() {
+            if let Todo::Snapshot(transfer) = todo {
+                transfer.unasked |= (transfer.origin.machine, transfer.group, transfer.receiver) == (number, group, to);
+            }
+        }
     }
 
     pub(super) fn stray_snapshot(&mut self, machine: usize, group: GroupId) {
