@@ -171,10 +171,8 @@ fn usage(name: &str, look: &Look, before: Option<&Look>, pod: Option<&PodUsage>)
             usage.disk_bytes = Some(storage.wal_bytes + storage.state_bytes);
             usage.disk_free_bytes = Some(storage.free_bytes);
             usage.forecasts.clone_from(&storage.forecasts);
-            // Shard 0 is the meta group, which has no keys of clients.
-            let shards = || status.shards.iter().filter(|shard| shard.id != 0);
-            usage.shards = Some(shards().count());
-            usage.leads = Some(shards().filter(|shard| shard.role == LEADER).count());
+            usage.shards = Some(status.shards.len());
+            usage.leads = Some(status.shards.iter().filter(|shard| shard.role == LEADER).count());
             usage.connections = status.clients.map(|clients| clients.connections);
             usage.requests_per_second_max = status.clients.and_then(|clients| clients.requests_per_second_max);
             usage.reason.clone_from(&status.not_ready_reason);
@@ -398,7 +396,7 @@ mod tests {
         ];
         expect![[r#"
             MEMBER     CPU    MEMORY   DISK   FREE   SHARDS   LEADS   REQUESTS/S   CONNECTIONS   REASON
-            orders-0   120m   65 MiB   3 B    3 B    1        1       12.5         -             -
+            orders-0   120m   65 MiB   3 B    3 B    2        2       12.5         -             -
             orders-1   -      -        -      -      -        -       -            -             it answers 503
         "#]]
         .assert_eq(&shown(Paint::Mono, Output::Table, &all).unwrap());
