@@ -3,8 +3,8 @@
 pub(crate) mod first_log;
 
 use crate::node_info::NodeInfo;
+use crate::platform::member::Member;
 use crate::replica::steps::ReplicaSteps;
-use crate::routing::member::Member;
 use crate::storage::identity::{Identity, IdentityError};
 use crate::storage::recovery::{self, Decision, RecoveryError};
 use crate::storage::shard_recovery::{self, ForcedShard};

@@ -8,10 +8,12 @@
 // This crate reads the clocks, and hands the time to the crates that decide.
 #![allow(clippy::disallowed_methods, reason = "clocks and randomness enter the program here")]
 
+mod activity;
 mod admin;
 mod client;
 mod clock;
 pub mod config;
+mod diagnostics;
 pub mod etcd;
 pub mod formation;
 mod health;
@@ -24,9 +26,10 @@ mod net;
 pub mod node;
 mod node_info;
 mod peer_service;
+mod platform;
 mod replica;
-mod routing;
 mod runtime;
+mod service;
 mod setup;
 pub mod storage;
 pub mod telemetry;

@@ -1,9 +1,9 @@
 //! Answers the requests of other members, and of this one.
 
+use crate::diagnostics::descriptions::{Describer, Question};
 use crate::integrity::{IntegrityRequest, IntegrityService};
-use crate::routing::descriptions::{Describer, Question};
-use crate::routing::member::{LocalService, Member};
-use crate::routing::{RequestLayer, member_call};
+use crate::platform::member::{LocalService, Member};
+use crate::platform::{RequestLayer, member_call};
 use crate::transport::rpc::ANSWER_BYTES_MAX;
 use crate::transport::rpc::{RpcClient, RpcHandler};
 use althing_api::keyspace::KeyspaceError;

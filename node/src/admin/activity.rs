@@ -6,7 +6,7 @@ mod merge;
 use super::Context;
 use super::access::Viewer;
 use super::overview::{ask_all, members};
-use crate::routing::descriptions::Question;
+use crate::diagnostics::descriptions::Question;
 use althing_admin::activity::{Activity, ClientActivity};
 use althing_admin::paths;
 use althing_api::ClientUse;

@@ -3,7 +3,7 @@
 use super::Context;
 use super::error::{ApiError, conducted, refuse};
 use super::layout::{check_leads, keyspace_status};
-use crate::routing::member::Member;
+use crate::platform::member::Member;
 use althing_admin::load::{LoadAnswer, LoadedRequest, UsersAnswer};
 use althing_admin::{KeyspaceStatus, Problem, ProblemReason, paths};
 use althing_api::keyspace::{Identity, ROOT};

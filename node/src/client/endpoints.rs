@@ -9,7 +9,7 @@ use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::net::socket_options::Caller;
 use crate::net::tls::{KeyspaceClients, PortTls};
-use crate::routing::ShardMapCache;
+use crate::platform::ShardMapCache;
 use althing_api::health::HealthSwitch;
 use althing_api::keyspace::Keyspace;
 use althing_api::{ClientServer, Observer, PortGuard, PortService, ServerSettings, VirtualHosts};

@@ -3,11 +3,11 @@
 use crate::clock::Clock;
 use crate::health::{Health, Readiness};
 use crate::node_info::NodeInfo;
+use crate::platform::ShardMapCache;
 use crate::replica::Replicas;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
-use crate::routing::ShardMapCache;
-use crate::routing::keyspace::RoutedKeyspace;
+use crate::service::keyspace::RoutedKeyspace;
 use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;

@@ -16,8 +16,8 @@ pub(crate) use calls::IntegrityRequest;
 pub(crate) use fatal_errors::FatalErrorTriage;
 
 use crate::config::Config;
-use crate::routing::local_member::LocalMember;
-use crate::routing::member::Member;
+use crate::platform::member::Member;
+use crate::service::local_member::LocalMember;
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::damage_status::StateCondition;
 use crate::storage::groups::{Groups, SnapshotImports};

@@ -1,4 +1,4 @@
-//! What has happened since the recorder last looked (`crate::routing::recorder`). It empties all of this with each sample.
+//! What has happened since the recorder last looked (`crate::diagnostics::recorder`). It empties all of this with each sample.
 //!
 //! Prometheus' histograms only ever grow, and cannot be read back. So what the recorder needs of them is counted here too.
 

@@ -1,6 +1,6 @@
 //! Adds up what members say of their clients.
 
-use crate::routing::activity::{BYTES_PER_REQUEST, Fewer, RANGES_MAX, SLOW_MAX};
+use crate::activity::{BYTES_PER_REQUEST, Fewer, RANGES_MAX, SLOW_MAX};
 use althing_admin::activity::{Activity, ClientActivity, Heat, HeatRange};
 use althing_admin::text::{read_key, write_key};
 use std::cmp::Reverse;

@@ -3,12 +3,12 @@
 use super::database::EtcdDatabase;
 use super::refuse;
 use super::source::EtcdData;
+use crate::diagnostics::descriptions::Question;
 use crate::node::Node;
-use crate::routing::Scheduler;
-use crate::routing::descriptions::Question;
-use crate::routing::member::Member;
-use crate::routing::quota::spec_of;
-use crate::routing::takeover_gate::{TakeoverOffer, TakeoverStatus};
+use crate::platform::Scheduler;
+use crate::platform::member::Member;
+use crate::service::quota::spec_of;
+use crate::service::takeover_gate::{TakeoverOffer, TakeoverStatus};
 use althing_api::keyspace::{Identity, ROOT};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::keyspace::KeyspaceRouter;

@@ -4,7 +4,7 @@ use super::database::{EtcdDatabase, EtcdMember};
 use super::replay::{EtcdState, LoggedWrite};
 use super::wal::{self, WalTail};
 use super::{SETTLE, refuse};
-use crate::routing::takeover_gate::TakeoverOffer;
+use crate::service::takeover_gate::TakeoverOffer;
 use althing_api::pb::etcdserverpb::AlarmType;
 use althing_store::load::{BATCH_BYTES, Change, LeaseRow, LoadBatch};
 use althing_store::ops::LeaseId;

@@ -3,10 +3,10 @@
 use super::RoutedKeyspace;
 use super::membership::{listed, meant};
 use crate::config::peer_url;
+use crate::platform::member::{broken, elsewhere};
 use crate::replica::defrag::DefragError;
-use crate::routing::local_member::listed_id;
-use crate::routing::member::{broken, elsewhere};
-use crate::routing::scratch_places::ScratchPlace;
+use crate::service::local_member::listed_id;
+use crate::service::scratch_places::ScratchPlace;
 use crate::storage::volume_status::VolumeStatus;
 use althing_admin::address::host_port;
 use althing_api::keyspace::{

@@ -3,12 +3,12 @@
 //! Clients read it without a login, and it shows all groups of the member. So requests that come together share one page, of whatever keyspace
 //! they are, and the member rests after each.
 
+use crate::diagnostics::memory::MemoryParts;
+use crate::diagnostics::recorder::Recorder;
 use crate::memory_limit::MemoryLimit;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::replica::handle::ReplicaHandle;
-use crate::routing::memory::MemoryParts;
-use crate::routing::recorder::Recorder;
 use crate::setup::Setup;
 use crate::storage::groups::{Groups, Store};
 use crate::storage::volume_status::VolumeStatus;

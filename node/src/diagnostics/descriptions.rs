@@ -3,7 +3,7 @@
 //! The questions are JSON among the commands about replicas (`althing_routing::replica_command`). A member whose release does not know a
 //! question says so, as with an unknown command.
 
-use crate::routing::member::Member;
+use crate::platform::member::Member;
 use althing_admin::history::HistoryQuery;
 use althing_raft::ids::MemberId;
 use althing_routing::message::{ShardRequest, ShardResponse};

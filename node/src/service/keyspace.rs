@@ -4,10 +4,10 @@ mod maintenance;
 mod membership;
 mod streams;
 
-use crate::routing::RequestLayer;
-use crate::routing::local_member::LocalMember;
-use crate::routing::member::Member;
-use crate::routing::scratch_places::ScratchPlaces;
+use crate::platform::RequestLayer;
+use crate::platform::member::Member;
+use crate::service::local_member::LocalMember;
+use crate::service::scratch_places::ScratchPlaces;
 use crate::telemetry::etcd_names;
 use crate::telemetry::metrics::CONTENT_TYPE;
 use althing_api::keyspace::{

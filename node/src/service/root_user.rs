@@ -3,8 +3,8 @@
 //! Until the cluster has the user, this member serves no client of the default keyspace. So a new cluster is never open, not even one that
 //! takes the place of another whose volumes are lost.
 
-use crate::routing::keyspace::RoutedKeyspace;
-use crate::routing::local_member::LocalMember;
+use crate::service::keyspace::RoutedKeyspace;
+use crate::service::local_member::LocalMember;
 use althing_api::{LoginSettings, PASSWORD_BYTES_MAX, RootUser};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Members that clients add, remove and promote, as etcd's do. Only in clusters without an operator, which decides about them otherwise.
 //!
 //! A client names an address, and a member is known by the id of its volume. So an addition is an invitation at first, with a row of its own
-//! in the list of members; `routing/invitations.rs` lets the member in once it is there.
+//! in the list of members; `service/invitations.rs` lets the member in once it is there.
 
 use super::RoutedKeyspace;
 use crate::config::peer_url;
-use crate::routing::Scheduler;
-use crate::routing::local_member::listed_id;
+use crate::platform::Scheduler;
+use crate::service::local_member::listed_id;
 use crate::storage::identity::draw;
 use crate::transport::rpc::CALL_TIMEOUT_MAX;
 use althing_api::keyspace::{KeyspaceError, MemberChange, MemberRefusal};

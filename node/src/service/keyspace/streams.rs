@@ -1,7 +1,7 @@
 //! Watches and leases, as etcd's API uses them. `althing_routing` has both; here their answers get headers.
 
 use super::RoutedKeyspace;
-use crate::routing::member::Member;
+use crate::platform::member::Member;
 use althing_api::keyspace::{Header, KeyspaceError, Lease, TimeToLive, Watch, WatchStream};
 use althing_routing::group_status::GroupStatus;
 use althing_routing::watch::WatchSession;

@@ -5,18 +5,18 @@ mod memory;
 
 pub(crate) use lifecycle::start_born;
 
+use crate::activity::{wait_for, waits_on, was_for};
 use crate::clock::{self, Clock};
 use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
+use crate::platform::member_call;
+use crate::platform::read_turns::ReadTurns;
 use crate::replica;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
 use crate::replica::pending::Answer;
 use crate::replica::steps::ReplicaSteps;
 use crate::replica::thread_load::ThreadLoad;
-use crate::routing::activity::{wait_for, waits_on, was_for};
-use crate::routing::member_call;
-use crate::routing::read_turns::ReadTurns;
 use crate::setup::Setup;
 use crate::storage::groups::{Groups, Store};
 use crate::storage::volume_status::VolumeStatus;

@@ -1,5 +1,9 @@
 //! The member that answers, for the calls that are about it and not about keys.
 
+use crate::activity::Activity;
+use crate::diagnostics::memory::MemoryParts;
+use crate::diagnostics::recorder::Recorder;
+use crate::diagnostics::scrape::Scraper;
 use crate::health::Health;
 use crate::memory_limit::MemoryLimit;
 use crate::net::connection_limits::ConnectionSlots;
@@ -8,12 +12,8 @@ use crate::replica::Replicas;
 use crate::replica::defrag::Defragmenter;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
-use crate::routing::activity::Activity;
-use crate::routing::memory::MemoryParts;
-use crate::routing::recorder::Recorder;
-use crate::routing::scrape::Scraper;
-use crate::routing::scratch_places::ScratchPlaces;
-use crate::routing::takeover_gate::TakeoverGate;
+use crate::service::scratch_places::ScratchPlaces;
+use crate::service::takeover_gate::TakeoverGate;
 use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;

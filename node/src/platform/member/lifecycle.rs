@@ -1,7 +1,7 @@
 //! How this node's replicas come and go: `althing_routing::lifecycle` decides on the order of the steps that `replica/` offers.
 
+use crate::platform::member::Member;
 use crate::replica::Birth;
-use crate::routing::member::Member;
 use crate::runtime::die;
 use crate::storage::groups::Store;
 use althing_raft::entry::SnapshotMeta;

@@ -1,7 +1,7 @@
 //! Revisions for the groups that this member leads, from their keyspaces' sequencers.
 
+use crate::platform::RequestLayer;
 use crate::replica::handle::ReplicaHandle;
-use crate::routing::RequestLayer;
 use althing_raft::ids::GroupId;
 use althing_shard::AllocationId;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Gives the default keyspace the quota that this node was started with, as etcd's members have it: by a setting, not by a request.
 
-use crate::routing::{Scheduler, ShardMapCache};
+use crate::platform::{Scheduler, ShardMapCache};
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
