@@ -5,5 +5,4 @@ type: application
 version: 0.1.0
 appVersion: "0.1.0"
 kubeVersion: ">=1.33.0-0"
-home: https://github.com/althing-dev/althing
 keywords: [etcd, raft, database, operator]

@@ -85,8 +85,9 @@ monitoring:
   prometheusRule:
     enabled: false  # install the alerts
     labels: {}  # extra labels
-    # Address of the alerts' runbooks.
-    runbookBaseUrl: https://github.com/althing-dev/althing/blob/main/docs/runbooks
+    # Address at which you serve the files of `docs/runbooks`, for links from alerts and dashboards. Without it, they name the
+    # runbook's page in the manual.
+    runbookBaseUrl: ""
     # Address of Grafana, for the alerts' links to dashboards. Without it, the links work where Grafana shows the alerts.
     grafanaUrl: ""
   # Grafana's sidecar finds ConfigMaps by this label.

@@ -31,3 +31,28 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{ .repository }}:{{ .tag | default $chart.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end -}}
 {{- end -}}
 {{- end -}}
+
+{{- define "althing.runbookBaseUrl" -}}
+{{- .Values.monitoring.prometheusRule.runbookBaseUrl | default "" | trimSuffix "/" -}}
+{{- end -}}
+
+{{- /* Takes a dashboard, a row or a panel, and changes it and its panels in place: each link to runbooks becomes a sentence of
+       the description. Prints nothing. */}}
+{{- define "althing.runbooksAsText" -}}
+{{- $links := list -}}
+{{- $pages := list -}}
+{{- range .links -}}
+{{- if hasPrefix "RUNBOOKS" .url -}}
+{{- $pages = append $pages (replace "RUNBOOKS" "docs/runbooks" .url) -}}
+{{- else -}}
+{{- $links = append $links . -}}
+{{- end -}}
+{{- end -}}
+{{- if $pages -}}
+{{- $_ := set . "links" $links -}}
+{{- $_ = set . "description" (printf "%s In Althing's manual, see `%s`." .description (join "` and `" $pages)) -}}
+{{- end -}}
+{{- range .panels -}}
+{{- include "althing.runbooksAsText" . -}}
+{{- end -}}
+{{- end -}}

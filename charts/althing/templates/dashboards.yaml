@@ -13,9 +13,14 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 data:
+  {{- $runbooks := include "althing.runbookBaseUrl" . }}
   {{- range $path, $_ := .Files.Glob "dashboards/*.json" }}
+  {{- $dashboard := $.Files.Get $path | replace "RUNBOOKS" ($runbooks | default "RUNBOOKS") | fromJson }}
+  {{- if not $runbooks }}
+  {{- include "althing.runbooksAsText" $dashboard }}
+  {{- end }}
   {{ base $path }}: |
     {{- /* On one line: clients that note the last applied object have room for 256 KiB. */}}
-    {{- $.Files.Get $path | replace "RUNBOOKS" $.Values.monitoring.prometheusRule.runbookBaseUrl | fromJson | toJson | nindent 4 }}
+    {{- $dashboard | toJson | nindent 4 }}
   {{- end }}
 {{- end }}

@@ -301,7 +301,7 @@ impl Panel {
         self
     }
 
-    /// Links to the page about an alert. The chart's template inserts the address.
+    /// Links to the page about an alert. The chart's template inserts the address, or names the page in the description.
     pub(super) fn runbook(mut self, alert: &str) -> Self {
         let url = format!("RUNBOOKS/{alert}.md");
         self.links

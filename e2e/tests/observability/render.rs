@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use althing_harness::chart::{self, MONITORING, Monitoring};
+use althing_harness::chart::{self, Dashboard, MONITORING, Monitoring};
 use expect_test::expect;
 use serde_json::{Value, json};
 
-use crate::{helm, render};
+use crate::{helm, monitoring, render};
 
 /// Kind, namespace and name of each object.
 pub(crate) fn kinds(objects: &[Value]) -> String {
@@ -207,32 +207,79 @@ fn two_operators_run_on_different_nodes_and_leave_a_lost_one_after_half_a_minute
     assert!(!budgets(&render(&["replicas=1"]).unwrap()));
 }
 
+/// The dashboard itself, and then its panels.
+fn parts(dashboard: &Dashboard) -> Vec<&Value> {
+    let panels = dashboard.panels().into_iter().map(|panel| panel.json);
+    std::iter::once(&dashboard.json).chain(panels).collect()
+}
+
+/// Where the links of a dashboard or of a panel lead.
+fn urls(part: &Value) -> Vec<&str> {
+    let links = part["links"].as_array().into_iter().flatten();
+    links.map(|link| link["url"].as_str().unwrap()).collect()
+}
+
+/// Calls `check` with each dashboard and each panel: as the chart's file has it, and as Helm has rendered it.
+fn compare_with_files(rendered: &Monitoring, check: impl Fn(&Value, &Value)) {
+    let files = monitoring().dashboards;
+    assert!(!files.is_empty());
+    for file in &files {
+        let dashboard = rendered.dashboards.iter().find(|it| it.file == file.file).unwrap();
+        assert!(!dashboard.json.to_string().contains("RUNBOOKS"), "{}", file.file);
+        let (before, after) = (parts(file), parts(dashboard));
+        assert_eq!(before.len(), after.len(), "{}", file.file);
+        for (before, after) in before.into_iter().zip(after) {
+            check(before, after);
+        }
+    }
+}
+
 #[test]
 #[ignore = "needs Helm: cargo xtask setup"]
-fn rendered_alerts_and_dashboards_point_to_pages_on_the_web() {
-    let grafana = "monitoring.prometheusRule.grafanaUrl=https://grafana.example/";
-    let values = [&MONITORING[..], &[grafana]].concat();
-    let objects = render(&values);
-    let monitoring = Monitoring::of(&objects.unwrap()).unwrap();
-    assert!(!monitoring.alerts.is_empty());
-    for alert in monitoring.alerts {
-        let url = &alert.annotations["runbook_url"];
-        assert!(
-            url.starts_with("https://") && url.ends_with(&format!("/docs/runbooks/{}.md", alert.name)),
-            "{url}"
-        );
-        let url = &alert.annotations["dashboard_url"];
-        assert!(url.starts_with("https://grafana.example/d/althing-"), "{url}");
+fn alerts_and_dashboards_link_to_the_addresses_that_are_set() {
+    let base = "https://git.example/runbooks";
+    for slash in ["", "/"] {
+        let runbooks = format!("monitoring.prometheusRule.runbookBaseUrl={base}{slash}");
+        let grafana = format!("monitoring.prometheusRule.grafanaUrl=https://grafana.example{slash}");
+        let values = [&MONITORING[..], &[runbooks.as_str(), grafana.as_str()]].concat();
+        let rendered = Monitoring::of(&render(&values).unwrap()).unwrap();
+        assert!(!rendered.alerts.is_empty());
+        for alert in &rendered.alerts {
+            assert_eq!(alert.annotations["runbook_url"], format!("{base}/{}.md", alert.name));
+            let url = &alert.annotations["dashboard_url"];
+            assert!(url.starts_with("https://grafana.example/d/althing-"), "{url}");
+        }
+        compare_with_files(&rendered, |before, after| {
+            let expected = urls(before).into_iter().map(|url| url.replace("RUNBOOKS", base));
+            assert_eq!(urls(after), expected.collect::<Vec<_>>());
+            assert_eq!(after["description"], before["description"]);
+        });
     }
-    assert!(!monitoring.dashboards.is_empty());
-    for dashboard in monitoring.dashboards {
-        let text = dashboard.json.to_string();
-        assert!(
-            text.contains("/docs/runbooks") && !text.contains("RUNBOOKS"),
-            "{}",
-            dashboard.file
-        );
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask setup"]
+fn without_an_address_alerts_and_dashboards_name_the_runbooks_page_and_do_not_link_to_it() {
+    let rendered = Monitoring::of(&render(&MONITORING).unwrap()).unwrap();
+    assert!(!rendered.alerts.is_empty());
+    for alert in &rendered.alerts {
+        assert_eq!(alert.annotations["runbook"], format!("docs/runbooks/{}.md", alert.name));
+        assert!(!alert.annotations.contains_key("runbook_url"), "{}", alert.name);
     }
+    compare_with_files(&rendered, |before, after| {
+        let (runbooks, others): (Vec<&str>, Vec<&str>) =
+            urls(before).into_iter().partition(|url| url.starts_with("RUNBOOKS"));
+        assert_eq!(urls(after), others);
+        let description = after["description"].as_str().unwrap();
+        assert!(
+            description.starts_with(before["description"].as_str().unwrap()),
+            "{description}"
+        );
+        for url in runbooks {
+            let page = url.replace("RUNBOOKS", "docs/runbooks");
+            assert!(description.contains(&format!("`{page}`")), "{description}");
+        }
+    });
 }
 
 #[test]

@@ -42,6 +42,7 @@ pub(super) struct Fired {
     after_seconds: u64,
     summary: String,
     dashboard: String,
+    /// The page of the manual: the benchmark does not set `runbookBaseUrl`.
     runbook: String,
 }
 
@@ -52,7 +53,7 @@ impl Fired {
             after_seconds: after.as_secs(),
             summary: annotation("summary"),
             dashboard: annotation("dashboard_url"),
-            runbook: annotation("runbook_url"),
+            runbook: annotation("runbook"),
         }
     }
 
@@ -239,11 +240,7 @@ mod tests {
     #[test]
     fn a_label_that_an_alert_lacks_is_noticed_in_its_summary_and_in_its_link() {
         let has_gap = |summary: &str, dashboard: &str| {
-            let annotations = [
-                ("summary", summary),
-                ("dashboard_url", dashboard),
-                ("runbook_url", "A.md"),
-            ];
+            let annotations = [("summary", summary), ("dashboard_url", dashboard), ("runbook", "A.md")];
             let annotations = annotations.map(|(name, text)| (name.to_owned(), text.to_owned()));
             Fired::new(Duration::ZERO, &annotations.into()).has_gap()
         };
