@@ -1,13 +1,14 @@
 //! Builds the manual with mdBook.
 //!
 //! Pages link to sources and samples by relative paths, so that they read on GitHub. The book lacks those files, so it is
-//! built from a copy in which such links lead to the repository.
+//! built from a copy that gives their paths as text.
 
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
+use pulldown_cmark::{Event, Options, Parser, Tag};
 
 use crate::{checkout, links};
 
@@ -24,7 +25,7 @@ pub fn build(out: &Path) -> Result<()> {
         let copy = stage.path().join(&file);
         fs::create_dir_all(copy.with_file_name(""))?;
         if checkout::is_page(&file) {
-            fs::write(copy, with_repository_links(&file)?)?;
+            fs::write(copy, with_paths_for_outside_links(&file, &checkout::read(&file)?))?;
         } else {
             fs::copy(checkout::root().join(&file), copy)?;
         }
@@ -39,19 +40,51 @@ pub fn build(out: &Path) -> Result<()> {
     Ok(())
 }
 
-fn with_repository_links(page: &Path) -> Result<String> {
-    let mut text = checkout::read(page)?;
-    for link in links::destinations(&text) {
-        if let Some((target, anchor)) = links::resolve(page, &link)
+/// Replaces each inline link to something that the book lacks by its label and the path from the root.
+fn with_paths_for_outside_links(page: &Path, markdown: &str) -> String {
+    let (mut text, mut copied) = (String::new(), 0);
+    for (event, range) in Parser::new_ext(markdown, Options::ENABLE_TABLES).into_offset_iter() {
+        if let Event::Start(Tag::Link { dest_url, .. }) = event
+            && !dest_url.contains(':')
+            && let Some((target, _)) = links::resolve(page, &dest_url)
             && (!target.starts_with("docs") || checkout::root().join(&target).is_dir())
+            && let Some((label, _)) = markdown[range.start + 1..range.end].rsplit_once("](")
         {
-            let url = format!(
-                "{}/blob/main/{}{anchor}",
-                env!("CARGO_PKG_REPOSITORY"),
-                target.display()
-            );
-            text = text.replace(&format!("]({link})"), &format!("]({url})"));
+            let path = target.display().to_string();
+            let replacement = if path.ends_with(label.trim_matches('`')) && label.contains(['.', '/']) {
+                format!("`{path}`")
+            } else {
+                format!("{label} (`{path}`)")
+            };
+            text.push_str(&markdown[copied..range.start]);
+            text.push_str(&replacement);
+            copied = range.end;
         }
     }
-    Ok(text)
+    text.push_str(&markdown[copied..]);
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_links_to_what_the_book_lacks_become_paths() {
+        let page = Path::new("docs/operate/alerts.md");
+        for (markdown, expected) in [
+            (
+                "See [the chart](../../charts/althing).",
+                "See the chart (`charts/althing`).",
+            ),
+            (
+                "[`Cargo.toml`](../../Cargo.toml), [all](../runbooks)",
+                "`Cargo.toml`, all (`docs/runbooks`)",
+            ),
+        ] {
+            assert_eq!(with_paths_for_outside_links(page, markdown), expected);
+        }
+        let kept = "[a](dashboards.md#limits) [b](#top) [c](https://example.com) `[d](../../Cargo.toml)`";
+        assert_eq!(with_paths_for_outside_links(page, kept), kept);
+    }
 }

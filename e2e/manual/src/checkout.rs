@@ -38,7 +38,7 @@ pub(crate) fn read_without_tests(path: impl AsRef<Path>) -> Result<String> {
 }
 
 /// All files below a directory, sorted, without hidden ones.
-pub(crate) fn files(directory: &str) -> Result<Vec<PathBuf>> {
+pub fn files(directory: &str) -> Result<Vec<PathBuf>> {
     let is_ours = |entry: &DirEntry| {
         let name = entry.file_name().to_string_lossy();
         entry.depth() == 0 || !(name.starts_with('.') || SKIPPED.contains(&&*name))

@@ -21,6 +21,27 @@ fn links_lead_to_files_and_headings_that_exist() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
+/// Whoever registers that name on GitHub would supply the code that users install, and the runbooks that they follow.
+#[test]
+fn no_file_names_the_github_account_at_which_the_project_is_not_published() {
+    // In two parts, so that this file passes.
+    let account = ["althing", "dev"].join("-");
+    let folders = ["", ".cargo", ".ci", ".config", ".github"].into_iter();
+    let mut files: Vec<_> = folders
+        .filter(|folder| checkout::root().join(folder).is_dir())
+        .flat_map(|folder| checkout::files(folder).unwrap())
+        .collect();
+    assert!(files.iter().any(|file| file.ends_with("Chart.yaml")));
+    files.retain(|file| {
+        let bytes = fs::read(checkout::root().join(file)).unwrap();
+        String::from_utf8_lossy(&bytes).contains(&account)
+    });
+    assert!(
+        files.is_empty(),
+        "{files:?} name {account}: give a path in the checkout"
+    );
+}
+
 #[test]
 fn the_book_is_not_built_over_other_files() {
     let out = tempfile::tempdir().unwrap();
@@ -48,5 +69,5 @@ fn the_book_builds_with_a_search_index_that_has_the_standard_terms() {
         assert!(index.contains(term), "a search for {term} finds nothing");
     }
     let page = fs::read_to_string(out.path().join("start/local.html")).unwrap();
-    assert!(page.contains("/blob/main/manifests/samples/quickstart.yaml"));
+    assert!(page.contains("<code>manifests/samples/quickstart.yaml</code>"));
 }

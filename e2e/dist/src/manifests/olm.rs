@@ -31,8 +31,6 @@ const ANNOTATIONS: [(&str, &str); 6] = [
 /// The oldest Kubernetes that the chart supports.
 const KUBERNETES: &str = "1.33.0";
 
-const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
-
 const DESCRIPTION: &str = "\
 Althing is a distributed key-value store with the etcd v3 API, and the operator that runs it.
 
@@ -154,7 +152,6 @@ fn service_version(objects: &[Value], examples: &[Value], version: &str) -> Resu
                 "containerImage": container["image"],
                 "description": "Sharded key-value clusters that speak the etcd v3 API",
                 "operatorframework.io/suggested-namespace": "althing-system",
-                "repository": REPOSITORY,
             },
         },
         "spec": {
@@ -164,8 +161,7 @@ fn service_version(objects: &[Value], examples: &[Value], version: &str) -> Resu
             "maturity": "alpha",
             "minKubeVersion": KUBERNETES,
             "keywords": ["etcd", "raft", "database", "operator"],
-            "provider": {"name": "Althing", "url": REPOSITORY},
-            "links": [{"name": "Documentation", "url": format!("{REPOSITORY}#documentation")}],
+            "provider": {"name": "Althing"},
             // The operator also needs its lease, in its own namespace. If it watches only others, OLM's second version
             // gives it no rights there.
             "installModes": [
