@@ -1,0 +1,9 @@
+//! etcd's calls on top of the request layer: keys, membership, maintenance, the root user and the quota.
+
+pub(crate) mod invitations;
+pub(crate) mod keyspace;
+pub(crate) mod local_member;
+pub(crate) mod quota;
+pub(crate) mod root_user;
+pub(crate) mod scratch_places;
+pub(crate) mod takeover_gate;
