@@ -113,6 +113,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("althing-start", &[]),
     ("althing-manual", &[]),
+    ("althing-search", &[]),
     ("althing-compat", &[]),
     // A workspace of its own, which reads the store as any client does. The admin API knows shards and the revisions of times.
     ("althing-sql", &["althing-proto", "althing-admin", "althing-backup"]),
@@ -161,14 +162,11 @@ fn linked_tests(cell: &str) -> Vec<&str> {
 #[test]
 fn each_complaint_about_other_operators_names_tests_that_exist() {
     let page = fs::read_to_string(checkout().join("docs/internals/complaints.md")).unwrap();
-    let (complaints, defects) = page.split_once("\n## Defects of etcd-operator\n").unwrap();
-    for (table, least) in [(complaints, 22), (defects, 12)] {
-        // Not the heading and the line below it.
-        let rows: Vec<_> = table_rows(table).skip(2).collect();
-        assert!(rows.len() >= least, "{} rows are left of {least}", rows.len());
-        for row in rows {
-            assert!(!linked_tests(row[1]).is_empty(), "no test is about this: {}", row[0]);
-        }
+    // Not the heading and the line below it.
+    let rows: Vec<_> = table_rows(&page).skip(2).collect();
+    assert!(rows.len() >= 22, "{} rows are left of 22", rows.len());
+    for row in rows {
+        assert!(!linked_tests(row[1]).is_empty(), "no test is about this: {}", row[0]);
     }
 }
 

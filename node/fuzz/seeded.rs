@@ -24,8 +24,9 @@ pub(crate) fn run(target: &str, seeds: &[Vec<u8>], accepts: fn(&[u8]) -> bool) {
     let bytes = prop_oneof![vec(0_u8..32, 1), vec(any::<u8>(), 1..3), select(extremes.to_vec())];
     let edits = vec((any::<Index>(), 0..8_usize, bytes), 1..4);
     let cases = (any::<Index>(), edits, prop::option::weighted(0.1, any::<Index>()));
+    let count = althing_search::cases(CASES);
     let config = Config {
-        cases: CASES,
+        cases: count,
         failure_persistence: None,
         ..Config::default()
     };
@@ -48,7 +49,7 @@ pub(crate) fn run(target: &str, seeds: &[Vec<u8>], accepts: fn(&[u8]) -> bool) {
     });
     result.unwrap();
     assert!(
-        accepted.get() > CASES / 100,
+        accepted.get() > count / 100,
         "only {accepted:?} mutations get through the decoder"
     );
 }

@@ -52,7 +52,7 @@ fn rows() -> impl Strategy<Value = Rows> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(64)))]
 
     #[test]
     fn a_file_has_the_rows_of_all_buckets_and_no_unused_page(one in rows(), other in rows()) {

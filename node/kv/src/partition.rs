@@ -375,7 +375,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 4096, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig::with_cases(althing_search::cases(4096)))]
 
         #[test]
         fn what_is_said_to_be_owned_whole_has_no_key_elsewhere(

@@ -8,6 +8,7 @@ use althing_raft::entry::{ConfigStep, JointTarget};
 use althing_raft::ids::{MemberId, Term};
 use althing_raft::io::{Input, Witness};
 use althing_raft::roster::{Footprint, ReadMode, ResponderRange, Responders, Span};
+use althing_search::cases;
 use std::time::Duration;
 
 /// A request, and the newest term in which anything had been committed when it was sent.
@@ -281,7 +282,7 @@ pub(crate) fn compact(net: &mut Net, member: MemberId, index: althing_raft::ids:
 
 #[test]
 fn no_schedule_breaks_safety_and_all_end_in_agreement() {
-    for seed in 0..1_500 {
+    for seed in 0..cases(1_500).into() {
         let outcome = std::panic::catch_unwind(|| run(seed, false));
         if let Err(panic) = outcome {
             eprintln!("seed {seed} failed");
@@ -292,7 +293,7 @@ fn no_schedule_breaks_safety_and_all_end_in_agreement() {
 
 #[test]
 fn no_schedule_with_leases_lets_a_read_miss_what_was_committed_before_it() {
-    for seed in 0..3_000 {
+    for seed in 0..cases(3_000).into() {
         let outcome = std::panic::catch_unwind(|| run(seed, true));
         if let Err(panic) = outcome {
             eprintln!("seed {seed} failed");
@@ -303,6 +304,9 @@ fn no_schedule_with_leases_lets_a_read_miss_what_was_committed_before_it() {
 
 #[test]
 fn no_schedule_with_lost_states_breaks_safety_and_all_members_are_rebuilt() {
-    let reached = (0..600).filter(|seed| run_with(*seed, seed % 3 == 0, true)).count();
-    assert!(reached > 300, "{reached}");
+    let seeds = cases(600);
+    let reached = (0..seeds.into())
+        .filter(|seed| run_with(*seed, seed % 3 == 0, true))
+        .count();
+    assert!(reached > seeds as usize / 2, "{reached}");
 }

@@ -79,7 +79,7 @@ fn members(net: &Net, survivors: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
 #[test]
 fn whoever_is_asked_and_whatever_fails_survivors_keep_all_that_one_had_and_get_a_majority() {
     let (mut joint, mut without_voter) = (0, 0);
-    for seed in 1..=1_000 {
+    for seed in 1..=u64::from(althing_search::cases(1_000)) {
         println!("seed {seed}");
         let mut rng = Rng((seed * 0x9e37_79b9) | 1);
         let mut net = Net::new(SIZE);

@@ -333,7 +333,7 @@ fn check(drawn: &[u8], to_leader: bool) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(500)))]
 
     #[test]
     fn whatever_a_peer_says_no_member_panics_or_takes_what_it_could_not_apply(

@@ -12,7 +12,6 @@ mod resolve;
 mod revision_allocation;
 mod route;
 mod scheduler;
-mod search;
 mod support;
 mod tenancy;
 mod transactions;

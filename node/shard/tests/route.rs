@@ -385,7 +385,7 @@ fn check_batches(txns: Vec<Txn>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, max_shrink_iters: 20000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: althing_search::cases(1500), max_shrink_iters: 20000, ..ProptestConfig::default() })]
 
     #[test]
     fn shards_by_range_answer_as_one(table in by_range(), steps in steps()) {

@@ -286,7 +286,7 @@ impl World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(512)))]
 
     #[test]
     fn every_watch_gets_the_history_of_its_keys_once_and_in_order(

@@ -1,6 +1,7 @@
 //! Several shards answer as one, under faults. Each rule of the protocol also has a row in `regressions/mutants.txt`.
 
-use crate::search::{BASE, amount, seeds};
+use crate::search::{BASE, seeds};
+use althing_search::amount;
 use althing_sim::cross_shard::{Counts, Rule, Run, Workload, run};
 use althing_sim::{Case, repeat, shrink};
 

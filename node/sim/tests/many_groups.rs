@@ -1,8 +1,8 @@
 //! Many groups on three nodes: they are quiet while idle, and recover soon when a node fails.
 
-use crate::search::amount;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::RequestId;
+use althing_search::amount;
 use althing_sim::Mutant;
 use althing_sim::many_groups::{Answer, Cluster, ELECTION, HEARTBEAT, HIBERNATE_AFTER, SCENES, failing_scenes};
 use althing_sim::rng::Rng;

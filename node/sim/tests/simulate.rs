@@ -1,6 +1,7 @@
 //! The seed search in every profile, and repeatability.
 
-use crate::search::{BASE, amount, number, seeds};
+use crate::search::{BASE, number, seeds};
+use althing_search::amount;
 use althing_sim::{Case, Counts, Profile, Run, repeat, run};
 use std::collections::BTreeSet;
 

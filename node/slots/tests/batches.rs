@@ -25,7 +25,7 @@ fn slot_counts() -> impl Strategy<Value = u32> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 3000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(3000)))]
 
     #[test]
     fn a_batch_says_what_single_keys_say(keys in keys(), slots in slot_counts()) {

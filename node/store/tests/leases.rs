@@ -458,7 +458,7 @@ fn agrees_with_the_model<S: StateStore>(steps: Vec<Step>, store: S) -> Result<()
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(500)))]
 
     #[test]
     fn in_memory_no_key_outlives_its_lease_or_loses_it_whatever_shards_do(steps in steps()) {
@@ -467,7 +467,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 10, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(10)))]
 
     #[test]
     fn over_sled_no_key_outlives_its_lease_or_loses_it_whatever_shards_do(steps in steps()) {

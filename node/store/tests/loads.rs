@@ -460,7 +460,7 @@ fn in_order(mut events: Vec<Event>) -> Vec<Event> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(400)))]
 
     #[test]
     fn a_copy_is_as_its_source_whatever_happens_to_its_shards_meanwhile(

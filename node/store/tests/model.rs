@@ -116,7 +116,7 @@ fn run<S: StateStore>(steps: Vec<Step>, store: S, mut other: impl FnMut() -> S) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(1500)))]
 
     #[test]
     fn in_memory_it_does_what_the_model_does(steps in steps()) {
@@ -125,7 +125,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 25, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(25)))]
 
     #[test]
     fn over_sled_it_does_what_the_model_does(steps in steps()) {

@@ -198,7 +198,7 @@ enum Step {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(400)))]
 
     #[test]
     fn a_crash_after_any_batch_leaves_a_saved_index_that_is_right(

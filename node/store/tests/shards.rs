@@ -13,7 +13,7 @@ const HASH: Partitioning = Partitioning::Hash {
 };
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(1500)))]
 
     #[test]
     fn shards_of_ranges_are_one_keyspace_whatever_a_crash_leaves(steps in steps()) {
@@ -44,7 +44,7 @@ fn a_crash_between_a_join_and_the_next_split_loses_neither_shard() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 25, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(25)))]
 
     #[test]
     fn shards_over_sled_are_one_keyspace(steps in steps(), hashed: bool) {

@@ -146,7 +146,7 @@ async fn search(cases: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_on_a_damaged_volume_serves_the_acknowledged_data_or_refuses() {
-    search(24).await;
+    search(althing_search::amount(8, 24)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -109,7 +109,7 @@ async fn follower_cuts(images: usize, seed: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_cut_while_it_takes_in_a_snapshot_comes_back_with_all_it_acknowledged() {
-    follower_cuts(8, 1).await;
+    follower_cuts(althing_search::amount(4, 8), 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

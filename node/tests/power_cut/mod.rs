@@ -17,19 +17,19 @@ use crate::support::{CLUSTER, Node};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{CompactionRequest, DefragmentRequest, PutRequest, RangeRequest};
+use althing_search::amount;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use tokio::sync::OnceCell;
 use tonic::transport::Channel;
 use trace::{Disk, Event, Mood, Op, parse, whole_bytes};
 
-/// Number of disk images in a normal test run; the long run sets the variable.
+/// Number of disk images in the full search; the long run sets the variable.
 const IMAGES: usize = 30;
-/// Number of images in a test of one kind of moment.
+/// Number of images of one kind of moment.
 const FOCUSED_IMAGES: usize = 12;
 /// Number of images of a start. sled creates its snapshot, writes three times, syncs and renames it; then the directory is synced.
 const START_IMAGES: usize = 7;
@@ -486,64 +486,46 @@ fn describe(recording: &Recording) {
     );
 }
 
-/// The recording that several tests share.
 async fn recording() -> Arc<Recording> {
-    static RECORDING: OnceCell<Arc<Recording>> = OnceCell::const_new();
-    let make = || async {
-        let dir = scratch();
-        let shim = shim(dir.path());
-        let recording = record(&shim, "", 400).await;
-        describe(&recording);
-        assert!(
-            recording.events.iter().any(is_recycling),
-            "the recording must be long enough for a segment to be recycled"
-        );
-        Arc::new(recording)
-    };
-    RECORDING.get_or_init(make).await.clone()
+    let dir = scratch();
+    let shim = shim(dir.path());
+    let recording = record(&shim, "", 400).await;
+    describe(&recording);
+    assert!(
+        recording.events.iter().any(is_recycling),
+        "the recording must be long enough for a segment to be recycled"
+    );
+    Arc::new(recording)
 }
 
-async fn cuts(focus: Focus, images: usize, seed: u64) {
-    let recording = recording().await;
-    let losses = replay(recording, focus, images, seed).await;
+async fn cuts(recording: &Arc<Recording>, focus: Focus, images: usize, seed: u64) {
+    let losses = replay(Arc::clone(recording), focus, images, seed).await;
     assert!(
         losses.is_empty(),
-        "{} of {images} images:\n{}",
+        "{focus:?}, {} of {images} images:\n{}",
         losses.len(),
         losses.join("\n")
     );
     eprintln!("  power cut, {focus:?}: {images} images, 0 losses");
 }
 
+/// One test for all kinds of moment, because the recording costs more than the images of one kind.
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_acknowledged_is_lost_in_a_power_cut() {
     assert_eq!(CLUSTER.len(), 16);
-    cuts(Focus::Mixed, IMAGES, 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restart_after_a_cut_while_a_segment_is_recycled_loses_nothing() {
-    cuts(Focus::Recycling, FOCUSED_IMAGES, 2).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restart_after_a_cut_while_history_is_compacted_loses_nothing() {
-    cuts(Focus::Compaction, FOCUSED_IMAGES, 3).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restart_after_a_cut_while_the_state_is_defragmented_loses_nothing() {
-    cuts(Focus::Defragmentation, FOCUSED_IMAGES, 4).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restart_after_a_cut_before_a_sync_of_the_state_loses_nothing() {
-    cuts(Focus::Exposed, FOCUSED_IMAGES, 5).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restart_after_a_cut_during_a_start_loses_nothing() {
-    cuts(Focus::Start, START_IMAGES, 6).await;
+    let recording = recording().await;
+    let focused = amount(FOCUSED_IMAGES / 3, FOCUSED_IMAGES);
+    let kinds = [
+        (Focus::Mixed, amount(IMAGES / 3, IMAGES)),
+        (Focus::Recycling, focused),
+        (Focus::Compaction, focused),
+        (Focus::Defragmentation, focused),
+        (Focus::Exposed, focused),
+        (Focus::Start, START_IMAGES),
+    ];
+    for (seed, (focus, images)) in (1..).zip(kinds) {
+        cuts(&recording, focus, images, seed).await;
+    }
 }
 
 /// The long form. Outside CI the seed is the time, so that each run examines other images.
@@ -554,7 +536,7 @@ async fn long_nothing_acknowledged_is_lost_in_many_power_cuts() {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let seed = std::env::var("ALTHING_SIM_BASE").map_or(now, |text| text.parse().unwrap());
     eprintln!("  seed {seed}");
-    cuts(Focus::Mixed, images, seed).await;
+    cuts(&recording().await, Focus::Mixed, images, seed).await;
 }
 
 /// Number of images that lost something on a disk that drops the syncs of certain files and reports success.

@@ -105,7 +105,7 @@ fn a_real_log(dir: &Path) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(400)))]
 
     #[test]
     fn forged_records_with_right_checksums_give_a_log_or_a_clear_error(
@@ -178,7 +178,7 @@ fn arb_harm() -> impl Strategy<Value = Harm> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 60, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(60)))]
 
     /// Whatever happens to the files, opening and inspecting both give a log or a clear error, and they agree.
     #[test]

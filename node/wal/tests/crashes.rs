@@ -243,7 +243,7 @@ fn check(found: &Model, history: &History) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 600, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(600)))]
 
     #[test]
     fn everything_synced_is_there_and_nothing_after_a_hole_is(steps in steps(), seed in any::<u64>(), fail_after in 0..400u64) {

@@ -102,7 +102,7 @@ fn a_cluster_that_is_scaled_across_nine_members_under_failures_always_recovers()
     let events = event_among(14, proptest::sample::select(&[0, 3, 7, 9, 11, 12, 14, 30][..]));
     let mut world = World::sharded(12, 6, 3);
     world.lag_rounds = 1;
-    for _ in 0..100 {
+    for _ in 0..althing_search::cases(100) {
         spread_shards(&mut world);
         for _ in 0..50 {
             happen(&mut world, &events.new_tree(&mut chance).expect("an event").current());

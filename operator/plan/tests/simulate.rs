@@ -220,7 +220,7 @@ fn set_failing(world: &mut World, ordinal: u32, failing: bool) {
 fn cases() -> ProptestConfig {
     let asked = ProptestConfig::default();
     ProptestConfig {
-        cases: asked.cases.max(512),
+        cases: asked.cases.max(althing_search::amount(256, 512)),
         ..asked
     }
 }

@@ -103,7 +103,7 @@ async fn reconcile_and_check(harness: &mut Harness, is_blind: bool, seed: u8) {
 
 #[tokio::test]
 async fn random_mistakes_and_lost_pods_end_at_full_strength_with_a_true_status() {
-    for seed in 0..SEEDS {
+    for seed in 0..althing_search::amount(SEEDS / 4, SEEDS) {
         let mut random = DefaultHasher::new();
         let mut draw = |choices: usize| {
             seed.hash(&mut random);

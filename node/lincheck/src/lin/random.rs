@@ -158,7 +158,7 @@ fn stale_candidates(history: &History) -> Vec<(usize, Option<Seen>)> {
 
 proptest! {
     // Each rejected history is also minimised: dozens of them are enough.
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(64)))]
 
     #[test]
     fn what_a_correct_store_answers_is_accepted(seed: u64, keys in 1..4_u64, operations in 0..120_u64, overlap in 1..200_u64) {

@@ -419,7 +419,7 @@ impl Keyspace {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(500)))]
 
     #[test]
     fn no_lease_expires_early_or_stays(inherited in proptest::collection::btree_map(1..12_i64, 2..15_i64, 0..8), steps in proptest::collection::vec(step(), 1..60)) {

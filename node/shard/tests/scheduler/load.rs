@@ -3,8 +3,8 @@
 use super::stories::{ROUNDS_MAX, spec, wish};
 use super::traffic::key;
 use super::world::{Faults, World};
-use crate::search::amount;
 use althing_raft::ids::MemberId;
+use althing_search::amount;
 use althing_shard::load::{LoadHistory, RequestExtent, RequestReservoir};
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::KeyspaceSpec;

@@ -1,10 +1,10 @@
 //! Up to 1,000 members with 10,000 shards: how long a plan takes, how many replicas move, and that balancing ends.
 
-use crate::search::amount;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now, Term};
 use althing_raft::io::Role;
 use althing_raft::roster::ReadSpec;
+use althing_search::amount;
 use althing_shard::load::LoadSample;
 use althing_shard::map::{KeyspaceId, KeyspaceRecord, MemberRecord, MemberState, ShardRecord};
 use althing_shard::meta::MetaState;

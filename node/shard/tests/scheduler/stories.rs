@@ -1,8 +1,8 @@
 //! Longer histories of a simulated cluster.
 
 use super::world::{Faults, Mutant, World};
-use crate::search::amount;
 use althing_raft::ids::MemberId;
+use althing_search::amount;
 use althing_shard::map::MemberState;
 use althing_shard::meta::KeyspaceSpec;
 use althing_store::partition::Partitioning;

@@ -152,7 +152,9 @@ fn two_names_for_one_member_are_a_mistake_in_the_list() {
 }
 
 /// Random lives of each kind. The proofs hold for any number; this one takes no time that a person notices.
-const SEEDS: u64 = 300;
+fn seeds() -> std::ops::Range<u64> {
+    0..althing_search::cases(300).into()
+}
 
 /// What is at an address of the list.
 struct Machine {
@@ -380,7 +382,7 @@ impl World {
 #[test]
 fn no_order_of_starts_crashes_and_lost_volumes_makes_two_clusters_that_serve() {
     for count in [1, 2, 3, 5] {
-        for seed in 0..SEEDS {
+        for seed in seeds() {
             let mut world = World::new(count, seed);
             assert!(!world.live(true), "{count} members, seed {seed}");
         }
@@ -403,7 +405,7 @@ fn no_order_of_starts_crashes_and_lost_volumes_makes_two_clusters_that_serve() {
 
 #[test]
 fn members_that_keep_their_volumes_form_one_cluster_however_they_start() {
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         let mut world = World::new(3, seed);
         world.live(false);
         world.settle(&[0, 1, 2]);
@@ -414,7 +416,7 @@ fn members_that_keep_their_volumes_form_one_cluster_however_they_start() {
 
 #[test]
 fn a_cluster_that_has_changed_its_members_gets_no_second_one_while_it_calls_a_listed_address() {
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         let mut world = World::new(3, seed);
         world.settle(&[0, 1, 2]);
         // Clients have added members elsewhere, and removed all listed ones but this. The volumes of those were emptied.
@@ -440,7 +442,7 @@ fn members_with_different_lists_found_nothing_that_the_right_list_does_not_mend(
     let mut spelling = initial(3);
     spelling.members.insert(name(1), "10.0.0.2:2380".to_owned());
     let lists = [initial(3), token, spelling, initial(4)];
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         let mut world = World::new(3, seed);
         for _ in 0..60 {
             let (event, at, list) = (world.draw(10), world.draw(3), world.draw(lists.len()));
@@ -459,7 +461,7 @@ fn members_with_different_lists_found_nothing_that_the_right_list_does_not_mend(
 
 #[test]
 fn two_of_three_serve_whichever_volume_is_lost_once_two_have_begun() {
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         for (lost, left) in [(0, [1, 2]), (1, [0, 2]), (2, [0, 1])] {
             for comes_back in [false, true] {
                 let mut world = World::new(3, seed);
@@ -549,7 +551,7 @@ fn no_partitions_make_two_majorities_serve() {
             world.serve()
         })
     };
-    for seed in 0..SEEDS {
+    for seed in seeds() {
         assert!(!splits(3, seed) && !splits(5, seed), "seed {seed}");
     }
 }

@@ -525,7 +525,7 @@ fn run<S: StateStore>(steps: Vec<Step>, store: S) -> Result<(), TestCaseError> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(1000)))]
 
     #[test]
     fn in_memory_every_change_is_read_once_and_in_order(steps in steps()) {
@@ -534,7 +534,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 25, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(25)))]
 
     #[test]
     fn over_sled_every_change_is_read_once_and_in_order(steps in steps()) {

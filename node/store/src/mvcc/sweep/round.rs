@@ -110,7 +110,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(ProptestConfig::with_cases(althing_search::cases(64)))]
 
         #[test]
         fn a_round_deletes_the_oldest_rows_in_order_whatever_order_they_are_found_in(

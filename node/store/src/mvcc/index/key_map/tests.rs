@@ -114,7 +114,7 @@ fn run(steps: Vec<Step>) -> (KeyMap, Model, i64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(128))]
+    #![proptest_config(ProptestConfig::with_cases(althing_search::cases(128)))]
 
     #[test]
     fn the_map_finds_lists_and_counts_what_a_map_of_single_keys_does(
