@@ -11,6 +11,10 @@ on:
         description: The value of ALTHING_TOOLS
         type: string
         default: prebuilt
+      name:
+        description: Tells the logs of this job from those of others in the same run
+        type: string
+        default: checks
 
 permissions:
   contents: read
@@ -24,7 +28,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Checks are selected by the diff against .ci/baseline, and the upgrade test builds a released commit.
+          # The upgrade tests build released commits.
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
@@ -58,6 +62,6 @@ jobs:
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: test-bed-logs-${{ inputs.tools }}
+          name: test-bed-logs-${{ inputs.name }}
           path: ~/.local/state/althing/failed
           if-no-files-found: ignore

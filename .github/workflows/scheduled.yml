@@ -9,19 +9,24 @@ permissions:
   contents: read
 
 jobs:
-  all:
+  long:
     strategy:
       fail-fast: false
       matrix:
+        part: [kubernetes, release, upgrades, etcd, applications, search, simulator, durability, limits, sql, web, tools]
+        tools: [prebuilt]
         # The source builds have the newest Kubernetes.
-        tools: [prebuilt, source]
+        include:
+          - {part: kubernetes, tools: source}
+          - {part: etcd, tools: source}
     uses: ./.github/workflows/run.yml
     with:
-      command: .ci/run --all
+      command: .ci/run long ${{ matrix.part }} --seed new
       tools: ${{ matrix.tools }}
+      name: ${{ matrix.part }}-${{ matrix.tools }}
 
   # Not a check of a commit, because its result changes from day to day.
   advisories:
     uses: ./.github/workflows/run.yml
     with:
-      command: cargo xtask setup && cargo xtask advisories
+      command: cargo xtask setup --landing && cargo xtask advisories

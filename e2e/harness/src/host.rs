@@ -18,9 +18,9 @@ struct Package {
     name: &'static str,
 }
 
-/// kubelet, kube-proxy, CNI and the bed call most of them. `lua5.4` evaluates the health check for Argo CD, and `protobuf-compiler`
-/// and `curl` are for clients that tests use. A package with a service belongs in [`prebuilt`].
-const PACKAGES: [Package; 10] = [
+/// kubelet, kube-proxy, CNI and the bed call most of them. `lua5.4` evaluates the health check for Argo CD, and `curl` is a
+/// client that tests use. A package with a service belongs in [`prebuilt`].
+const PACKAGES: [Package; 7] = [
     Package {
         proof: "/usr/bin/curl",
         name: "curl",
@@ -45,17 +45,17 @@ const PACKAGES: [Package; 10] = [
         proof: "/sbin/ip",
         name: "iproute2",
     },
-    MUSL,
     Package {
         proof: "/usr/bin/lua5.4",
         name: "lua5.4",
     },
-    Package {
-        proof: "/usr/bin/protoc",
-        name: "protobuf-compiler",
-    },
-    VALGRIND,
 ];
+
+/// Builds etcd's client for Rust.
+const PROTOC: Package = Package {
+    proof: "/usr/bin/protoc",
+    name: "protobuf-compiler",
+};
 
 /// Compiles the C code in our static binaries (ring).
 const MUSL: Package = Package {
@@ -98,17 +98,17 @@ const VALGRIND: Package = Package {
     name: "valgrind",
 };
 
-/// They make certificates, and evaluate etcd's monitoring mixin.
-const DROP_IN_PACKAGES: [Package; 2] = [
-    Package {
-        proof: "/usr/bin/openssl",
-        name: "openssl",
-    },
-    Package {
-        proof: "/usr/bin/jsonnet",
-        name: "jsonnet",
-    },
-];
+/// Makes certificates and keys.
+const OPENSSL: Package = Package {
+    proof: "/usr/bin/openssl",
+    name: "openssl",
+};
+
+/// Evaluates etcd's monitoring mixin.
+const JSONNET: Package = Package {
+    proof: "/usr/bin/jsonnet",
+    name: "jsonnet",
+};
 
 /// Uses our pages, and draws pictures of the dashboards. Without recommended packages it has no font.
 const BROWSER: [Package; 2] = [
@@ -220,14 +220,24 @@ pub fn require_sql_clients() -> Result<()> {
 /// # Errors
 /// As [`install_packages`], or a toolchain is missing and so is micromamba.
 pub fn install_all() -> Result<()> {
-    install_packages()?;
-    install(&DROP_IN_PACKAGES)?;
+    install_for_landing()?;
+    install(&[MUSL, PROTOC, VALGRIND, JSONNET])?;
     install_browser()?;
     install_pngquant()?;
     install_sql_clients(true)?;
     if !is_on_path("pip3") {
         install(&[PIP])?;
     }
+    Ok(())
+}
+
+/// Installs the Debian packages and toolchains that the checks of a landing use, if they are missing.
+///
+/// # Errors
+/// As [`install_all`].
+pub fn install_for_landing() -> Result<()> {
+    install_packages()?;
+    install(&[OPENSSL])?;
     TOOLCHAINS.iter().try_for_each(install_toolchain)
 }
 

@@ -87,7 +87,7 @@ pub const PROMETHEUS: Prebuilt = Prebuilt::debian(
 );
 
 /// Those that a source build can replace.
-const REPLACEABLE: [&Prebuilt; 5] = [&KUBERNETES, &HELM, &COREDNS, &OLD_ETCDCTL, &CONTAINERD];
+const REPLACEABLE: [&Prebuilt; 4] = [&KUBERNETES, &HELM, &COREDNS, &CONTAINERD];
 const REQUIRED: [&Prebuilt; 3] = [&RUNC, &CNI_PLUGINS, &PROMETHEUS];
 
 impl Prebuilt {
@@ -179,8 +179,17 @@ impl Prebuilt {
 /// # Errors
 /// A download fails, or a tool without a source build is not available.
 pub fn install(more: &[&Prebuilt]) -> Result<()> {
+    let replaceable: &[&Prebuilt] = if source_is_chosen()? { &[] } else { &[&OLD_ETCDCTL] };
+    install_for_bed(&[replaceable, &[&MINIO, &KUBEADM], more].concat())
+}
+
+/// As [`install`], with only those of the harness's tools that every test bed needs.
+///
+/// # Errors
+/// As [`install`].
+pub fn install_for_bed(more: &[&Prebuilt]) -> Result<()> {
     let replaceable: &[&Prebuilt] = if source_is_chosen()? { &[] } else { &REPLACEABLE };
-    let wanted = [&REQUIRED, replaceable, &[&MINIO, &KUBEADM], more].concat();
+    let wanted = [&REQUIRED, replaceable, more].concat();
     if has_conda() {
         unpack_missing(&wanted, Registry::CondaForge)?;
     }

@@ -1,10 +1,12 @@
 //! `cargo xtask apiserver-tests`: builds the program that runs the tests, and runs it.
 
+use std::process::Command;
+
 use althing_harness::command::run_inherited;
 use althing_harness::{Result, paths};
 use clap::Args;
 
-use crate::client_program;
+use crate::{client_program, test_build};
 
 /// The options, which are passed on to the program. It also checks them.
 #[derive(Args)]
@@ -34,6 +36,19 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         .args(["--shards", &options.shards.to_string()])
         .args(options.etcd.then_some("--etcd"))
         .args(&options.filter)
+        .current_dir(paths::checkout());
+    run_inherited(&mut command)
+}
+
+/// Runs all tests with one shard, on the build of the workspace's tests.
+///
+/// # Errors
+/// As [`run`].
+pub(crate) fn check() -> Result<()> {
+    let mut command = Command::new(test_build::binary("apiserver-tests")?);
+    command
+        .args(["run", "--profile=dev", "--shards=1"])
+        .env("ALTHING_NODE_BINARY", test_build::directory().join("althing-node"))
         .current_dir(paths::checkout());
     run_inherited(&mut command)
 }

@@ -1,5 +1,7 @@
 //! `cargo xtask applications`: runs programs that keep their state in etcd.
 
+use std::path::Path;
+
 use althing_harness::binaries::{Binaries, build_node};
 use althing_harness::{Error, Result, applications};
 use clap::Args;
@@ -28,10 +30,18 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     } else {
         build_node(&options.profile)?
     };
+    run_with(&program, &options.filter)
+}
+
+/// As [`run`], with this binary as `etcd`.
+///
+/// # Errors
+/// As [`run`].
+pub(crate) fn run_with(program: &Path, filter: &str) -> Result<()> {
     let mut failed = Vec::new();
-    for application in applications::build(&options.filter)? {
+    for application in applications::build(filter)? {
         println!("\n=== {}", application.name);
-        if let Err(error) = application.run(&program) {
+        if let Err(error) = application.run(program) {
             eprintln!("{error}");
             failed.push(application.name);
         }

@@ -54,6 +54,13 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
+    pub(crate) fn etcd() -> Self {
+        Self {
+            store: Some(Store::Etcd),
+            shards: None,
+        }
+    }
+
     /// The store that is asked for. Only Althing has shards, so they imply it.
     ///
     /// # Errors

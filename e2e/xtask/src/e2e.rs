@@ -21,7 +21,7 @@ use crate::nextest::{self, TestSummaries};
 use crate::test_build::{self, Packages};
 
 /// The test programs that need a bed, in the order in which they run: first the tests of the bed itself.
-pub(crate) const TARGETS: [&str; 2] = ["bed", "kubernetes"];
+const TARGETS: [&str; 2] = ["bed", "kubernetes"];
 
 /// The module of the tests that need a bed with its state in Althing.
 const NEEDS_ALTHING: &str = "j_storage::";
@@ -48,20 +48,13 @@ const BED_CORES: usize = 2;
 /// gaps. A busy bed takes a core, so the other modules would lengthen the gaps that the first bed's tests measure.
 const BESIDE: [&str; 4] = ["e_bad_input::", "i_surroundings::", "m_charts::", "m_lost_data::"];
 
-/// The scenarios that a change of the members alone is most likely to break: installation, faults, metrics, shards, a full
-/// volume, restores, and Kubernetes' own state. Each is a part of a test's name.
-const OF_MEMBERS: [&str; 10] = [
-    "a_install::",
-    "c_faults::with_four_shards_a_killed",
-    "c_faults::with_four_shards_a_leader_cut_off",
-    "c_faults::with_four_shards_a_lost_volume",
-    "f_observability::",
-    "g_shards::",
-    "h_upkeep::a_full_volume",
-    "m_lost_data::",
-    "m_whole_cluster::",
-    NEEDS_ALTHING,
-];
+/// The user's story, as a filterset: the quickstart's commands, the dashboards' queries, scaling of shards and members under writes
+/// with a lost volume, and a restore.
+pub(crate) const STORY: &str = "binary_id(althing-e2e::kubernetes) & (\
+    test(=a_quickstart::the_commands_of_the_quickstart_page_work) \
+    | test(=f_observability::every_panel_has_data_every_alert_is_sound_and_a_killed_member_fires_its_alert) \
+    | test(=g_shards::one_shard_becomes_eight_and_three_under_load_while_members_join_and_one_is_lost) \
+    | test(=m_lost_data::a_new_cluster_gets_the_keys_of_an_earlier_backup_and_a_damaged_backup_is_refused))";
 
 #[derive(Args, Default)]
 pub(crate) struct Options {
@@ -72,27 +65,28 @@ pub(crate) struct Options {
     release: bool,
     #[command(flatten)]
     storage: Storage,
-}
-
-/// The scenarios of a CI run.
-#[derive(Clone, Copy)]
-pub(crate) enum Scenarios {
-    /// Those of [`OF_MEMBERS`].
-    Core,
-    All,
+    /// Chooses the tests of a check, in place of `filters`.
+    #[arg(skip)]
+    filterset: Option<String>,
 }
 
 impl Options {
-    pub(crate) fn of(scenarios: Scenarios, release: bool) -> Self {
-        let filters = match scenarios {
-            Scenarios::Core => OF_MEMBERS.map(str::to_owned).into(),
-            Scenarios::All => Vec::new(),
-        };
+    pub(crate) fn of(filterset: String) -> Self {
         Self {
-            filters,
-            release,
+            filterset: Some(filterset),
             ..Self::default()
         }
+    }
+
+    pub(crate) fn on_one_bed(self) -> Self {
+        Self {
+            storage: Storage::etcd(),
+            ..self
+        }
+    }
+
+    pub(crate) fn with_release_build(self) -> Self {
+        Self { release: true, ..self }
     }
 }
 
@@ -113,7 +107,7 @@ pub(crate) fn run(options: &Options, summaries: &mut TestSummaries) -> Result<()
     let binaries = Binaries::build()?;
     test_build::build(Packages::Workspace)?;
     let has_time = options.release || options.filters.iter().any(|filter| filter.contains(LONG));
-    let programs = select(&programs(&options.filters)?, |test| {
+    let programs = select(&programs(options)?, |test| {
         has_time || !test.contains(&format!("::{LONG}"))
     });
     let test_images = || image::of_tests(&test_build::directory());
@@ -259,7 +253,7 @@ fn import(testbed: &Testbed, images: &[image::Built]) -> Result<()> {
 }
 
 /// nextest's filterset for one of [`TARGETS`].
-pub(crate) fn filterset(target: &str) -> String {
+fn filterset(target: &str) -> String {
     format!("binary_id(althing-e2e::{target})")
 }
 
@@ -276,15 +270,17 @@ fn run_all(testbed: &Testbed, programs: &[Program], summaries: &mut TestSummarie
     summaries.run(nextest)
 }
 
-/// The programs of [`TARGETS`], with their tests whose name contains one of `filters`; all, if there is none.
-fn programs(filters: &[String]) -> Result<Vec<Program>> {
+/// The programs of [`TARGETS`], with their tests that the options choose; all, if they choose none.
+fn programs(options: &Options) -> Result<Vec<Program>> {
+    let filters = options.filters.as_slice();
+    let chosen = options.filterset.as_deref().unwrap_or("all()");
     let programs = TARGETS.into_iter().map(|target| {
         let mut list = nextest::command("list", Packages::Workspace)?;
         list.args([
             "--run-ignored=only",
             "--message-format=oneline",
             "-E",
-            &filterset(target),
+            &format!("{} & {chosen}", filterset(target)),
         ]);
         let mut tests = names(&run_program(list.args(filters))?);
         tests.retain(|test| !test.starts_with(RECORDER) || filters == [RECORDER]);
@@ -394,12 +390,14 @@ mod tests {
     }
 
     #[test]
-    fn each_scenario_of_the_members_exists() {
-        for filter in OF_MEMBERS {
+    fn each_scenario_of_the_story_exists() {
+        let names: Vec<&str> = STORY.split("test(=").skip(1).collect();
+        assert_eq!(names.len(), 4);
+        for filter in names.into_iter().map(|name| name.split_once(')').unwrap().0) {
             let (module, test) = filter.split_once("::").unwrap();
             let file = paths::checkout().join(format!("e2e/tests/kubernetes/{module}.rs"));
             let source = std::fs::read_to_string(file).unwrap();
-            assert!(source.contains(&format!("fn {test}")), "{filter}");
+            assert!(source.contains(&format!("fn {test}(")), "{filter}");
         }
     }
 

@@ -55,7 +55,9 @@ pub(crate) fn javascript() -> Result<()> {
 /// ShellCheck is not set up, or finds a mistake.
 pub(crate) fn shell() -> Result<()> {
     let root = paths::checkout();
-    let listed = run(Command::new("git").args(["ls-files", "-z", "*.sh"]).current_dir(root))?;
+    let listed = run(Command::new("git")
+        .args(["ls-files", "-z", "*.sh", ".ci", ".cargo/unoptimised-tests"])
+        .current_dir(root))?;
     let files = listed
         .split_terminator('\0')
         .filter(|file| !EXEMPT_SCRIPTS.contains(file));

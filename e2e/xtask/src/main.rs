@@ -5,7 +5,6 @@
 mod apiserver;
 mod applications;
 mod browser;
-mod changes;
 mod chaos;
 mod checks;
 mod cluster;
@@ -33,6 +32,8 @@ use althing_harness::command::{self, run_inherited};
 use althing_harness::{clients, paths};
 use clap::{Parser, Subcommand};
 
+use crate::checks::CheckSet;
+
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "The project's task runner")]
 struct Cli {
@@ -49,12 +50,23 @@ enum Task {
     Images(cluster::Which),
     /// Format, lint and test the product, with real members. Needs only Rust and a C compiler.
     Test(checks::Options),
-    /// Run the checks that CI adds to `test`: the simulator, outside tools, a real Kubernetes. Needs root and `setup`.
+    /// Run the checks that every landing adds to `test`: lints, recorded seeds, a real Kubernetes. Needs root and `setup --landing`.
     Ci(checks::Options),
+    /// Run parts of the checks that a landing does not wait for. Needs root and `setup`.
+    Long {
+        #[arg(value_name = "PART")]
+        parts: Vec<checks::Part>,
+        #[command(flatten)]
+        options: checks::Options,
+    },
     /// Look the dependencies up in today's database of security advisories.
     Advisories,
     /// Install what the checks need besides Rust: Kubernetes, etcd, clients, Chromium, linters. Starts no service.
-    Setup,
+    Setup {
+        /// Install only what `test` and `ci` use.
+        #[arg(long)]
+        landing: bool,
+    },
     /// Check the GitHub workflows, the shell scripts and the JavaScript files.
     Lint,
     /// Run benchmarks.
@@ -137,10 +149,14 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         Task::Cluster(task) => cluster::run(task).map_err(Into::into),
         Task::Bench(arguments) => Err(forward::exec("althing-bench", "bench", &arguments).into()),
         Task::Images(which) => images::run(&which).map_err(Into::into),
-        Task::Test(options) => checks::test(options).map(exit_code),
-        Task::Ci(options) => checks::ci(options).map(exit_code),
+        Task::Test(options) => checks::run(&[CheckSet::Product], &options).map(exit_code),
+        Task::Ci(options) => checks::run(&[CheckSet::Landing], &options).map(exit_code),
+        Task::Long { parts, options } => {
+            let sets: Vec<CheckSet> = parts.into_iter().map(CheckSet::Long).collect();
+            checks::run(&sets, &options).map(exit_code)
+        }
         Task::Advisories => done(run_inherited(&mut tool::deny(paths::checkout(), &["advisories"])?)),
-        Task::Setup => done(setup::run()),
+        Task::Setup { landing } => done(setup::run(landing)),
         Task::Lint => done(
             lint::workflows()
                 .and_then(|()| lint::shell())

@@ -4,11 +4,20 @@ use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use althing_harness::command::{self, describe};
+use althing_harness::command::describe;
 use althing_harness::{Error, Result, paths};
 
 use crate::test_build::{self, Packages};
 use crate::tool;
+
+/// Tests that run at once for each CPU. Those with real members wait for two thirds of their time.
+const TESTS_PER_CPU: usize = 3;
+
+/// The flag for that, of nextest and of libtest.
+pub(crate) fn test_threads() -> String {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    format!("--test-threads={}", cpus * TESTS_PER_CPU)
+}
 
 /// The path of nextest.
 ///
@@ -20,7 +29,7 @@ pub(crate) fn path() -> Result<PathBuf> {
 
 /// Adds what a runner needs to find the build of [`test_build`], and the tests to find the node.
 pub(crate) fn with_test_build(mut runner: Command, action: &[&str], packages: Packages) -> Command {
-    for (name, value) in command::linting_cargo().get_envs() {
+    for (name, value) in test_build::cargo().get_envs() {
         match value {
             Some(value) => runner.env(name, value),
             None => runner.env_remove(name),
@@ -80,7 +89,8 @@ impl TestSummaries {
 
     fn keep(&mut self, line: &str) {
         // nextest indents the libtest output of each test.
-        let of_libtest = line.starts_with("test result:") || (line.starts_with("test ") && line.ends_with("FAILED"));
+        let is_total = line.starts_with("test result:") && !line.starts_with("test result: ok. 0 passed");
+        let of_libtest = is_total || (line.starts_with("test ") && line.ends_with("FAILED"));
         let status = line.trim_start().split_once(" [").map_or("", |(status, _)| status);
         let of_nextest = ["Summary", "FAIL", "TIMEOUT"].contains(&status) || status.starts_with("SIG");
         if of_libtest || (of_nextest && !self.0.iter().any(|kept| kept == line)) {

@@ -2,33 +2,46 @@
 
 use althing_harness::binaries::{Binaries, etcd_source};
 use althing_harness::command::{self, run as run_program};
-use althing_harness::{Error, Result, clients, host, npm, paths};
+use althing_harness::{Error, Result, clients, host, npm, paths, prebuilt};
 
 use crate::tool;
 
 /// For static binaries and for the playground.
 const RUST_TARGETS: [&str; 2] = [host::IMAGE_TARGET, "wasm32-unknown-unknown"];
 
-/// The directories below `e2e` whose npm packages a check uses.
-const NPM_LIBRARIES: [&str; 3] = ["browser", "lint", "schema"];
+/// The directories below `e2e` whose npm packages the landing set uses.
+const NPM_LIBRARIES: [&str; 2] = ["lint", "schema"];
 
 /// Hold the objects that the tests of SQL decode.
 const KUBERNETES_MODULES: [&str; 2] = ["k8s.io/api", "k8s.io/apimachinery"];
 
-/// Installs what is missing. Needs root only if a system package is.
+/// Installs what is missing; with `landing`, only what the landing set uses. Needs root only if a system package is.
 ///
 /// # Errors
 /// A download or a build fails, or a package cannot be installed.
-pub(crate) fn run() -> Result<()> {
-    host::install_all()?;
-    for target in RUST_TARGETS {
-        host::install_target(paths::checkout(), target)?;
-    }
+pub(crate) fn run(landing: bool) -> Result<()> {
+    host::install_for_landing()?;
     tool::install()?;
     for library in NPM_LIBRARIES {
         npm::library(library)?;
     }
     Binaries::build()?;
+    if !landing {
+        install_for_long_checks()?;
+    }
+    let versions = ["kubernetes", "containerd", "coredns", "helm", "etcd"];
+    let versions = versions.map(|family| format!("{family} {}", Binaries::version(family)));
+    println!("Set up in {}: {}", paths::cache()?.display(), versions.join(", "));
+    Ok(())
+}
+
+fn install_for_long_checks() -> Result<()> {
+    host::install_all()?;
+    for target in RUST_TARGETS {
+        host::install_target(paths::checkout(), target)?;
+    }
+    prebuilt::install(&[])?;
+    npm::library("browser")?;
     etcd_source()?;
     let mut download = command::go();
     download.args(["mod", "download"]).args(KUBERNETES_MODULES);
@@ -40,8 +53,5 @@ pub(crate) fn run() -> Result<()> {
             "put what they need on PATH",
         ));
     }
-    let versions = ["kubernetes", "containerd", "coredns", "helm", "etcd"];
-    let versions = versions.map(|family| format!("{family} {}", Binaries::version(family)));
-    println!("Set up in {}: {}", paths::cache()?.display(), versions.join(", "));
     Ok(())
 }

@@ -69,7 +69,7 @@ fn build() -> Result<()> {
     run_inherited(&mut cargo(&["build", "--locked", "--all-targets"]))
 }
 
-/// All checks of the program. [`crate::changes::scopes::SQL`] says what they depend on.
+/// All checks of the program.
 ///
 /// # Errors
 /// A check fails.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use althing_harness::command::{self, run};
 use althing_harness::{Error, Result, paths};
@@ -29,15 +29,27 @@ impl Packages {
     }
 }
 
+/// Cargo, as all builds and runs of tests must call it.
+pub(crate) fn cargo() -> Command {
+    let mut cargo = command::linting_cargo();
+    // A developer's own, such as sccache, stays.
+    if std::env::var_os("RUSTC_WRAPPER").is_none() {
+        cargo.env("RUSTC_WRAPPER", paths::checkout().join(".cargo/unoptimised-tests"));
+    }
+    cargo
+}
+
 /// Builds the packages, and returns the number of warnings.
 ///
 /// # Errors
 /// Something does not compile.
 pub(crate) fn build(packages: Packages) -> Result<usize> {
     let cargo = || {
-        let mut cargo = command::linting_cargo();
+        let mut cargo = cargo();
         cargo
-            .args(["build", "--bins", "--tests", "--examples"])
+            .args(["build", "--bins", "--tests"])
+            // No test runs them; they are built for their lints.
+            .args((packages == Packages::Workspace).then_some("--examples"))
             .args(packages.arguments())
             .current_dir(paths::checkout());
         cargo

@@ -76,9 +76,9 @@ pub(crate) fn path(name: &str) -> Result<PathBuf> {
         .path()
 }
 
-/// Downloads all prebuilt tools, the harness's too, and builds those of [`TOOLS`] that are missing then.
+/// Downloads the prebuilt tools, the test bed's too, and builds those of [`TOOLS`] that are missing then.
 pub(crate) fn install() -> Result<()> {
-    prebuilt::install(&TOOLS.each_ref().map(|tool| &tool.prebuilt))?;
+    prebuilt::install_for_bed(&TOOLS.each_ref().map(|tool| &tool.prebuilt))?;
     TOOLS
         .iter()
         .filter(|tool| tool.path().is_err())
