@@ -20,8 +20,7 @@ const WRITES_PER_STEP: usize = 200;
 /// A keyspace with authentication, beside the one under load.
 const TENANT: &str = "tenant";
 const CONTENDED: &str = "contended";
-/// That of `LATEST_RELEASE`, which does not report it.
-const RELEASED_STORE_FORMAT: u32 = 4;
+const RELEASE_WITH_STORE_FORMAT_4: &str = "b916ebcb";
 const RELEASE_WITHOUT_SHARD_MAP: &str = "90c2a615";
 
 /// Every member has clients of its own, at a rate that unoptimised members keep up with.
@@ -49,7 +48,18 @@ fn formats(cluster: &Cluster, member: usize) -> Formats {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the git history, from which it builds a release"]
 async fn long_a_released_cluster_is_upgraded_member_by_member_under_load() {
-    let release = Build::Release(LATEST_RELEASE.to_owned());
+    upgrade_under_load(LATEST_RELEASE, 6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the git history, from which it builds a release"]
+async fn long_a_cluster_of_an_older_store_format_is_upgraded_and_refuses_a_rollback() {
+    upgrade_under_load(RELEASE_WITH_STORE_FORMAT_4, 4).await;
+}
+
+/// `store_format` is that of the commit; not every release reports it.
+async fn upgrade_under_load(commit: &str, store_format: u32) {
+    let release = Build::Release(commit.to_owned());
     // Not while the clients run: this may build it.
     Build::Current.binary(NODE);
     let mut cluster = Cluster::bootstrap(&release);
@@ -87,7 +97,7 @@ async fn long_a_released_cluster_is_upgraded_member_by_member_under_load() {
         cluster.client(0, CONTENDED).write_contended().await;
     }
     let current = formats(&cluster, 0);
-    if current.parts["store"] == RELEASED_STORE_FORMAT {
+    if current.parts["store"] == store_format {
         println!("rolling one member back");
         replace(&mut cluster, 0, &release);
         assert_eq!(formats(&cluster, 0), released);
