@@ -9,7 +9,6 @@ metadata:
     containerImage: localhost/althing-operator:0.1.0
     description: Sharded key-value clusters that speak the etcd v3 API
     operatorframework.io/suggested-namespace: althing-system
-    repository: https://github.com/althing-dev/althing
   name: althing.v0.1.0
 spec:
   customresourcedefinitions:
@@ -346,14 +345,10 @@ spec:
   - raft
   - database
   - operator
-  links:
-  - name: Documentation
-    url: https://github.com/althing-dev/althing#documentation
   maturity: alpha
   minKubeVersion: "1.33.0"
   provider:
     name: Althing
-    url: https://github.com/althing-dev/althing
   relatedImages:
   - image: localhost/althing-operator:0.1.0
     name: operator
