@@ -21,6 +21,7 @@ pub mod fuzz;
 mod heartbeat_frame;
 pub mod lessor;
 pub mod load;
+pub mod log_budget;
 pub mod log_truncation;
 pub mod map;
 mod message_frame;

@@ -27,7 +27,7 @@ pub(crate) struct Budgets {
     /// What the member may take in all.
     pub(crate) total: u64,
     pub(crate) store_cache: u64,
-    /// Entries of a shard's log that other members may still need. Beyond this they are read from the disk.
+    /// Entries of all shards' logs that other members may still need. Beyond this they are read from the disk.
     pub(crate) log: usize,
     /// Applied entries after which the state store is made durable: until then they stay in the log's memory.
     pub(crate) checkpoint: usize,

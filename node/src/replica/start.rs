@@ -20,6 +20,7 @@ use althing_routing::lock_queues::LockQueues;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::envelope::BootNonce;
+use althing_shard::log_budget::LogBudget;
 use althing_shard::log_truncation::TruncationPolicy;
 use althing_shard::{MultiRaft, MultiRaftConfig};
 use althing_store::SledStore;
@@ -118,13 +119,16 @@ impl Replicas {
             needs_stamp: althing_store::codec::needs_stamp,
             readable: althing_store::codec::is_command,
         };
+        let log_budget = LogBudget::new(shared.budgets.log);
         let (births, born) = unbounded_channel();
         let applier = Arc::new(Applier::new(shared, &volume.store, births));
         net.first().spawn(Arc::clone(&shared.load).measure(shared.clock));
         let event_loops = net.handles().take(count).map(|(worker, runtime)| {
             runtime.spawn(event_loop::run(
                 worker.0,
-                MultiRaft::new(config.clone()).serving_without_vote(),
+                MultiRaft::new(config.clone())
+                    .serving_without_vote()
+                    .with_log_budget(log_budget.clone()),
                 Arc::clone(shared),
                 Arc::clone(&outbound),
                 Arc::clone(&applier),

@@ -14,6 +14,7 @@ mod validate;
 use crate::MultiRaftError;
 use crate::effect::{AllocationId, Effect, Event, Refusal, WriteToken};
 use crate::envelope::BootNonce;
+use crate::log_budget::LogBudget;
 use crate::log_truncation::TruncationPolicy;
 use crate::peer_addresses::PeerAddresses;
 use crate::pending::{Requests, Stage};
@@ -164,6 +165,7 @@ pub struct MultiRaft {
     serves_without_vote: bool,
     /// See [`MultiRaft::set_busy`].
     is_busy: bool,
+    log_budget: LogBudget,
     turn: Turn,
 }
 
@@ -188,6 +190,7 @@ impl MultiRaft {
             log_stands: false,
             serves_without_vote: false,
             is_busy: false,
+            log_budget: LogBudget::new(usize::MAX),
         }
     }
 
@@ -195,6 +198,14 @@ impl MultiRaft {
     #[must_use]
     pub fn serving_without_vote(mut self) -> Self {
         self.serves_without_vote = true;
+        self
+    }
+
+    /// Bounds the logs of all groups together, with those of the member's other event loops. Without it, only
+    /// [`TruncationPolicy::log_bytes_max`] bounds each.
+    #[must_use]
+    pub fn with_log_budget(mut self, budget: LogBudget) -> Self {
+        self.log_budget = budget;
         self
     }
 
@@ -492,16 +503,19 @@ impl MultiRaft {
     }
 
     fn checkpointed(&mut self, now: Now, id: GroupId, position: LogPosition) {
-        let Some((up_to, keep_after)) = self
-            .groups
-            .get(&id)
-            .and_then(|group| group.cut(now, self.config.cut, position))
-        else {
-            return;
+        let Some(group) = self.groups.get(&id) else { return };
+        let policy = TruncationPolicy {
+            log_bytes_max: self.config.cut.log_bytes_max.min(self.log_budget.allowance(id)),
+            ..self.config.cut
         };
-        Mark::LogCut.hit();
-        self.step(now, id, Input::Archive { up_to, keep_after });
-        if let Some(group) = self.groups.get(&id) {
+        let cut = group.cut(now, policy, position);
+        if let Some((up_to, keep_after)) = cut {
+            Mark::LogCut.hit();
+            self.step(now, id, Input::Archive { up_to, keep_after });
+        }
+        let Some(group) = self.groups.get(&id) else { return };
+        self.log_budget.record(id, group.raft.view().log_bytes);
+        if let Some((_, keep_after)) = cut {
             self.turn.effects.push(Effect::Compact {
                 group: id,
                 up_to: group.raft.log_start(),

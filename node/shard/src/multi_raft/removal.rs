@@ -41,6 +41,7 @@ impl MultiRaft {
             return self.turn.effects.push(Effect::Kept { group: id });
         }
         let Some(group) = self.groups.remove(&id) else { return };
+        self.log_budget.forget(id);
         self.peers_change(now, id, &group.soft.config, &ConfigState::default());
         if let Some(at) = group.scheduled {
             self.due.remove(&(at, id));

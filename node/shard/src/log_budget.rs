@@ -1,0 +1,111 @@
+//! The memory that all logs of a member share.
+
+use althing_raft::ids::GroupId;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Bytes that the logs of all groups keep in memory beyond a checkpoint. A group may keep what the others leave, and an equal
+/// share in any case; groups above their share give way at their next checkpoint. Clones share the budget.
+#[derive(Clone, Debug)]
+pub struct LogBudget {
+    bytes_max: usize,
+    usage: Arc<Mutex<LogUsage>>,
+}
+
+#[derive(Debug, Default)]
+struct LogUsage {
+    /// As of each group's last checkpoint.
+    by_group: BTreeMap<GroupId, usize>,
+    sum: usize,
+}
+
+impl LogBudget {
+    /// A budget of so many bytes.
+    #[must_use]
+    pub fn new(bytes_max: usize) -> Self {
+        Self {
+            bytes_max,
+            usage: Arc::default(),
+        }
+    }
+
+    fn usage(&self) -> MutexGuard<'_, LogUsage> {
+        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Most bytes that a group may keep now.
+    pub(crate) fn allowance(&self, group: GroupId) -> usize {
+        let mut usage = self.usage();
+        let own = *usage.by_group.entry(group).or_default();
+        let left = self.bytes_max.saturating_sub(usage.sum - own);
+        left.max(self.bytes_max / usage.by_group.len())
+    }
+
+    pub(crate) fn record(&self, group: GroupId, bytes: usize) {
+        let mut usage = self.usage();
+        let before = usage.by_group.insert(group, bytes).unwrap_or_default();
+        usage.sum = usage.sum - before + bytes;
+    }
+
+    pub(crate) fn forget(&self, group: GroupId) {
+        let mut usage = self.usage();
+        usage.sum -= usage.by_group.remove(&group).unwrap_or_default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BUDGET: usize = 1_000_000;
+
+    /// One checkpoint of all groups. A log above its allowance is dropped.
+    fn checkpoint(budget: &LogBudget, logs: &mut [usize]) -> usize {
+        for (group, bytes) in (0..).map(GroupId).zip(logs.iter_mut()) {
+            if *bytes > budget.allowance(group) {
+                *bytes = 0;
+            }
+            budget.record(group, *bytes);
+        }
+        logs.iter().sum()
+    }
+
+    #[test]
+    fn one_busy_group_among_a_thousand_idle_ones_has_nearly_all() {
+        let mut logs = vec![10; 1_000];
+        logs[7] = BUDGET - 10_000;
+        let before = logs.clone();
+        checkpoint(&LogBudget::new(BUDGET), &mut logs);
+        assert_eq!(logs, before);
+    }
+
+    #[test]
+    fn a_thousand_groups_that_each_want_all_keep_one_budget_together() {
+        let budget = LogBudget::new(BUDGET);
+        checkpoint(&budget, &mut [0; 1_000]);
+        for wanted in [BUDGET, BUDGET / 10, BUDGET / 900] {
+            let kept = checkpoint(&budget, &mut [wanted; 1_000]);
+            assert!(kept <= BUDGET, "{kept} bytes of {wanted} each");
+        }
+    }
+
+    #[test]
+    fn a_group_keeps_its_share_and_the_largest_gives_way() {
+        let budget = LogBudget::new(BUDGET);
+        let mut logs = [BUDGET, 0];
+        checkpoint(&budget, &mut logs);
+        logs[1] = BUDGET / 2;
+        checkpoint(&budget, &mut logs);
+        checkpoint(&budget, &mut logs);
+        assert_eq!(logs, [0, BUDGET / 2]);
+    }
+
+    #[test]
+    fn a_group_that_has_left_frees_its_part() {
+        let budget = LogBudget::new(BUDGET);
+        budget.record(GroupId(1), BUDGET);
+        assert_eq!(budget.allowance(GroupId(2)), BUDGET / 2);
+        budget.forget(GroupId(1));
+        assert_eq!(budget.allowance(GroupId(2)), BUDGET);
+    }
+}
