@@ -12,6 +12,7 @@ pub(crate) use start_options::StartOptions;
 
 use crate::admin;
 use crate::client::endpoints::Endpoints;
+use crate::client::keyspace_names::MetaKeyspaceNames;
 use crate::client::port::ClientPort;
 use crate::client::readiness::ReadinessProbe;
 use crate::clock::Clock;
@@ -369,14 +370,16 @@ impl Node {
             member.peer_scheme = scheme(false);
         }
         member.has_etcd_certificates = options.has_etcd_certificates;
+        member.certificates_log_in = !options.ignores_certificate_users;
         member.takeover.set_pending(options.awaits_takeover);
         let member = Arc::new(member);
         let keyspace = RoutedKeyspace::by_id(Arc::clone(&member), Arc::clone(&layer));
         let default = keyspace(KeyspaceId::DEFAULT.0);
         let client_uses = Clients::default();
+        let names = MetaKeyspaceNames::new(&setup.node, Arc::clone(&layer.shard_maps), &replicas);
         let (clients, endpoint_config) = ClientPort::start(
             ports.clients,
-            Arc::clone(&default) as Arc<dyn Keyspace>,
+            (Arc::clone(&default) as Arc<dyn Keyspace>, Arc::new(names)),
             ServerSettings {
                 limits: setup.config.limits,
                 logins: logins.clone(),

@@ -12,7 +12,7 @@ use althing_api::pb::etcdserverpb::{
 use tonic::Code;
 use tonic::transport::Channel;
 
-fn asked(shards: u32) -> KeyspaceRequest {
+pub(crate) fn asked(shards: u32) -> KeyspaceRequest {
     KeyspaceRequest {
         shards,
         ..KeyspaceRequest::default()
@@ -20,7 +20,7 @@ fn asked(shards: u32) -> KeyspaceRequest {
 }
 
 /// A connection to a port, with this host in its requests.
-async fn channel(node: &Node, port: u16, host: &str) -> Channel {
+pub(crate) async fn channel(node: &Node, port: u16, host: &str) -> Channel {
     let endpoint = node.endpoint_at(port).origin(format!("http://{host}").parse().unwrap());
     eventually("the port is open", || async {
         endpoint.connect().await.map_err(|error| format!("{error:?}"))
@@ -29,7 +29,7 @@ async fn channel(node: &Node, port: u16, host: &str) -> Channel {
 }
 
 /// Puts a key, and returns the revision.
-async fn put(channel: &Channel, key: &str, value: &str) -> i64 {
+pub(crate) async fn put(channel: &Channel, key: &str, value: &str) -> i64 {
     let request = PutRequest {
         key: key.to_owned().into(),
         value: value.to_owned().into(),
@@ -39,7 +39,7 @@ async fn put(channel: &Channel, key: &str, value: &str) -> i64 {
     answer.into_inner().header.unwrap().revision
 }
 
-async fn get(channel: &Channel, key: &str) -> Option<String> {
+pub(crate) async fn get(channel: &Channel, key: &str) -> Option<String> {
     let request = RangeRequest {
         key: key.to_owned().into(),
         ..RangeRequest::default()
@@ -53,7 +53,7 @@ async fn get(channel: &Channel, key: &str) -> Option<String> {
     Some(String::from_utf8(kv.value.to_vec()).unwrap())
 }
 
-async fn becomes(node: &Node, name: &str, is: impl Fn(&KeyspaceStatus) -> bool) -> KeyspaceStatus {
+pub(crate) async fn becomes(node: &Node, name: &str, is: impl Fn(&KeyspaceStatus) -> bool) -> KeyspaceStatus {
     eventually(&format!("keyspace {name} is as asked"), || async {
         let all = node.admin().keyspaces().await.map_err(|error| error.to_string())?;
         let found = all.keyspaces.into_iter().find(|keyspace| keyspace.name == name);

@@ -27,6 +27,7 @@ mod leases;
 mod loads;
 mod lost_quorum;
 mod lost_voters;
+mod many_tenants;
 mod memory_limit;
 mod one;
 mod otlp;

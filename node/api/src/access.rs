@@ -40,7 +40,7 @@ static REQUIRE_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const TOKEN: [&str; 2] = ["token", "authorization"];
 
 /// Request metadata with the name of the keyspace that the client means. A host name of no keyspace means the default one, so
-/// a backup of a keyspace that is gone, or misspelt, would have other keys than it says.
+/// a backup of a keyspace that is misspelt would have other keys than it says.
 static MEANT: HeaderName = HeaderName::from_static(crate::pb::metadata::KEYSPACE);
 
 /// Request metadata: with value `retained`, a range or a watch may begin in history that clients have compacted.
@@ -301,6 +301,7 @@ impl Client {
             Some(token) => self.logins.identify(token, auth)?,
             None => {
                 let common_name = self.common_name.as_ref().map(CommonName::as_str);
+                let common_name = common_name.filter(|_| self.keyspace.certificates_log_in());
                 let user = common_name.and_then(|name| self.keyspace.user_of(name));
                 Identity {
                     user: user.ok_or(AccessError::NoUser)?.to_owned(),
@@ -552,6 +553,10 @@ impl Auth for Guarded {
 
     fn user_of<'n>(&self, common_name: &'n str) -> Option<&'n str> {
         self.0.keyspace.user_of(common_name)
+    }
+
+    fn certificates_log_in(&self) -> bool {
+        self.0.keyspace.certificates_log_in()
     }
 }
 

@@ -22,7 +22,7 @@ const HEAD_BYTES: usize = 9;
 /// Most bytes of a frame's payload: the protocol's default, which the server does not change.
 const FRAME_BYTES_MAX: usize = 16 << 10;
 /// Most bytes buffered of a header block that spans several frames. The library refuses requests with half as many.
-const HELD_BYTES_MAX: usize = 32 << 10;
+pub(crate) const HELD_BYTES_MAX: usize = 32 << 10;
 
 const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
@@ -180,7 +180,7 @@ enum State {
 }
 
 /// Whether the HTTP/2 library accepts the value as an authority. It makes the same check.
-fn is_host(value: &[u8]) -> bool {
+pub(crate) fn is_host(value: &[u8]) -> bool {
     http::uri::Authority::try_from(value).is_ok()
 }
 
@@ -292,6 +292,16 @@ impl Stream {
     }
 }
 
+/// What the HTTP/2 library reads of a connection that arrives in these pieces.
+pub(crate) fn rewritten<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
+    let (mut stream, mut out) = (Stream::new(), Vec::new());
+    for piece in pieces {
+        out.extend(stream.take(piece).unwrap_or_else(|| piece.to_vec()));
+    }
+    out.extend(stream.end());
+    out
+}
+
 /// A connection whose requests have a valid `:authority` or none.
 pub(crate) struct AnyAuthority<T> {
     io: T,
@@ -390,15 +400,12 @@ mod tests {
     }
 
     fn all(connection: &[u8], pieces: impl IntoIterator<Item = usize>) -> Vec<u8> {
-        let (mut stream, mut out, mut rest) = (Stream::new(), Vec::new(), connection);
-        let mut pieces = pieces.into_iter();
-        while !rest.is_empty() {
-            let (piece, behind) = rest.split_at(pieces.next().unwrap_or(rest.len()).clamp(1, rest.len()));
-            out.extend(stream.take(piece).unwrap_or_else(|| piece.to_vec()));
-            rest = behind;
-        }
-        out.extend(stream.end());
-        out
+        let (mut rest, mut pieces) = (connection, pieces.into_iter());
+        rewritten(std::iter::from_fn(|| {
+            let piece;
+            (piece, rest) = rest.split_at(pieces.next().unwrap_or(rest.len()).max(1).min(rest.len()));
+            (!piece.is_empty()).then_some(piece)
+        }))
     }
 
     fn connection(authority: &str) -> Vec<u8> {

@@ -217,7 +217,12 @@ fn checked(checks: &'static [Check]) -> MethodRouter<Arc<Probes>> {
 
 /// Refuses a client that may not have what it asks for.
 pub(crate) fn refuse(status: &Status) -> Response {
-    (StatusCode::FORBIDDEN, format!("{}\n", status.message())).into_response()
+    let code = if status.code() == tonic::Code::Unavailable {
+        StatusCode::SERVICE_UNAVAILABLE
+    } else {
+        StatusCode::FORBIDDEN
+    };
+    (code, format!("{}\n", status.message())).into_response()
 }
 
 /// The member's metrics, for scrapers of etcd's client port; the admin port serves the same text. They tell about all

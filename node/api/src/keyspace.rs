@@ -362,6 +362,11 @@ pub trait Auth: Send + Sync + 'static {
     fn user_of<'n>(&self, common_name: &'n str) -> Option<&'n str> {
         Some(common_name)
     }
+
+    /// Whether that user is logged in by the certificate alone. If not, a certificate only limits the keyspace.
+    fn certificates_log_in(&self) -> bool {
+        true
+    }
 }
 
 /// What the clients of a keyspace may take of this member. By default there is no limit. It is called for every request.

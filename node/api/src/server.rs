@@ -319,7 +319,7 @@ where
         let unsent = Arc::<UnsentPieces>::default();
         let service = ConnectionService {
             unsent: Arc::clone(&unsent),
-            port_service: port_service.clone(),
+            port_service: port_service.for_connection(),
             closing,
         };
         http.http2()
@@ -363,6 +363,20 @@ impl ClientServer {
     /// Whether clients with this common name may use the keyspace.
     pub(crate) fn is_open_to(&self, common_name: &CommonName) -> bool {
         self.0.gate.is_open_to(common_name)
+    }
+
+    /// The name of its keyspace.
+    pub(crate) fn keyspace(&self) -> &str {
+        self.0.gate.logins().keyspace()
+    }
+
+    /// Refuses a request that is for no keyspace here.
+    pub(crate) fn refuse(
+        &self,
+        request: Request<Incoming>,
+        refused: &Status,
+    ) -> <Self as hyper::service::Service<Request<Incoming>>>::Future {
+        self.turn_away(request.map(RequestBody::new), refused)
     }
 
     /// Most concurrent streams of a connection.
@@ -577,6 +591,13 @@ fn called<B>(request: &Request<B>) -> &'static str {
     } else {
         method_of(request.uri().path())
     }
+}
+
+/// Whether a request asks for health, the version or the metrics, and so calls none of etcd's services.
+pub(crate) fn is_probe<B>(request: &Request<B>) -> bool {
+    let path = request.uri().path();
+    let probes = ["/health", "/livez", "/readyz", "/version", "/metrics", "/grpc.health."];
+    probes.iter().any(|probe| path.starts_with(probe))
 }
 
 /// Whether a method is of no use to clients that have not logged in.

@@ -3,19 +3,32 @@
 //! A request names its host as HTTP/2's `:authority` (HTTP/1's `Host`). If the host's first label is the name of a
 //! keyspace, the request is for that keyspace: `orders`, `orders:2379` and `orders.db.svc.cluster.local` all mean
 //! `orders`. IP addresses and other names mean the default keyspace, so that clients that know nothing of keyspaces see
-//! a plain etcd. A new keyspace's name also means the default one until the member has heard of the keyspace; a port of
-//! its own avoids this, and the default one refuses clients whose certificate is for the new one.
+//! a plain etcd.
+//!
+//! With [`KeyspaceNames`], lookups fail closed. A name without a server means the default keyspace only if no keyspace has
+//! ever had it, and the first request of each connection confirms that with the cluster. Otherwise the request waits for
+//! its server, or is refused.
 
 use crate::client_certificate::{ClientCertificate, CommonName};
-use crate::server::ClientServer;
+use crate::errors::status_of;
+use crate::keyspace::KeyspaceError;
+use crate::keyspace_names::{KeyspaceNames, NameStatus};
+use crate::server::{ClientServer, is_probe};
 use http::Request;
 use http::uri::Authority;
 use hyper::body::Incoming;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, RwLock};
-use tokio::sync::watch;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::Duration;
+use tokio::sync::{Semaphore, watch};
+use tonic::Status;
+
+/// Longest wait of a request for the server of its keyspace. A member makes a thousand servers in seconds.
+const SERVER_WAIT: Duration = Duration::from_secs(5);
+/// Most requests that wait for their name to be resolved, at a few KiB each.
+const WAITING_REQUESTS_MAX: usize = 16_384;
 
 /// The keyspaces behind one port, by name. Clones share their content.
 #[derive(Clone)]
@@ -24,15 +37,48 @@ pub struct VirtualHosts(Arc<Listed>);
 struct Listed {
     default: ClientServer,
     named: RwLock<BTreeMap<String, ClientServer>>,
+    /// Told of each new server.
+    added: watch::Sender<()>,
+    names: Option<Arc<dyn KeyspaceNames>>,
+    waiting: Semaphore,
+}
+
+/// The name that a connection has confirmed to be unused, and the last [`KeyspaceNames::version`] in which it was.
+#[derive(Default)]
+struct ConfirmedName(Mutex<Option<(String, u64)>>);
+
+impl ConfirmedName {
+    fn version_of(&self, name: &str) -> Option<u64> {
+        let confirmed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (confirmed, version) = confirmed.as_ref()?;
+        (confirmed == name).then_some(*version)
+    }
+
+    fn set(&self, name: &str, version: u64) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((name.to_owned(), version));
+    }
 }
 
 impl VirtualHosts {
     /// Makes a directory that sends all requests to `default`.
     #[must_use]
     pub fn new(default: ClientServer) -> Self {
+        Self::of(default, None)
+    }
+
+    /// Makes a directory that sends a request to `default` only if it names no keyspace of `names`, present or dropped.
+    #[must_use]
+    pub fn with_names(default: ClientServer, names: Arc<dyn KeyspaceNames>) -> Self {
+        Self::of(default, Some(names))
+    }
+
+    fn of(default: ClientServer, names: Option<Arc<dyn KeyspaceNames>>) -> Self {
         Self(Arc::new(Listed {
             default,
             named: RwLock::default(),
+            added: watch::Sender::new(()),
+            names,
+            waiting: Semaphore::new(WAITING_REQUESTS_MAX),
         }))
     }
 
@@ -40,6 +86,7 @@ impl VirtualHosts {
     pub fn put(&self, name: &str, server: ClientServer) {
         let mut named = self.0.named.write().unwrap_or_else(PoisonError::into_inner);
         named.insert(name.to_owned(), server);
+        self.0.added.send_replace(());
     }
 
     /// The names in the directory.
@@ -49,21 +96,75 @@ impl VirtualHosts {
         named.keys().cloned().collect()
     }
 
-    /// Removes a name; its requests go to the default keyspace from now on.
+    /// Removes a name's server.
     pub fn remove(&self, name: &str) {
         let mut named = self.0.named.write().unwrap_or_else(PoisonError::into_inner);
         named.remove(name);
     }
 
-    /// The server of the keyspace that a request is for.
-    fn server<B>(&self, request: &Request<B>) -> ClientServer {
+    fn listed(&self, name: &str) -> Option<ClientServer> {
         let named = self.0.named.read().unwrap_or_else(PoisonError::into_inner);
-        // Usually there is only the default keyspace.
-        if named.is_empty() {
-            return self.0.default.clone();
+        named.get(name).cloned()
+    }
+
+    /// The server of the keyspace that a request is for, or the name that [`VirtualHosts::resolve`] has to look into.
+    fn server<B>(&self, request: &Request<B>, confirmed: &ConfirmedName) -> Result<ClientServer, String> {
+        let host = host(request);
+        let Some(name) = host.as_deref().and_then(label) else {
+            return Ok(self.0.default.clone());
+        };
+        if let Some(server) = self.listed(&name) {
+            return Ok(server);
         }
-        let listed = host(request).and_then(|host| named.get(&*label(&host)?));
-        listed.unwrap_or(&self.0.default).clone()
+        match &self.0.names {
+            Some(names)
+                if name != self.0.default.keyspace() && confirmed.version_of(&name) != Some(names.version()) =>
+            {
+                Err(name.into_owned())
+            }
+            Some(_) | None => Ok(self.0.default.clone()),
+        }
+    }
+
+    /// Finds out what a name without a server means. A probe shows no keys, and must respond without a quorum.
+    async fn resolve(&self, name: &str, is_probe: bool, confirmed: &ConfirmedName) -> Result<ClientServer, Status> {
+        let unavailable = || status_of(&KeyspaceError::NoLeader);
+        let (Some(names), Ok(_place)) = (&self.0.names, self.0.waiting.try_acquire()) else {
+            return Err(unavailable());
+        };
+        let (mut version, mut status) = (names.version(), names.status(name));
+        if status != NameStatus::InUse && !is_probe && confirmed.version_of(name).is_none() {
+            if !names.confirm(name).await {
+                return Err(unavailable());
+            }
+            (version, status) = (names.version(), names.status(name));
+        }
+        match status {
+            NameStatus::Unused => {
+                if !is_probe {
+                    confirmed.set(name, version);
+                }
+                Ok(self.0.default.clone())
+            }
+            NameStatus::InUse => tokio::time::timeout(SERVER_WAIT, self.wait_for(name))
+                .await
+                .map_err(|_| Status::unavailable(format!("this member does not serve the keyspace {name:?} yet"))),
+            NameStatus::Dropped => Err(Status::failed_precondition(format!(
+                "the keyspace {name:?} was dropped: create it again, or use another host name for the default one"
+            ))),
+            NameStatus::Unknown => Err(unavailable()),
+        }
+    }
+
+    async fn wait_for(&self, name: &str) -> ClientServer {
+        let mut added = self.0.added.subscribe();
+        loop {
+            if let Some(server) = self.listed(name) {
+                return server;
+            }
+            // `self` has the sender.
+            let _ = added.changed().await;
+        }
     }
 }
 
@@ -99,6 +200,7 @@ pub struct PortService {
     certificate: Option<ClientCertificate>,
     /// Where the connection comes from, if that is known.
     address: Option<ClientAddress>,
+    confirmed: Arc<ConfirmedName>,
 }
 
 /// The address of a client, as an extension of its requests.
@@ -135,6 +237,7 @@ impl PortService {
             open,
             certificate: None,
             address: None,
+            confirmed: Arc::default(),
         };
         (service, PortGuard(keeper))
     }
@@ -152,6 +255,14 @@ impl PortService {
         Self {
             address: Some(ClientAddress(address)),
             ..self
+        }
+    }
+
+    /// The same for a new connection, which has confirmed no name.
+    pub(crate) fn for_connection(&self) -> Self {
+        Self {
+            confirmed: Arc::default(),
+            ..self.clone()
         }
     }
 
@@ -203,7 +314,19 @@ impl hyper::service::Service<Request<Incoming>> for PortService {
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         match &self.behind {
             Behind::One(server) => server.call(request),
-            Behind::ByName(virtual_hosts) => virtual_hosts.server(&request).call(request),
+            Behind::ByName(virtual_hosts) => match virtual_hosts.server(&request, &self.confirmed) {
+                Ok(server) => server.call(request),
+                Err(name) => {
+                    let (virtual_hosts, confirmed) = (virtual_hosts.clone(), Arc::clone(&self.confirmed));
+                    Box::pin(async move {
+                        let is_probe = is_probe(&request);
+                        match virtual_hosts.resolve(&name, is_probe, &confirmed).await {
+                            Ok(server) => server.call(request).await,
+                            Err(refused) => virtual_hosts.0.default.refuse(request, &refused).await,
+                        }
+                    })
+                }
+            },
         }
     }
 }

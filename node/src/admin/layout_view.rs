@@ -224,7 +224,7 @@ impl View<'_> {
             name: record.name.clone(),
             state: match record.state {
                 map::KeyspaceState::Creating => KeyspaceState::Creating,
-                // Until its name is found here, it would mean the default keyspace.
+                // Until its name is found here, its requests wait.
                 map::KeyspaceState::Active if id != KeyspaceId::DEFAULT && !self.names.contains(&record.name) => {
                     KeyspaceState::Creating
                 }

@@ -2,5 +2,6 @@
 
 pub(crate) mod connections;
 pub(crate) mod endpoints;
+pub(crate) mod keyspace_names;
 pub(crate) mod port;
 pub(crate) mod readiness;

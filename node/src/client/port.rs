@@ -9,7 +9,7 @@ use crate::replica::Replicas;
 use crate::runtime::Workers;
 use althing_api::health::HealthSwitch;
 use althing_api::keyspace::Keyspace;
-use althing_api::{Observer, PortGuard, PortService, ServerSettings, VirtualHosts};
+use althing_api::{KeyspaceNames, Observer, PortGuard, PortService, ServerSettings, VirtualHosts};
 use althing_shard::map::KeyspaceId;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -33,11 +33,11 @@ pub(crate) struct ClientPort {
 }
 
 impl ClientPort {
-    /// Serves `default` from now on, under every name that no other keyspace has. The second part of the result is for the other keyspaces,
+    /// Serves `default` from now on, under every name that no other keyspace has had. The second part of the result is for the other keyspaces,
     /// whose ports are at the address of the first acceptor on the network, with TLS if it has TLS.
     pub(crate) async fn start(
         acceptors: Vec<Acceptor>,
-        default: Arc<dyn Keyspace>,
+        (default, names): (Arc<dyn Keyspace>, Arc<dyn KeyspaceNames>),
         settings: ServerSettings,
         observer: Arc<dyn Observer>,
         client_slots: Arc<ConnectionSlots>,
@@ -45,7 +45,7 @@ impl ClientPort {
         workers: &Workers,
     ) -> (Self, EndpointConfig) {
         let (server, health) = althing_api::server(default, settings.clone(), Arc::clone(&observer)).await;
-        let virtual_hosts = VirtualHosts::new(server.clone());
+        let virtual_hosts = VirtualHosts::with_names(server.clone(), names);
         let (port_service, open) = PortService::by_name(virtual_hosts.clone());
         let (drain, drained) = watch::channel(false);
         let (worker_queues, serving): (Vec<_>, Vec<_>) = workers

@@ -195,7 +195,11 @@ pub(super) const FLAGS: &[Flag] = &[
     // Security.
     does("cert-file", "", ""),
     does("key-file", "", ""),
-    switch(does("client-cert-auth", "false", "needs `--trusted-ca-file`")),
+    switch(does(
+        "client-cert-auth",
+        "false",
+        "makes a certificate's common name a login; needs `--trusted-ca-file`",
+    )),
     idle("client-cert-file", "", "the JSON gateway needs no connection"),
     idle("client-key-file", "", "the JSON gateway needs no connection"),
     does(

@@ -285,6 +285,7 @@ impl<'a> Reader<'a> {
             forces_new_cluster: values.is_on("force-new-cluster"),
             checks_reconfiguration: values.get("strict-reconfig-check") != Some("false"),
             has_etcd_certificates: true,
+            ignores_certificate_users: !values.is_on("client-cert-auth"),
             ..StartOptions::default()
         };
         config.name = name.to_owned();

@@ -29,6 +29,8 @@ pub(crate) struct StartOptions {
     pub(crate) checks_reconfiguration: bool,
     /// Certificates were made for etcd, where `@` in a common name means nothing.
     pub(crate) has_etcd_certificates: bool,
+    /// etcd without `--client-cert-auth`: a certificate opens the connection, and passwords decide.
+    pub(crate) ignores_certificate_users: bool,
     /// Clients wait until etcd's data is loaded.
     pub(crate) awaits_takeover: bool,
     pub(crate) formation: FormationRules,

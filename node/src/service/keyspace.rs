@@ -307,6 +307,10 @@ impl Auth for RoutedKeyspace {
         let record = shard_map.state.keyspaces.get(&self.id)?;
         user_in(&record.name, common_name)
     }
+
+    fn certificates_log_in(&self) -> bool {
+        self.member.certificates_log_in
+    }
 }
 
 impl Admission for RoutedKeyspace {

@@ -64,6 +64,7 @@ pub(crate) struct LocalMember {
     pub(crate) awaits_root: AtomicBool,
     pub(crate) takeover: Arc<TakeoverGate>,
     pub(crate) has_etcd_certificates: bool,
+    pub(crate) certificates_log_in: bool,
     /// Knows the connected peers, if clients' changes of the membership must leave a connected quorum.
     pub(crate) reconfiguration_check: Option<Arc<Transport>>,
     listed_id: OnceLock<u64>,
@@ -154,6 +155,7 @@ impl LocalMember {
             peer_scheme: setup.config.tls.peer_scheme(),
             takeover: Arc::default(),
             has_etcd_certificates: false,
+            certificates_log_in: true,
             reconfiguration_check: None,
             listed_id: OnceLock::new(),
             awaits_root: AtomicBool::new(setup.config.logins.root_password_file.is_some()),

@@ -142,3 +142,25 @@ async fn with_peer_names_a_tenants_certificate_for_clients_and_servers_does_not_
     assert_eq!(tenant.ask_admin(&member.host, "PUT", "/v1/keyspaces/x").await, "");
     assert_eq!(member.log().matches(WARNING).count(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_client_cert_auth_a_certificate_opens_the_connection_and_is_no_login() {
+    let ours = Authority::new("ours");
+    let mut member = alone(&ours).await;
+    let root = Client::new(&[&ours], Some(&ours.client_named("root")));
+    let channel = root.channel(&member.host).await.unwrap();
+    let mut auth = AuthClient::new(channel.clone());
+    add_user(&mut auth, "root").await;
+    grant_role(&mut auth, "root").await;
+    auth.auth_enable(AuthEnableRequest {}).await.unwrap();
+    put(&mut KvClient::new(channel), "/k").await.unwrap();
+
+    member.terminate();
+    member.flags = &["--client-cert-auth=false"];
+    member.run(&format!("{}={}", member.name, member.peer_url()));
+    member.serves().await;
+    let channel = root.channel(&member.host).await.unwrap();
+    let refused = roles(&mut AuthClient::new(channel.clone())).await.unwrap_err();
+    assert_eq!(refused.message(), "etcdserver: user name is empty");
+    assert_eq!(put(&mut KvClient::new(channel), "/k").await, Err(Code::InvalidArgument));
+}

@@ -1,9 +1,10 @@
 //! Changes of the meta group's rows.
 
-use crate::map::{KeyspaceId, KeyspaceRecord, MemberRecord, Operation, OperationId, ShardRecord};
+use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, Operation, OperationId, ShardRecord};
 use crate::meta::rows;
 use crate::meta::state::{
-    COUNTERS_KEY, VERSION_KEY, auth_rows, keyspace_key, member_key, operation_key, shard_key, version_value,
+    COUNTERS_KEY, VERSION_KEY, auth_rows, dropped_name_key, keyspace_key, member_key, operation_key, shard_key,
+    version_value,
 };
 use althing_raft::ids::{GroupId, MemberId};
 use althing_store::ops::{Compare, CompareOp, CompareTarget, Delete, KeyRange, Op, Put, Txn};
@@ -72,6 +73,9 @@ impl MetaChange {
         )];
         success.extend(self.members.iter().map(|(id, row)| write(member_key(*id), row)));
         success.extend(self.keyspaces.iter().map(|(id, row)| write(keyspace_key(*id), row)));
+        let records = self.keyspaces.values().flatten();
+        let dropping = records.filter(|record| record.state == KeyspaceState::Dropping);
+        success.extend(dropping.map(|record| put(dropped_name_key(&record.name), Bytes::new())));
         let dropped = self.keyspaces.iter().filter(|(_, row)| row.is_none());
         success.extend(dropped.map(|(id, _)| {
             Op::Delete(Delete {

@@ -21,6 +21,8 @@ const SHARDS: &str = "shards/";
 const OPERATIONS: &str = "operations/";
 /// Rows of keyspaces' users, which `althing-auth` reads. They are no part of the map.
 const AUTH: &str = "auth/";
+/// Rows that mark the names of dropped keyspaces. They are no part of the map either, and stay for ever.
+const DROPPED_NAMES: &str = "absent/";
 
 pub(crate) fn version_value(version: u64) -> Bytes {
     Bytes::from(version.to_string())
@@ -55,7 +57,13 @@ pub fn auth_rows(id: KeyspaceId) -> KeyRange {
     KeyRange::Between(auth_key(id, ""), Bytes::from(format!("{AUTH}{id}0")))
 }
 
-/// All rows of the map. Those about users come before them, and may be many more.
+/// The key of the row that exists if a keyspace of this name was ever dropped.
+#[must_use]
+pub fn dropped_name_key(name: &str) -> Bytes {
+    Bytes::from(format!("{DROPPED_NAMES}{name}"))
+}
+
+/// All rows of the map. Those about users and dropped names come before them, and may be many more.
 #[must_use]
 pub fn map_rows() -> KeyRange {
     KeyRange::From(Bytes::from_static(b"auth0"))

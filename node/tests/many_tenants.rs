@@ -1,0 +1,193 @@
+//! Dozens of keyspaces on one cluster: none reaches another, and together they keep to the member's budgets.
+
+use crate::keyspaces::{asked, becomes, channel, get, put};
+use crate::support::{Node, eventually, three};
+use althing_admin::KeyspaceState;
+use althing_api::pb::etcdserverpb::kv_client::KvClient;
+use althing_api::pb::etcdserverpb::{PutRequest, RangeRequest};
+use std::time::Duration;
+use tonic::{Code, Status};
+
+const TENANTS: usize = 24;
+const RESTARTS: usize = 4;
+/// A client that has lost its connection tries so often, a millisecond apart.
+const CONNECTS_MAX: usize = 60_000;
+
+fn tenant(number: usize) -> String {
+    format!("t{number}")
+}
+
+async fn create(nodes: &[&Node], name: &str) {
+    eventually("the meta leader takes the keyspace", || async {
+        for node in nodes {
+            if node.admin().put_keyspace(name, &asked(1)).await.is_ok() {
+                return Ok(());
+            }
+        }
+        Err("none has".to_owned())
+    })
+    .await;
+}
+
+async fn create_tenants(node: &Node) {
+    for number in 0..TENANTS {
+        create(&[node], &tenant(number)).await;
+    }
+    for number in 0..TENANTS {
+        becomes(node, &tenant(number), |found| found.state == KeyspaceState::Active).await;
+    }
+}
+
+/// Connects as soon as the port is open, and writes the host name.
+async fn first_put(node: &Node, host: &str) -> Result<(), Status> {
+    let endpoint = node.endpoint().origin(format!("http://{host}").parse().unwrap());
+    for _ in 0..CONNECTS_MAX {
+        if let Ok(channel) = endpoint.connect().await {
+            let request = PutRequest {
+                key: "owner".into(),
+                value: host.to_owned().into(),
+                ..PutRequest::default()
+            };
+            return KvClient::new(channel).put(request).await.map(drop);
+        }
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    panic!("the client port stays closed");
+}
+
+async fn assert_default_is_untouched(node: &Node) {
+    node.ready().await;
+    assert_eq!(node.get("owner").await.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_request_of_a_tenant_reaches_the_default_keyspace_while_its_member_starts() {
+    let mut node = Node::start("t-0");
+    node.bootstrap().await;
+    create_tenants(&node).await;
+    for restart in 0..RESTARTS {
+        if restart % 2 == 0 {
+            node.kill();
+        } else {
+            node.terminate();
+        }
+        node.run();
+        let names: Vec<String> = (0..TENANTS).map(tenant).collect();
+        let puts = futures::future::join_all(names.iter().map(|name| first_put(&node, name))).await;
+        assert_default_is_untouched(&node).await;
+        for (name, put) in names.iter().zip(puts) {
+            match put {
+                Ok(()) => assert_eq!(
+                    get(&channel(&node, 2379, name).await, "owner").await.as_ref(),
+                    Some(name)
+                ),
+                Err(refused) => assert_eq!(refused.code(), Code::Unavailable, "{name}: {refused}"),
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_missed_a_keyspace_does_not_serve_the_default_one_under_its_name() {
+    let mut nodes = three().await;
+    let old = channel(&nodes[2], 2379, "orders.svc").await;
+    put(&old, "k", "default").await;
+    nodes[2].kill();
+    create(&[&nodes[0], &nodes[1]], "blue").await;
+    nodes[0].kill();
+    nodes[1].kill();
+    nodes[2].run();
+
+    // Alone, it cannot know of the keyspace. Its own name still means the default one.
+    assert_eq!(
+        first_put(&nodes[2], "blue").await.unwrap_err().code(),
+        Code::Unavailable
+    );
+    let read = async |host: &str| {
+        let request = RangeRequest {
+            key: "k".into(),
+            serializable: true,
+            ..RangeRequest::default()
+        };
+        let mut kv = KvClient::new(channel(&nodes[2], 2379, host).await);
+        kv.range(request).await.map(drop).map_err(|refused| refused.code())
+    };
+    assert_eq!(read("blue").await, Err(Code::Unavailable));
+    assert_eq!(read("localhost").await, read("127.0.0.1").await);
+
+    nodes[0].run();
+    nodes[1].run();
+    eventually("the tenant writes", || async {
+        first_put(&nodes[2], "blue").await.map_err(|error| error.to_string())
+    })
+    .await;
+    assert_default_is_untouched(&nodes[2]).await;
+    let other = channel(&nodes[2], 2379, "orders.svc").await;
+    assert_eq!(get(&other, "k").await.as_deref(), Some("default"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_name_of_a_dropped_keyspace_is_refused_until_it_is_used_again() {
+    let mut node = Node::start("t-0");
+    node.bootstrap().await;
+    create(&[&node], "blue").await;
+    becomes(&node, "blue", |found| found.state == KeyspaceState::Active).await;
+    let running = channel(&node, 2379, "blue.svc").await;
+    put(&running, "old", "blue").await;
+    node.admin().drop_keyspace("blue").await.unwrap();
+    eventually("its running client is refused", || async {
+        let request = PutRequest {
+            key: "owner".into(),
+            ..PutRequest::default()
+        };
+        match KvClient::new(running.clone()).put(request).await {
+            Err(refused) if refused.message().contains("keyspace \"blue\" was dropped") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    node.kill();
+    node.run();
+    assert!(first_put(&node, "blue").await.is_err());
+    assert_default_is_untouched(&node).await;
+    let refused = first_put(&node, "blue").await.unwrap_err();
+    assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
+
+    create(&[&node], "blue").await;
+    becomes(&node, "blue", |found| found.state == KeyspaceState::Active).await;
+    first_put(&node, "blue").await.unwrap();
+    assert_eq!(get(&channel(&node, 2379, "blue").await, "old").await, None);
+    assert_default_is_untouched(&node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_logs_of_all_tenants_share_one_budget_also_after_a_restart() {
+    // With this limit the logs keep 4 MiB, and a checkpoint follows after as many.
+    const LIMIT: &str = "--memory-limit-bytes=134217728";
+    const LOG_BYTES_MAX: u64 = 12 << 20;
+    let mut node = Node::start_with("t-0", &[LIMIT]);
+    node.bootstrap().await;
+    create_tenants(&node).await;
+    let value = "v".repeat(1 << 20);
+    for number in 0..TENANTS {
+        let channel = channel(&node, 2379, &tenant(number)).await;
+        for _ in 0..2 {
+            put(&channel, "k", &value).await;
+        }
+    }
+    let log_bytes = async |node: &Node| node.admin().memory().await.unwrap().parts["raft_log"];
+    eventually("the logs are within their budget", || async {
+        let bytes = log_bytes(&node).await;
+        (bytes <= LOG_BYTES_MAX).then_some(()).ok_or(format!("{bytes} bytes"))
+    })
+    .await;
+    node.terminate();
+    node.run();
+    node.ready().await;
+    let bytes = log_bytes(&node).await;
+    assert!(bytes <= LOG_BYTES_MAX, "{bytes} bytes after a restart");
+    for number in 0..TENANTS {
+        let found = get(&channel(&node, 2379, &tenant(number)).await, "k").await;
+        assert!(found.as_ref() == Some(&value), "{} has lost its key", tenant(number));
+    }
+}
