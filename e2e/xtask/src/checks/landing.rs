@@ -22,7 +22,6 @@ pub(super) const CHECKS: &[Check] = &[
     Check::task("shell", |_| Ok(lint::shell()?)),
     Check::task("javascript", |_| Ok(lint::javascript()?)),
     Check::task("manifests", |_| manifests()),
-    Check::task("alert-rules", |_| alert_rules()),
     Check::task("every-test-has-a-check", suite::every_test_has_a_check),
     // Among them the manual, and released data and interfaces.
     Check::tests(
@@ -37,9 +36,12 @@ pub(super) const CHECKS: &[Check] = &[
              | (binary_id(althing-e2e::drop_in) & test(/^image::/))) - LONG",
         ),
     ),
+    // With the directed tests, which the library has.
     Check::tests(
         "recorded-seeds",
-        Suite::Plain("binary_id(althing-sim::all) & test(/^(coverage|kept_cases|mutants|pitfalls)::/)"),
+        Suite::Plain(
+            "binary_id(althing-sim) | (binary_id(althing-sim::all) & test(/^(coverage|kept_cases|mutants|pitfalls)::/))",
+        ),
     ),
     Check::tests(
         "one-chaos-run",
@@ -51,18 +53,6 @@ pub(super) const CHECKS: &[Check] = &[
 fn manifests() -> CheckResult {
     let mut dist = Command::new(test_build::binary("althing-dist")?);
     Ok(run_inherited(dist.args(["manifests", "--check"]))?)
-}
-
-fn alert_rules() -> CheckResult {
-    let rules = paths::checkout().join("charts/althing/rules");
-    for (action, file) in [("check", "althing.yaml"), ("test", "althing_test.yaml")] {
-        run_inherited(
-            Command::new(tool::path("promtool")?)
-                .args([action, "rules", file])
-                .current_dir(&rules),
-        )?;
-    }
-    Ok(())
 }
 
 fn story(run: &mut CheckRun, suite: Suite) -> CheckResult {

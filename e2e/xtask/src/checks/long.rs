@@ -132,6 +132,11 @@ const WEB: &[Check] = &[
 
 const TOOLS: &[Check] = &[
     Check::tests("benchmarks", Suite::Ignored("package(althing-bench)")),
+    // The landing set has it among its tests with tools.
+    Check::tests(
+        "alert-rules",
+        Suite::Ignored("binary_id(althing-e2e::observability) & test(/^alerts::promtool_/)"),
+    ),
     Check::task("instructions", |_| instructions()),
     // `cargo althing` builds the CLI without its client for Kubernetes, and no other check does.
     Check::task("local-cli", |_| {
