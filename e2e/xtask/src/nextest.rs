@@ -10,8 +10,8 @@ use althing_harness::{Error, Result, paths};
 use crate::test_build::{self, Packages};
 use crate::tool;
 
-/// Tests that run at once for each CPU. Those with real members wait for two thirds of their time.
-const TESTS_PER_CPU: usize = 3;
+/// Tests that run at once for each CPU. Those with real members wait for much of their time; with three, requests time out.
+const TESTS_PER_CPU: usize = 2;
 
 /// The flag for that, of nextest and of libtest.
 pub(crate) fn test_threads() -> String {

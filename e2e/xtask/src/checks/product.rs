@@ -16,12 +16,14 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 /// Parts of the names of tests that need the machine for themselves. `.config/nextest.toml` tells nextest the same.
-const EXCLUSIVE: [&str; 5] = [
+const EXCLUSIVE: [&str; 7] = [
     "a_leader_whose_disk_does_not_answer",
     "shards::clients_that_want_the_same_keys",
     "shards::shards_under_transactions",
     "three_members_become_eleven",
     "lost_voters::",
+    "batches::six_hundred_",
+    "bad_input::clients_that_stop_in_the_middle",
 ];
 
 /// Without nextest, Cargo runs the same tests: building nextest would take longer than it saves.
