@@ -79,7 +79,8 @@ fn members(net: &Net, survivors: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
 #[test]
 fn whoever_is_asked_and_whatever_fails_survivors_keep_all_that_one_had_and_get_a_majority() {
     let (mut joint, mut without_voter) = (0, 0);
-    for seed in 1..=u64::from(althing_search::cases(1_000)) {
+    let seeds = althing_search::cases(1_000);
+    for seed in 1..=u64::from(seeds) {
         println!("seed {seed}");
         let mut rng = Rng((seed * 0x9e37_79b9) | 1);
         let mut net = Net::new(SIZE);
@@ -121,10 +122,13 @@ fn whoever_is_asked_and_whatever_fails_survivors_keep_all_that_one_had_and_get_a
             assert_eq!(net.nodes[&member].applied, net.truth);
             assert_eq!(net.commands(member.0).last().unwrap(), "after");
         }
-        joint += usize::from(config.is_joint());
-        without_voter += usize::from(config.voting().is_disjoint(&survivors));
+        joint += u32::from(config.is_joint());
+        without_voter += u32::from(config.voting().is_disjoint(&survivors));
     }
-    assert!(joint > 50 && without_voter > 10, "{joint} {without_voter}");
+    assert!(
+        joint > seeds / 20 && without_voter > seeds / 100,
+        "{joint} {without_voter}"
+    );
 }
 
 #[test]
