@@ -242,6 +242,10 @@ mutants! {
     LatestTakesTheLock,
     /// A shard that stopped preparing transactions for an operation never starts again.
     DrainIsNeverEnded,
+    /// A new keyspace or sequencer serves with as few voters as happen to answer.
+    CreateWithFewVoters,
+    /// A member without a keyspace's first shard shows the term of the meta group.
+    TermOfAnyGroup,
 }
 
 impl Mutant {
@@ -267,6 +271,12 @@ impl Mutant {
     #[must_use]
     pub fn of_waiting(self) -> bool {
         (Self::WaitForLaterLocks..=Self::DrainIsNeverEnded).contains(&self)
+    }
+
+    /// Whether only runs with many keyspaces reveal it.
+    #[must_use]
+    pub fn of_tenants(self) -> bool {
+        (Self::CreateWithFewVoters..=Self::TermOfAnyGroup).contains(&self)
     }
 
     /// Whether this rule is broken on the current thread.

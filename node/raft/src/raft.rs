@@ -73,6 +73,8 @@ pub struct Raft {
     pub(crate) last_contact: Option<Now>,
     pub(crate) heartbeat_deadline: Now,
     pub(crate) is_busy: bool,
+    /// See [`Raft::set_apply_backlog_share`].
+    pub(crate) apply_backlog_share: usize,
     pub(crate) quorum_deadline: Now,
     /// At a leader: when to tell followers the commit index, unless an append does so before.
     pub(crate) news_at: Option<Now>,
@@ -204,6 +206,7 @@ impl Raft {
             last_contact: None,
             heartbeat_deadline: now,
             is_busy: false,
+            apply_backlog_share: usize::MAX,
             quorum_deadline: now,
             news_at: None,
             ballots: BTreeMap::new(),

@@ -74,9 +74,15 @@ impl Raft {
         self.log.bytes_after(self.applied) - self.log.bytes_after(self.commit)
     }
 
+    /// Lowers the configured bound of these bytes, while other groups of the member have a backlog too.
+    pub fn set_apply_backlog_share(&mut self, bytes: usize) {
+        self.apply_backlog_share = bytes;
+    }
+
     /// Whether so many bytes wait for the state machine that no more may be added.
     pub(crate) fn apply_lags(&self) -> bool {
-        self.apply_backlog_bytes() > self.config.apply_backlog_bytes_max && !Mutant::TakeWithoutApplying.active()
+        let bytes_max = self.config.apply_backlog_bytes_max.min(self.apply_backlog_share);
+        self.apply_backlog_bytes() > bytes_max && !Mutant::TakeWithoutApplying.active()
     }
 
     /// Whether the voter that this leader last offered leadership gave it back.

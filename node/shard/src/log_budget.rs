@@ -2,7 +2,11 @@
 
 use althing_raft::ids::GroupId;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// However much the others have, a group may have one part in so many of the largest backlog.
+const BACKLOG_RESERVED_PARTS: usize = 256;
 
 /// Bytes that the logs of all groups keep in memory beyond a checkpoint. A group may keep what the others leave, and an equal
 /// share in any case; groups above their share give way at their next checkpoint. Clones share the budget.
@@ -10,6 +14,45 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub struct LogBudget {
     bytes_max: usize,
     usage: Arc<Mutex<LogUsage>>,
+    /// The sum of all [`ApplyBacklog`]s.
+    backlog: Arc<AtomicUsize>,
+}
+
+/// Bytes of a group's committed commands that its state machine has not applied yet.
+#[derive(Debug)]
+pub(crate) struct ApplyBacklog {
+    bytes: usize,
+    sum: Arc<AtomicUsize>,
+}
+
+impl ApplyBacklog {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.sum.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(crate) fn remove(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        self.sum.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// The bound of this group, if a group alone has `bytes_max`. It is [`crate::tenancy::share_of`] a budget that is a third
+    /// larger, so the group with the largest backlog stops first.
+    pub(crate) fn allowance(&self, bytes_max: usize) -> usize {
+        let others = self.sum.load(Ordering::Relaxed).saturating_sub(self.bytes);
+        let left = bytes_max.saturating_sub(others - others / 4);
+        left.max(bytes_max / BACKLOG_RESERVED_PARTS)
+    }
+}
+
+impl Drop for ApplyBacklog {
+    fn drop(&mut self) {
+        self.remove(self.bytes);
+    }
 }
 
 #[derive(Debug, Default)]
@@ -26,7 +69,14 @@ impl LogBudget {
         Self {
             bytes_max,
             usage: Arc::default(),
+            backlog: Arc::default(),
         }
+    }
+
+    /// The backlog of a new group.
+    pub(crate) fn backlog(&self) -> ApplyBacklog {
+        let sum = Arc::clone(&self.backlog);
+        ApplyBacklog { bytes: 0, sum }
     }
 
     fn usage(&self) -> MutexGuard<'_, LogUsage> {
@@ -98,6 +148,25 @@ mod tests {
         checkpoint(&budget, &mut logs);
         checkpoint(&budget, &mut logs);
         assert_eq!(logs, [0, BUDGET / 2]);
+    }
+
+    #[test]
+    fn the_backlogs_of_many_groups_have_one_bound_and_a_quiet_group_has_room_beside_a_flood() {
+        let budget = LogBudget::new(BUDGET);
+        let fill = |backlogs: &mut [ApplyBacklog]| {
+            for _ in 0..BUDGET / 100 {
+                for backlog in backlogs.iter_mut() {
+                    backlog.add(100 * usize::from(backlog.bytes() < backlog.allowance(BUDGET)));
+                }
+            }
+            backlogs.iter().map(ApplyBacklog::bytes).sum::<usize>()
+        };
+        let mut flood = [budget.backlog()];
+        assert_eq!(fill(&mut flood), BUDGET);
+        assert_eq!(budget.backlog().allowance(BUDGET), BUDGET / 4);
+        drop(flood);
+        let mut many: Vec<_> = (0..200).map(|_| budget.backlog()).collect();
+        assert!((BUDGET..BUDGET * 3 / 2).contains(&fill(&mut many)));
     }
 
     #[test]

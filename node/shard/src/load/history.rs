@@ -1,7 +1,7 @@
 //! What the scheduler remembers of the load between two plans.
 
 use crate::load::sample::CLUSTER_REQUESTS_MAX;
-use crate::load::{LoadSample, LoadWindow};
+use crate::load::{LoadSample, LoadWindow, MemberCapacity};
 use crate::meta::MetaState;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,8 @@ pub struct LoadHistory {
     busy_windows: u32,
     /// For each cold shard, the length of the windows in a row in which it was.
     cold: Arc<BTreeMap<GroupId, Duration>>,
+    /// As each member has last reported it.
+    capacities: BTreeMap<MemberId, Arc<MemberCapacity>>,
 }
 
 impl LoadHistory {
@@ -57,13 +59,27 @@ impl LoadHistory {
         }
     }
 
+    /// Takes in the capacity of a member's report, or that it had none.
+    pub fn record_capacity(&mut self, member: MemberId, capacity: Option<MemberCapacity>) {
+        match capacity {
+            Some(capacity) => self.capacities.insert(member, Arc::new(capacity)),
+            None => self.capacities.remove(&member),
+        };
+    }
+
+    pub(crate) fn capacity(&self, member: MemberId) -> Option<&MemberCapacity> {
+        self.capacities.get(&member).map(Arc::as_ref)
+    }
+
     /// Ends the present window if that is due. Must be called before every plan.
     pub fn advance(&mut self, state: &MetaState, now: Now) {
+        self.capacities.retain(|member, _| state.members.contains_key(member));
         if !self.unmeasured.is_empty() {
             let mut unmeasured = std::mem::take(&mut self.unmeasured);
             unmeasured.retain(|member| state.members.contains_key(member));
             *self = Self {
                 unmeasured,
+                capacities: std::mem::take(&mut self.capacities),
                 ..Self::default()
             };
         }

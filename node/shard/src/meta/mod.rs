@@ -22,4 +22,4 @@ pub use intent::{
 };
 pub use rows::{FORMAT, printable, unprintable};
 pub use state::increment::MapIncrement;
-pub use state::{MetaState, VERSION_KEY, auth_key, auth_rows, dropped_name_key, map_rows};
+pub use state::{MetaState, VERSION_KEY, auth_key, auth_rows, dropped_name_key, map_rows, term_key, term_rows};

@@ -23,6 +23,8 @@ const OPERATIONS: &str = "operations/";
 const AUTH: &str = "auth/";
 /// Rows that mark the names of dropped keyspaces. They are no part of the map either, and stay for ever.
 const DROPPED_NAMES: &str = "absent/";
+/// Rows with the term that a keyspace shows, in decimal; no part of the map.
+const TERMS: &str = "api-term";
 
 pub(crate) fn version_value(version: u64) -> Bytes {
     Bytes::from(version.to_string())
@@ -63,7 +65,19 @@ pub fn dropped_name_key(name: &str) -> Bytes {
     Bytes::from(format!("{DROPPED_NAMES}{name}"))
 }
 
-/// All rows of the map. Those about users and dropped names come before them, and may be many more.
+/// The key of the row with the term that a keyspace shows.
+#[must_use]
+pub fn term_key(id: KeyspaceId) -> Bytes {
+    Bytes::from(format!("{TERMS}/{id}"))
+}
+
+/// All such rows.
+#[must_use]
+pub fn term_rows() -> KeyRange {
+    KeyRange::Between(Bytes::from(format!("{TERMS}/")), Bytes::from(format!("{TERMS}0")))
+}
+
+/// All rows of the map. Those about users, terms and dropped names come before them, and may be many more.
 #[must_use]
 pub fn map_rows() -> KeyRange {
     KeyRange::From(Bytes::from_static(b"auth0"))

@@ -3,6 +3,7 @@
 use super::revision_allocation::RevisionAllocation;
 use crate::effect::{Done, WriteToken};
 use crate::envelope::Envelope;
+use crate::log_budget::ApplyBacklog;
 use crate::log_truncation::{LogFacts, TruncationPolicy, compact_to, needed_after};
 use althing_raft::Raft;
 use althing_raft::entry::{ConfigState, ConfigStep, Entry, Payload, SnapshotMeta};
@@ -57,7 +58,7 @@ pub(super) struct Group {
     after_apply: BTreeMap<Index, Vec<(RequestId, Done)>>,
     /// Batches that the state machine is applying: last position, requests that it answers, bytes.
     applying: VecDeque<(LogPosition, Vec<RequestId>, usize)>,
-    pub(super) backlog_bytes: usize,
+    pub(super) backlog: ApplyBacklog,
     /// The core's next deadline.
     pub(super) deadline: Option<Now>,
     /// The group's deadline in multi-Raft's schedule.
@@ -65,7 +66,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    pub(super) fn new(raft: Raft, applied: SnapshotMeta) -> Self {
+    pub(super) fn new(raft: Raft, applied: SnapshotMeta, backlog: ApplyBacklog) -> Self {
         Self {
             soft: raft.view().soft,
             raft,
@@ -84,7 +85,7 @@ impl Group {
             reshaped: Index::ZERO,
             after_apply: BTreeMap::new(),
             applying: VecDeque::new(),
-            backlog_bytes: 0,
+            backlog,
             deadline: None,
             scheduled: None,
         }
@@ -124,7 +125,7 @@ impl Group {
     /// Records a batch that goes to the state machine.
     pub(super) fn handed(&mut self, last: LogPosition, answers: Vec<RequestId>, bytes: usize) {
         self.applying.push_back((last, answers, bytes));
-        self.backlog_bytes += bytes;
+        self.backlog.add(bytes);
     }
 
     /// Returns `done` if the state machine has applied `index`; otherwise keeps it until then.
@@ -150,7 +151,7 @@ impl Group {
             .is_some_and(|(last, ..)| last.index <= position.index)
         {
             let (_, requests, bytes) = self.applying.pop_front().expect("invariant: just looked at");
-            self.backlog_bytes -= bytes;
+            self.backlog.remove(bytes);
             answered.extend(requests);
         }
         let later = self.after_apply.split_off(&position.index.next());

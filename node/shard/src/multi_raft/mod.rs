@@ -47,6 +47,10 @@ pub const REQUEST_BYTES_MAX: usize = 256 << 20;
 pub const GROUP_REQUESTS_RESERVED: usize = 64;
 /// The same as [`GROUP_REQUESTS_RESERVED`], for the bytes of their commands.
 pub const GROUP_BYTES_RESERVED: usize = 1 << 20;
+/// Most bytes that all groups together take beyond the member's bound for requests, by [`GROUP_BYTES_RESERVED`].
+const RESERVED_BYTES_MAX: usize = 16 << 20;
+/// What each group may have under way even then.
+const GROUP_BYTES_MIN: usize = 16 << 10;
 /// Most bytes of one group's commands that enter its log, or are forwarded, in one turn. The rest waits for the next
 /// turn, so that the write stays short for all groups: a disk writes this much in some milliseconds.
 pub const GROUP_TURN_BYTES_MAX: usize = 4 << 20;
@@ -57,7 +61,7 @@ pub const TICKS_PER_TURN_MAX: usize = 1_024;
 /// heavy load.
 pub const HELD_BYTES_MAX: usize = 64 << 20;
 /// Most bytes of committed commands that the state machine has not applied yet, unless the member has little memory
-/// ([`MultiRaftConfig::apply_backlog_bytes_max`]). Above it, new commands are refused.
+/// ([`MultiRaftConfig::apply_backlog_bytes_max`]). Above it, new commands are refused. All groups together get a third more.
 pub const APPLY_BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// Waits between attempts to campaign for a shard that was just split off. The other members apply the split within
 /// milliseconds, or tens of them on a slow disk. After the last attempt the election timeout decides.
@@ -227,7 +231,7 @@ impl MultiRaft {
         let id = start.config.group;
         let (applied, entries) = (start.start.applied.clone(), start.start.entries.clone());
         let (raft, output) = Raft::new(start.config, start.start, now);
-        let mut group = Group::new(raft, applied);
+        let mut group = Group::new(raft, applied, self.log_budget.backlog());
         group.look_for_reshaping(&entries, self.config.cut.behind_removals && id != GroupId::META);
         self.peers_change(now, id, &ConfigState::default(), &group.soft.config);
         let before = self.groups.insert(id, group);

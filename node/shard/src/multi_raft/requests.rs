@@ -1,7 +1,10 @@
 //! Requests of clients and operators: multi-Raft admits each of them, or answers it at once.
 
 use super::group::Group;
-use super::{GROUP_BYTES_RESERVED, GROUP_REQUESTS_RESERVED, HELD_BYTES_MAX, MultiRaft, REQUESTS_MAX};
+use super::{
+    GROUP_BYTES_MIN, GROUP_BYTES_RESERVED, GROUP_REQUESTS_RESERVED, HELD_BYTES_MAX, MultiRaft, REQUESTS_MAX,
+    RESERVED_BYTES_MAX,
+};
 use crate::effect::{Done, Refusal};
 use crate::envelope::Envelope;
 use crate::pending::Stage;
@@ -30,9 +33,13 @@ impl MultiRaft {
         let me = self.config.me;
         let (count, in_group) = self.requests.size_of(id);
         let many = self.requests.len() >= REQUESTS_MAX && count >= GROUP_REQUESTS_RESERVED;
-        let large = self.requests.bytes() + bytes > self.config.request_bytes_max
-            && in_group + bytes > GROUP_BYTES_RESERVED
-            && bytes > 0;
+        let excess = (self.requests.bytes() + bytes).saturating_sub(self.config.request_bytes_max);
+        let reserved = if excess > RESERVED_BYTES_MAX {
+            GROUP_BYTES_MIN
+        } else {
+            GROUP_BYTES_RESERVED
+        };
+        let large = excess > 0 && in_group + bytes > reserved && bytes > 0;
         let needs_vote = !(self.serves_without_vote && id == GroupId::META);
         let refusal = match self.groups.get(&id) {
             None => Some(Refusal::NoGroup),
@@ -53,7 +60,7 @@ impl MultiRaft {
     pub(super) fn propose(&mut self, request: RequestId, id: GroupId, command: Bytes, deadline: Now) {
         let full = self.groups.get(&id).is_some_and(|group| {
             group.held_bytes + group.revision_allocation.bytes() + command.len() > HELD_BYTES_MAX
-                || group.backlog_bytes > self.config.apply_backlog_bytes_max
+                || group.backlog.bytes() > group.backlog.allowance(self.config.apply_backlog_bytes_max)
         });
         if full {
             return self.turn.complete(request, Err(Refusal::TooManyRequests));

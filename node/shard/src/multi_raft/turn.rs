@@ -44,6 +44,8 @@ impl MultiRaft {
     pub(super) fn step(&mut self, now: Now, id: GroupId, input: Input) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         group.raft.set_busy(self.is_busy);
+        let share = group.backlog.allowance(self.config.apply_backlog_bytes_max);
+        group.raft.set_apply_backlog_share(share);
         let output = group.raft.step(now, input);
         self.absorb(now, id, output);
     }

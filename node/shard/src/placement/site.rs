@@ -132,6 +132,11 @@ impl Placement {
         self
     }
 
+    /// The same rules on other sites.
+    pub(crate) fn with_sites(&self, sites: BTreeMap<MemberId, Site>) -> Self {
+        Self::new(sites).with_default_replicas(self.default_replicas)
+    }
+
     /// The members and their state.
     #[must_use]
     pub fn sites(&self) -> &BTreeMap<MemberId, Site> {

@@ -134,7 +134,11 @@ impl<'a> PlanBuilder<'a> {
         let Some(keyspace) = self.keyspace_of(record) else {
             return false;
         };
-        let desired = self.placement.desired(group, current, keyspace.replicas);
+        let mut desired = self.placement.desired(group, current, keyspace.replicas);
+        let shortage = self.newcomer_shortage(group, current, &desired);
+        if shortage.is_some() {
+            desired = self.desired_with_room(group, current, keyspace.replicas);
+        }
         let leader = self.view.leader(group);
         let learners = leader.is_some_and(|leader| !leader.seen.config.learners.is_empty());
         let to: Vec<MemberId> = desired.iter().copied().collect();
@@ -149,10 +153,8 @@ impl<'a> PlanBuilder<'a> {
                 return true;
             }
             if let Some(fault) = fault {
-                self.wait(
-                    Subject::Shard(group),
-                    format!("{}, and there is no better place", wrong(fault)),
-                );
+                let why = shortage.as_deref().unwrap_or("there is no better place");
+                self.wait(Subject::Shard(group), format!("{}, and {why}", wrong(fault)));
             }
             return false;
         }
@@ -352,6 +354,7 @@ impl<'a> PlanBuilder<'a> {
             }
             let from: BTreeSet<MemberId> = self.state.shards[&right].replicas.iter().copied().collect();
             let to: BTreeSet<MemberId> = self.state.shards[&left].replicas.iter().copied().collect();
+            obstacle = self.newcomer_shortage(right, &from, &to).or(obstacle);
             if taken.contains(&left) || taken.contains(&right) || !self.may_copy(right, &from, &to) {
                 continue;
             }

@@ -5,6 +5,7 @@ use crate::scheduler::plan_builder::PlanBuilder;
 use crate::scheduler::reconfigure::Aligned;
 use crate::scheduler::{Action, Subject};
 use althing_raft::ids::{GroupId, MemberId};
+use althing_raft::mutant::Mutant;
 use althing_store::ops::ShardCommand;
 use althing_store::partition::{Partitioning, RevisionSource, ShardRange};
 use std::collections::BTreeSet;
@@ -75,11 +76,12 @@ impl PlanBuilder<'_> {
         let reachable = |member: &MemberId| self.view.reachable(*member);
         let to = self.placement.desired(group, &BTreeSet::new(), keyspace.replicas);
         let to: Vec<MemberId> = to.into_iter().filter(reachable).collect();
-        let Some(birthplace) = to.first().copied() else {
-            self.wait(Subject::Keyspace(id), "no member that may hold replicas answers");
+        let needed = self.voters_needed(keyspace);
+        if to.len() < needed {
+            self.wait(Subject::Keyspace(id), too_few(needed));
             return None;
-        };
-        Some((self.next_group(), birthplace, to))
+        }
+        Some((self.next_group(), to[0], to))
     }
 
     pub(super) fn drive_create(&mut self, id: OperationId, operation: &Operation) {
@@ -121,7 +123,15 @@ impl PlanBuilder<'_> {
             }
             return;
         }
-        let target = self.still_possible(*group, to);
+        let with_members = |to| Work::Create {
+            group: *group,
+            birthplace: *birthplace,
+            to,
+            born: true,
+        };
+        let Some(target) = self.first_voters((id, operation), keyspace, *group, to, with_members) else {
+            return;
+        };
         match self.align(*group, &target, Subject::Operation(id)) {
             Aligned::NotYet => {}
             Aligned::Yes => {
@@ -181,7 +191,16 @@ impl PlanBuilder<'_> {
                 }
             },
             SequencePhase::Grow => {
-                let target = self.still_possible(*sequencer, to);
+                let with_members = |to| Work::Sequence {
+                    shard: *shard,
+                    sequencer: *sequencer,
+                    birthplace: *birthplace,
+                    to,
+                    phase: SequencePhase::Grow,
+                };
+                let Some(target) = self.first_voters((id, operation), keyspace, *sequencer, to, with_members) else {
+                    return;
+                };
                 match self.align(*sequencer, &target, Subject::Operation(id)) {
                     Aligned::NotYet => {}
                     Aligned::Yes => {
@@ -298,12 +317,54 @@ impl PlanBuilder<'_> {
         Birth::NotYet
     }
 
+    /// A new group serves only with a majority of its wanted replicas: with fewer, too few volumes would hold what it
+    /// acknowledges.
+    fn voters_needed(&self, keyspace: &KeyspaceRecord) -> usize {
+        if Mutant::CreateWithFewVoters.active() {
+            return 1;
+        }
+        self.placement.count(keyspace.replicas) / 2 + 1
+    }
+
+    /// The voters with which a new group begins to serve. If too few of `to` answer, the operation goes on `with_members`
+    /// that do, or waits.
+    fn first_voters(
+        &mut self,
+        (id, operation): (OperationId, &Operation),
+        keyspace: &KeyspaceRecord,
+        group: GroupId,
+        to: &[MemberId],
+        with_members: impl FnOnce(Vec<MemberId>) -> Work,
+    ) -> Option<BTreeSet<MemberId>> {
+        let (target, needed) = (self.still_possible(group, to), self.voters_needed(keyspace));
+        if target.len() >= needed || self.view.leader(group).is_none() {
+            return Some(target);
+        }
+        let others = Vec::from_iter(self.placement.desired(group, &target, keyspace.replicas));
+        if self.still_possible(group, &others).len() >= needed {
+            let reason = format!("group {group} gets its replicas on other members: too few of the first ones answer");
+            self.advance(id, operation, with_members(others), reason);
+        } else {
+            self.wait(Subject::Operation(id), too_few(needed));
+        }
+        None
+    }
+
     /// Of the members that should get a replica, those that have one or answer. A later move adds the others.
     fn still_possible(&self, group: GroupId, to: &[MemberId]) -> BTreeSet<MemberId> {
         let config = self.view.leader(group).map(|leader| &leader.seen.config);
         let voter = |member: MemberId| config.is_some_and(|config| config.is_voter(member));
         let possible = |member: &MemberId| voter(*member) || self.view.reachable(*member);
         to.iter().copied().filter(possible).collect()
+    }
+}
+
+fn too_few(needed: usize) -> String {
+    match needed {
+        1 => "no member that may hold replicas answers".to_owned(),
+        _ => format!(
+            "fewer than {needed} members that may hold replicas answer, and a majority of its replicas needs so many"
+        ),
     }
 }
 

@@ -17,6 +17,7 @@ mod admission;
 mod autoscale;
 mod balance;
 mod begin;
+mod capacity;
 mod cluster_usage;
 mod create;
 mod even_counts;

@@ -1,7 +1,6 @@
 //! Drives splits, merges and moves that are under way.
 
 use crate::map::{KeyspaceRecord, Lineage, MergePhase, Operation, OperationId, ShardRecord, Work};
-use crate::placement::Placement;
 use crate::scheduler::plan_builder::PlanBuilder;
 use crate::scheduler::reconfigure::Aligned;
 use crate::scheduler::view::Leader;
@@ -227,7 +226,10 @@ impl<'a> PlanBuilder<'a> {
         if let Some(site) = sites.get_mut(&without) {
             site.reachable = false;
         }
-        let to = Placement::new(sites).desired(group, current, wanted.and_then(|keyspace| keyspace.replicas));
+        let to =
+            self.placement
+                .with_sites(sites)
+                .desired(group, current, wanted.and_then(|keyspace| keyspace.replicas));
         let why = format!("member {without} takes no replica of shard {group}");
         if to == *current {
             return self.end(id, format!("{why}, and there is no other place now"));

@@ -3,6 +3,7 @@
 use crate::map::{KeyspaceId, KeyspaceRecord, Operation, OperationId, ShardRecord, Work};
 use crate::meta::{Counters, LARGE_CLUSTER_REPLICAS, MetaChange, MetaState};
 use crate::placement::{Placement, Site};
+use crate::scheduler::capacity::CopySize;
 use crate::scheduler::view::View;
 use crate::scheduler::{Action, Limits, Observed, Pending, Plan, Step, Subject};
 use althing_raft::ids::{GroupId, MemberId, Now};
@@ -33,6 +34,8 @@ pub(super) struct PlanBuilder<'a> {
     operations: usize,
     /// Number of copies under way to each member, and from each leader.
     copies: BTreeMap<MemberId, usize>,
+    /// Size of the copies under way to each member.
+    incoming: BTreeMap<MemberId, CopySize>,
 }
 
 impl<'a> PlanBuilder<'a> {
@@ -76,6 +79,7 @@ impl<'a> PlanBuilder<'a> {
             busy: BTreeSet::new(),
             operations: 0,
             copies: BTreeMap::new(),
+            incoming: BTreeMap::new(),
         };
         for operation in state.operations.values() {
             builder.count(&operation.work);
@@ -233,7 +237,11 @@ impl<'a> PlanBuilder<'a> {
         self.limits.copies_per_member.saturating_sub(under_way)
     }
 
-    /// Whether the limits on copies allow a group to move from these members to those now.
+    pub(super) fn incoming(&self, member: MemberId) -> CopySize {
+        self.incoming.get(&member).copied().unwrap_or_default()
+    }
+
+    /// Whether the limits on copies, and the room of members, allow a group to move from these members to those now.
     pub(super) fn may_copy(&self, group: GroupId, from: &BTreeSet<MemberId>, to: &BTreeSet<MemberId>) -> bool {
         let mut newcomers = to.difference(from).peekable();
         if newcomers.peek().is_none() {
@@ -243,6 +251,7 @@ impl<'a> PlanBuilder<'a> {
         newcomers
             .chain(giver.as_ref())
             .all(|member| self.copies_left(*member) > 0)
+            && self.newcomer_shortage(group, from, to).is_none()
     }
 
     /// Counts the groups, replicas and copies of an operation.
@@ -260,6 +269,10 @@ impl<'a> PlanBuilder<'a> {
         self.targets.insert(group, to);
         if newcomers.is_empty() {
             return;
+        }
+        for member in &newcomers {
+            let sum = self.incoming(*member).plus(self.copy_size(group, *member));
+            self.incoming.insert(*member, sum);
         }
         let giver = self.view.leader(group).map(|leader| leader.member);
         for member in newcomers.into_iter().chain(giver) {

@@ -1,8 +1,10 @@
-//! Keyspaces that have used up their quota.
+//! Keyspaces that have used up their quota, or their share of a member's key index.
 
 use crate::map::{KeyspaceId, KeyspaceRecord};
 use crate::scheduler::Subject;
 use crate::scheduler::plan_builder::PlanBuilder;
+use althing_raft::ids::MemberId;
+use std::collections::BTreeMap;
 
 /// A full keyspace takes writes again when this fraction of its quota is free. With a smaller one, a few puts would
 /// fill it again, and compaction would race against writers.
@@ -13,13 +15,14 @@ impl PlanBuilder<'_> {
     /// a put. So a keyspace can exceed its quota by what is written until they have the new map, some hundred
     /// milliseconds.
     pub(super) fn tend_quotas(&mut self) {
+        let over_share = self.over_share();
         for (id, record) in &self.state.keyspaces {
             // A change of the same row that this plan already has goes first: this one would overwrite it.
             if !self.has_room() || self.changes_keyspace(*id) {
                 continue;
             }
             let held = self.held_by(*id);
-            let full = is_full(record, held);
+            let full = is_full(record, held) || over_share.contains_key(id);
             if full != record.full {
                 let record = KeyspaceRecord { full, ..record.clone() };
                 let name = &record.name;
@@ -30,7 +33,15 @@ impl PlanBuilder<'_> {
                 });
                 self.put_keyspace(*id, Some(record));
             }
-            if let (true, Some(quota)) = (full, record.quota_bytes) {
+            if let Some(member) = over_share.get(id) {
+                self.wait(
+                    Subject::Keyspace(*id),
+                    format!(
+                        "its keys and leases have used up their share of the memory of member {member}: puts are refused until \
+                         deletions and a compaction have made room, or the memory limit is raised"
+                    ),
+                );
+            } else if let (true, Some(quota)) = (full, record.quota_bytes) {
                 let held = held.map_or_else(|| "more than".to_owned(), |held| format!("{held} of"));
                 self.wait(
                     Subject::Keyspace(*id),
@@ -41,6 +52,23 @@ impl PlanBuilder<'_> {
                 );
             }
         }
+    }
+
+    /// Keyspaces that have used up their share of a member's key index, each with such a member. A follower applies whatever
+    /// its leader takes, so all members must refuse their puts.
+    fn over_share(&self) -> BTreeMap<KeyspaceId, MemberId> {
+        let mut found = BTreeMap::new();
+        for member in self
+            .view
+            .members()
+            .keys()
+            .filter(|member| self.view.reachable(**member))
+        {
+            let capacity = self.view.load().capacity(*member);
+            let keyspaces = capacity.into_iter().flat_map(|capacity| &capacity.over_share);
+            found.extend(keyspaces.map(|keyspace| (*keyspace, *member)));
+        }
+        found
     }
 
     /// Bytes that a keyspace's shards hold; `None` while one of them has no known leader.

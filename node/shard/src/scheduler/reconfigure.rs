@@ -1,5 +1,6 @@
 //! Moves one group's replicas to the members that should hold them, one safe step at a time.
 
+use crate::scheduler::capacity::CopySize;
 use crate::scheduler::plan_builder::PlanBuilder;
 use crate::scheduler::view::Leader;
 use crate::scheduler::{Action, Subject};
@@ -81,6 +82,8 @@ impl PlanBuilder<'_> {
                     subject,
                     format!("member {member} should get a replica of shard {group} and does not answer"),
                 );
+            } else if let Some(shortage) = self.shortage(group, *member, CopySize::default()) {
+                self.wait(subject, shortage);
             } else if self.view.replica(*member, group).is_none() {
                 if !self.may_open(*member, group) {
                     self.wait(

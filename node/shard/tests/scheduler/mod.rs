@@ -10,5 +10,6 @@ mod rules;
 mod scale;
 mod steps;
 mod stories;
+mod tenants;
 mod traffic;
 mod world;
