@@ -1,5 +1,7 @@
 //! Whether this node serves clients. `client::readiness` finds it out; the client port and the admin API show it.
 
+use althing_shard::map::KeyspaceId;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};
 
@@ -25,6 +27,8 @@ impl Default for Readiness {
 #[derive(Default)]
 pub(crate) struct Health {
     readiness: RwLock<Readiness>,
+    /// Keyspaces with a replica here that does not serve.
+    impaired: RwLock<BTreeSet<KeyspaceId>>,
     has_been_ready: AtomicBool,
     draining: AtomicBool,
 }
@@ -34,6 +38,22 @@ impl Health {
     #[must_use]
     pub(crate) fn readiness(&self) -> Readiness {
         self.readiness.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Whether this member is ready, and all its replicas of a keyspace serve.
+    #[must_use]
+    pub(crate) fn serves(&self, keyspace: KeyspaceId) -> bool {
+        let is_ready = self.readiness.read().unwrap_or_else(PoisonError::into_inner).ready;
+        is_ready
+            && !self
+                .impaired
+                .read()
+                .unwrap_or_else(PoisonError::into_inner)
+                .contains(&keyspace)
+    }
+
+    pub(crate) fn set_impaired(&self, keyspaces: BTreeSet<KeyspaceId>) {
+        *self.impaired.write().unwrap_or_else(PoisonError::into_inner) = keyspaces;
     }
 
     /// Whether this node has served since it started.

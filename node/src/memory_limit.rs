@@ -3,7 +3,7 @@
 //! A member that the kernel ends for its memory needs as much again at each start, and so do the other replicas. A member that
 //! refuses puts still serves reads, deletions and compactions, which make room.
 
-use crate::config::memory::Budgets;
+use crate::config::memory::{Budgets, WATCH_BYTES};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Memory of a client connection whose buffers have been full, with its streams.
@@ -20,7 +20,8 @@ pub(crate) struct MemoryLimit {
     budgets: Budgets,
     /// Bytes of all key indexes.
     indexes: AtomicU64,
-    connections: AtomicU64,
+    /// Bytes of the connections and watches of clients.
+    clients: AtomicU64,
     is_reached: AtomicBool,
 }
 
@@ -30,7 +31,7 @@ impl MemoryLimit {
     pub(crate) fn new(budgets: Budgets) -> Self {
         Self {
             budgets,
-            connections: AtomicU64::new(0),
+            clients: AtomicU64::new(0),
             indexes: AtomicU64::new(0),
             is_reached: AtomicBool::new(false),
         }
@@ -80,14 +81,20 @@ impl MemoryLimit {
     /// Bytes that the key indexes leave for responses.
     #[must_use]
     pub(crate) fn response_bytes_max(&self) -> u64 {
-        let connections = self.connections.load(Ordering::Relaxed) * BUSY_CONNECTION_BYTES;
         self.budgets
-            .responses(self.indexes.load(Ordering::Relaxed) + connections)
+            .responses(self.indexes.load(Ordering::Relaxed) + self.clients.load(Ordering::Relaxed))
     }
 
-    /// Notes the number of client connections. Returns whether it has changed.
-    pub(crate) fn set_connections(&self, count: u64) -> bool {
-        self.connections.swap(count, Ordering::Relaxed) != count
+    /// Notes what clients keep open. Returns whether it has changed.
+    pub(crate) fn set_clients(&self, connections: usize, watches: usize) -> bool {
+        let bytes = connections as u64 * BUSY_CONNECTION_BYTES + watches as u64 * WATCH_BYTES;
+        self.clients.swap(bytes, Ordering::Relaxed) != bytes
+    }
+
+    /// Bytes of all key indexes from which on puts are refused.
+    #[must_use]
+    pub(crate) fn index_budget(&self) -> u64 {
+        self.budgets.key_indexes()
     }
 
     /// What the member may take in all.
@@ -102,7 +109,7 @@ impl MemoryLimit {
         self.indexes.load(Ordering::Relaxed) as f64 / self.budgets.key_indexes() as f64
     }
 
-    /// Bytes that one deletion may take while it is applied.
+    /// Bytes that are free beside the key indexes: for a deletion while it is applied, or for the index of a snapshot.
     #[must_use]
     pub(crate) fn deletion_bytes_max(&self) -> u64 {
         self.budgets.deletion(self.indexes.load(Ordering::Relaxed))

@@ -54,6 +54,7 @@ use althing_api::{Clients, ServerSettings};
 use althing_raft::ids::{GroupId, MemberId, Term};
 use althing_raft::message::Message;
 use althing_routing::auto_compaction::AutoCompactor;
+use althing_routing::keyspace::publish_terms;
 use althing_routing::lifecycle::{LifecycleError, ReplicaRegister, forget_groups};
 use althing_routing::member_info::MemberInfo;
 use althing_shard::AllocationId;
@@ -428,7 +429,7 @@ impl Node {
         // Everything that goes on by itself. The order does not matter here: none of these waits for another.
         let mut tasks = Tasks::default();
         tasks.spawn(tls.follow());
-        tasks.spawn(Arc::clone(&member).count_connections(Arc::clone(&replicas.tenants)));
+        tasks.spawn(Arc::clone(&member).count_clients(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
         let initial_peers = setup.config.initial_peers.clone();
         let peers_each = connections.peers.div_ceil(ports.peers.len());
@@ -474,6 +475,7 @@ impl Node {
             let keep = quota::keep(quota_bytes, scheduler, shard_maps, Arc::clone(&replicas.status));
             tasks.spawn(Arc::clone(&member.takeover).then(keep));
         }
+        tasks.spawn(publish_terms(Arc::clone(&layer), Arc::clone(&scheduler)));
         tasks.spawn(scheduler.run());
         tasks.spawn(forget_groups(shard_maps));
         tasks.spawn(start_born(platform, born));

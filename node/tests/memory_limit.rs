@@ -3,6 +3,7 @@
 mod admission;
 mod cluster;
 mod loads;
+mod tenants;
 
 use crate::support::requests::put;
 use crate::support::{Node, eventually};

@@ -36,8 +36,9 @@ async fn the_status_of_a_member_without_a_replica_has_the_present_revision_and_a
             .status(StatusRequest {})
             .await;
         let header = status.unwrap().into_inner().header.unwrap();
-        assert!(header.raft_term > 0);
-        (header.revision == revision).then_some(()).ok_or(format!("{header:?}"))
+        (header.revision == revision && header.raft_term > 0)
+            .then_some(())
+            .ok_or(format!("{header:?}"))
     })
     .await;
 }

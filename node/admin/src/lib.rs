@@ -140,6 +140,9 @@ pub struct NodeStatus {
 /// How [`NodeStatus::not_ready_reason`] begins while the member has the alarm CORRUPT.
 pub const CORRUPT_PREFIX: &str = "CORRUPT: ";
 
+/// How [`NodeStatus::not_ready_reason`] begins while the quotas of a ready member's keyspaces exceed its volume.
+pub const OVERCOMMITTED_PREFIX: &str = "quotas exceed the volume: ";
+
 /// What a node's program reads and writes: this decides which other release can take its place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase")]

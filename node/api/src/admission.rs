@@ -38,6 +38,13 @@ pub(crate) struct Strangers;
 
 impl Admission for Strangers {}
 
+/// Refuses a stream or a connection. etcd's clients take any other code for final, and give up their watches and leases.
+pub(crate) fn beyond_share(what: &str) -> Status {
+    Status::unavailable(format!(
+        "etcdserver: too many requests: this keyspace has used up its share of the member's {what}"
+    ))
+}
+
 async fn pause(wait: Duration) {
     if !wait.is_zero() {
         tokio::time::sleep(wait).await;

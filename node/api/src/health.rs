@@ -53,7 +53,8 @@ impl HealthSwitch {
         self.set(false).await;
     }
 
-    async fn set(&self, serving: bool) {
+    /// Reports whether the keyspace serves.
+    pub async fn set(&self, serving: bool) {
         let status = if serving {
             ServingStatus::Serving
         } else {

@@ -403,6 +403,17 @@ pub trait Admission: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// A connection to the shared port sends its first request, to this keyspace. It counts until the hold is dropped. `None`:
+    /// the keyspace has used up its share of the member's connections.
+    fn connect(&self) -> Option<MemoryHold> {
+        Some(Box::new(()))
+    }
+
+    /// The same for a stream, and the keyspace's share of the memory for watches.
+    fn open_stream(&self) -> Option<MemoryHold> {
+        Some(Box::new(()))
+    }
+
     /// Where the memory of responses is counted, if it is.
     fn memory(&self) -> Option<&Arc<dyn ResponseMemory>> {
         None
@@ -439,7 +450,7 @@ pub trait Keyspace: Kv + Watch + Lease + Cluster + Maintenance + Auth + Admissio
     /// The header of an answer given now, without a check that it is current.
     fn header(&self) -> Header;
 
-    /// Whether this member can answer linearizable requests; for the health service.
+    /// Whether this member can answer linearizable requests of this keyspace; for the health service.
     fn serving(&self) -> bool;
 
     /// Whether the leader of any part of the keyspace is known. Clients that send the metadata `hasleader` fail at once if

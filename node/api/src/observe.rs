@@ -1,8 +1,8 @@
 //! Metrics and tracing of requests: each request has one call of the node's [`Observer`] and one span.
 
-use crate::admission::{Entered, enter_method};
+use crate::admission::{Entered, beyond_share, enter_method};
 use crate::errors::message_too_large;
-use crate::keyspace::Admission;
+use crate::keyspace::{Admission, MemoryHold};
 use crate::unary;
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response};
@@ -130,6 +130,7 @@ struct ObservedStream {
     body: tonic::body::Body,
     method: &'static str,
     observer: Arc<dyn Observer>,
+    _hold: Option<MemoryHold>,
 }
 
 impl Drop for ObservedStream {
@@ -218,9 +219,13 @@ where
         let answer = self.inner.call(request);
         Box::pin(
             async move {
+                let mut hold = None;
                 let work = async {
                     if !entered {
                         enter_method(&*admission, method).await?;
+                    }
+                    if is_stream(method) {
+                        hold = Some(admission.open_stream().ok_or_else(|| beyond_share("streams"))?);
                     }
                     Ok::<_, Status>(answer.await)
                 };
@@ -236,7 +241,14 @@ where
                 if code != Code::Ok || !is_stream(method) {
                     return Ok(response);
                 }
-                Ok(response.map(|body| tonic::body::Body::new(ObservedStream { body, method, observer })))
+                Ok(response.map(|body| {
+                    tonic::body::Body::new(ObservedStream {
+                        body,
+                        method,
+                        observer,
+                        _hold: hold,
+                    })
+                }))
             }
             .instrument(span),
         )

@@ -8,7 +8,7 @@ use crate::client_certificate::CommonName;
 use crate::clients::Clients;
 use crate::gateway;
 use crate::health::{self, HealthSwitch};
-use crate::keyspace::{Admission, Keyspace};
+use crate::keyspace::{Admission, Keyspace, MemoryHold};
 use crate::logins::LoginSettings;
 use crate::observe::{ObserveLayer, Observed, Observer, method_of};
 use crate::origins::{self, Origins};
@@ -308,18 +308,19 @@ where
     let (end, ending) = watch::channel(false);
     let (mut connections, mut until) = (pin!(connections), pin!(until));
     loop {
-        let (socket, mut port_service) = tokio::select! {
+        let (socket, port_service) = tokio::select! {
             () = &mut until => break,
             arrived = connections.next() => match arrived {
                 Some(arrived) => arrived,
                 None => break,
             },
         };
+        let mut port_service = port_service.for_connection();
         let (close, closing) = watch::channel(false);
         let unsent = Arc::<UnsentPieces>::default();
         let service = ConnectionService {
             unsent: Arc::clone(&unsent),
-            port_service: port_service.for_connection(),
+            port_service: port_service.clone(),
             closing,
         };
         http.http2()
@@ -370,7 +371,12 @@ impl ClientServer {
         self.0.gate.logins().keyspace()
     }
 
-    /// Refuses a request that is for no keyspace here.
+    /// See [`Admission::connect`].
+    pub(crate) fn connect(&self) -> Option<MemoryHold> {
+        self.0.admission.connect()
+    }
+
+    /// Refuses a request before it has reached a keyspace.
     pub(crate) fn refuse(
         &self,
         request: Request<Incoming>,

@@ -9,9 +9,10 @@
 //! ever had it, and the first request of each connection confirms that with the cluster. Otherwise the request waits for
 //! its server, or is refused.
 
+use crate::admission::beyond_share;
 use crate::client_certificate::{ClientCertificate, CommonName};
 use crate::errors::status_of;
-use crate::keyspace::KeyspaceError;
+use crate::keyspace::{KeyspaceError, MemoryHold};
 use crate::keyspace_names::{KeyspaceNames, NameStatus};
 use crate::server::{ClientServer, is_probe};
 use http::Request;
@@ -20,9 +21,9 @@ use hyper::body::Incoming;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tonic::Status;
 
 /// Longest wait of a request for the server of its keyspace. A member makes a thousand servers in seconds.
@@ -56,6 +57,36 @@ impl ConfirmedName {
 
     fn set(&self, name: &str, version: u64) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((name.to_owned(), version));
+    }
+}
+
+/// What the shared port knows of one connection.
+#[derive(Default)]
+struct NamedConnection {
+    confirmed: ConfirmedName,
+    /// Counts it for the keyspace of its first request.
+    hold: OnceLock<MemoryHold>,
+    refused: Notify,
+}
+
+type ResponseFuture = <ClientServer as hyper::service::Service<Request<Incoming>>>::Future;
+
+impl NamedConnection {
+    fn call(&self, server: &ClientServer, request: Request<Incoming>) -> ResponseFuture {
+        // A client of another keyspace is refused by the server, and takes nothing of this one.
+        let is_stranger = || {
+            let name = request.extensions().get::<CommonName>();
+            name.is_some_and(|name| !server.is_open_to(name))
+        };
+        if self.hold.get().is_none() && !is_stranger() {
+            let Some(hold) = server.connect() else {
+                self.refused.notify_one();
+                return server.refuse(request, &beyond_share("connections"));
+            };
+            // Another request may have been first.
+            let _ = self.hold.set(hold);
+        }
+        hyper::service::Service::call(server, request)
     }
 }
 
@@ -200,7 +231,7 @@ pub struct PortService {
     certificate: Option<ClientCertificate>,
     /// Where the connection comes from, if that is known.
     address: Option<ClientAddress>,
-    confirmed: Arc<ConfirmedName>,
+    connection: Arc<NamedConnection>,
 }
 
 /// The address of a client, as an extension of its requests.
@@ -237,7 +268,7 @@ impl PortService {
             open,
             certificate: None,
             address: None,
-            confirmed: Arc::default(),
+            connection: Arc::default(),
         };
         (service, PortGuard(keeper))
     }
@@ -261,7 +292,7 @@ impl PortService {
     /// The same for a new connection, which has confirmed no name.
     pub(crate) fn for_connection(&self) -> Self {
         Self {
-            confirmed: Arc::default(),
+            connection: Arc::default(),
             ..self.clone()
         }
     }
@@ -299,10 +330,13 @@ impl PortService {
         }
     }
 
-    /// Returns when the [`PortGuard`] is dropped.
+    /// Returns when the [`PortGuard`] is dropped, or the connection's keyspace has refused it.
     pub(crate) async fn shut(&mut self) {
-        // No value is ever sent.
-        while self.open.changed().await.is_ok() {}
+        tokio::select! {
+            // No value is ever sent.
+            _ = self.open.changed() => {}
+            () = self.connection.refused.notified() => {}
+        }
     }
 }
 
@@ -314,14 +348,14 @@ impl hyper::service::Service<Request<Incoming>> for PortService {
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         match &self.behind {
             Behind::One(server) => server.call(request),
-            Behind::ByName(virtual_hosts) => match virtual_hosts.server(&request, &self.confirmed) {
-                Ok(server) => server.call(request),
+            Behind::ByName(virtual_hosts) => match virtual_hosts.server(&request, &self.connection.confirmed) {
+                Ok(server) => self.connection.call(&server, request),
                 Err(name) => {
-                    let (virtual_hosts, confirmed) = (virtual_hosts.clone(), Arc::clone(&self.confirmed));
+                    let (virtual_hosts, connection) = (virtual_hosts.clone(), Arc::clone(&self.connection));
                     Box::pin(async move {
                         let is_probe = is_probe(&request);
-                        match virtual_hosts.resolve(&name, is_probe, &confirmed).await {
-                            Ok(server) => server.call(request).await,
+                        match virtual_hosts.resolve(&name, is_probe, &connection.confirmed).await {
+                            Ok(server) => connection.call(&server, request).await,
                             Err(refused) => virtual_hosts.0.default.refuse(request, &refused).await,
                         }
                     })

@@ -12,6 +12,9 @@ mod leases;
 mod load;
 mod pages;
 pub(crate) mod quota;
+mod terms;
+
+pub use terms::publish_terms;
 
 use crate::cross_shard::CrossShard;
 use crate::encoding::encoded;
@@ -20,6 +23,7 @@ use crate::leases::renewals::Renewals;
 use crate::local::LocalReplicas;
 use crate::message::{ReadTerms, ShardRequest};
 use crate::platform::Platform;
+use crate::replica_query;
 use crate::request_layer::RequestLayer;
 use crate::retry::RetryState;
 use crate::settled_reads::SettledReads;
@@ -28,7 +32,7 @@ use crate::shard_map::ShardMapCache;
 use crate::tenants::Tenant;
 use crate::tenants::memory::{MemoryAccount, MemoryUse};
 use crate::watch::{WatchSession, Watches};
-use althing_raft::ids::GroupId;
+use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
 use althing_shard::map::{KeyspaceId, Route, RouteTable};
@@ -69,6 +73,7 @@ pub struct KeyspaceRouter<P> {
     auth: auth::AuthCache,
     answered: headers::Answered,
     quota: quota::QuotaMeter,
+    term: terms::TermCache,
     contended: Arc<contention::ContendedKeys<P>>,
 }
 
@@ -103,13 +108,19 @@ pub fn grows(command: &Command) -> bool {
 }
 
 /// Whether a member that is short of memory refuses a command. The end of a cross-shard transaction passes.
-pub(crate) fn needs_memory(command: &Command) -> bool {
+fn needs_memory(command: &Command) -> bool {
     match command {
         Command::Put(put) => counts(put),
         Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => adds(txn),
         Command::Shard(ShardCommand::Load { batch }) => *batch != LoadBatch::default(),
         Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => false,
     }
+}
+
+/// Whether this member refuses a command of a keyspace for want of memory. A restore may take more than the keyspace's share.
+pub(crate) fn lacks_memory(platform: &impl Platform, command: &Command, keyspace: impl FnOnce() -> KeyspaceId) -> bool {
+    let is_load = matches!(command, Command::Shard(ShardCommand::Load { .. }));
+    (platform.short_of_memory() || (!is_load && platform.tenants().is_over_share(keyspace))) && needs_memory(command)
 }
 
 impl<P: Platform> KeyspaceRouter<P> {
@@ -131,6 +142,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             auth: auth::AuthCache::default(),
             answered: headers::Answered::default(),
             quota: quota::QuotaMeter::default(),
+            term: terms::TermCache::default(),
             contended: Arc::new(contention::ContendedKeys::new(layer)),
         }
     }
@@ -167,6 +179,19 @@ impl<P: Platform> KeyspaceRouter<P> {
     /// A piece of a client's request or of its answer passes. Says how long `more` of it has to wait, if there is more.
     pub fn transfer(&self, bytes: usize, more: bool) -> Duration {
         self.tenant.transfer(bytes, more, || self.platform.now())
+    }
+
+    /// The keyspace's use of this member.
+    #[must_use]
+    pub fn tenant(&self) -> &Arc<Tenant> {
+        &self.tenant
+    }
+
+    /// The leader of the first shard and the index that it has applied, from other members. `None` if they know of no leader.
+    pub async fn remote_leader(&self) -> Option<(MemberId, Index)> {
+        let table = self.table().ok()?;
+        let state = replica_query::query(&self.platform, &self.shard_client, &table.shards()[0]).await?;
+        Some((MemberId(state.leader?), Index(state.applied)))
     }
 
     /// The keyspace's routes.
@@ -273,7 +298,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                     Some(is_full) => is_full,
                     None => Box::pin(self.measure_quota(&table, bytes.len())).await,
                 };
-            if is_full || (self.platform.short_of_memory() && needs_memory(&command)) {
+            if is_full || lacks_memory(&self.platform, &command, || self.id) {
                 return Err(OpError::NoSpace.into());
             }
             let tried = self

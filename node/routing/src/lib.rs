@@ -17,6 +17,7 @@
 //! | [`local`], [`lock_queues`] | replicas of this member, and requests that wait for locks |
 //! | [`watch`] | changes for the clients that watch keys |
 //! | [`shard_client`], [`shard_map`] | replicas of other members, and the cached shard map |
+//! | `replica_query` | the state of a shard, for a member without a replica |
 //! | `sequencers`, `newest_revision` | revisions: allocated here, and asked for elsewhere |
 //! | `settled_reads` | reads of one shard among several, from this member's own replica |
 //! | `encoding` | commands as bytes for the log |
@@ -55,6 +56,7 @@ mod queue;
 pub mod rebuild;
 pub mod recover;
 pub mod replica_command;
+mod replica_query;
 pub mod replica_service;
 mod report;
 pub mod request_layer;

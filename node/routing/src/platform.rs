@@ -18,6 +18,7 @@ use althing_raft::entry::{ConfigState, ConfigStep, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now};
 use althing_raft::io::{RequestId, SoftState, Start, Witness};
 use althing_raft::roster::{Footprint, ReadSpec};
+use althing_shard::load::MemberCapacity;
 use althing_shard::meta::MetaState;
 use althing_shard::multi_raft::GroupView;
 use althing_shard::scheduler::Plan;
@@ -425,6 +426,11 @@ pub trait Platform: Env + Rpc + Replicas + Lifecycle + Clone + 'static {
     /// Whether this member's key indexes have filled their memory, so that it proposes no command that needs more.
     fn short_of_memory(&self) -> bool {
         false
+    }
+
+    /// This member's room for replicas; `None` if it has no limits.
+    fn capacity(&self) -> Option<MemberCapacity> {
+        None
     }
 
     /// Bytes of memory that one deletion may take while this member applies it.

@@ -12,7 +12,7 @@ use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::Role;
 use althing_raft::roster::ReadSpec;
 use althing_raft::spec_codec::{decode_spec, encode_spec};
-use althing_shard::load::LoadSample;
+use althing_shard::load::{LoadSample, MemberCapacity};
 use althing_shard::map::FeatureLevel;
 use althing_shard::scheduler::{Action, CloseGuard, GroupReport, PeerReport};
 use althing_store::ops::Revision;
@@ -212,6 +212,26 @@ pub struct ViewDto {
     pub groups: BTreeMap<u64, u64>,
     /// Those that the caller does not know as they are.
     pub changed: Vec<GroupDto>,
+}
+
+/// [`ReplicaReport::View`] with one more field, which earlier releases ignore.
+#[derive(Serialize)]
+pub(crate) enum ReportWithCapacity<'a> {
+    View {
+        #[serde(flatten)]
+        view: &'a ViewDto,
+        capacity: Option<MemberCapacity>,
+    },
+}
+
+/// That field of a report.
+pub(crate) fn capacity_in(report: &[u8]) -> Option<MemberCapacity> {
+    #[derive(Deserialize)]
+    enum Report {
+        View { capacity: Option<MemberCapacity> },
+    }
+    let Report::View { capacity } = serde_json::from_slice(report).ok()?;
+    capacity
 }
 
 /// A position in a log: term and index.
@@ -567,10 +587,24 @@ pub async fn send_command(
     command: &ReplicaCommand,
     timeout: Duration,
 ) -> Result<ReplicaReport, String> {
+    parse_report(&call(rpc, member, command, timeout).await?)
+}
+
+pub(crate) fn parse_report(json: &[u8]) -> Result<ReplicaReport, String> {
+    serde_json::from_slice(json).map_err(|error| error.to_string())
+}
+
+/// As [`send_command`], with the report in JSON.
+pub(crate) async fn call(
+    rpc: &impl Rpc,
+    member: MemberId,
+    command: &ReplicaCommand,
+    timeout: Duration,
+) -> Result<Bytes, String> {
     let json = serde_json::to_vec(command).map_err(|error| error.to_string())?;
     let answer = rpc.call(member, ShardRequest::Control(json.into()), timeout).await;
     match answer.map_err(|error| error.to_string())? {
-        ShardResponse::Control(json) => serde_json::from_slice(&json).map_err(|error| error.to_string()),
+        ShardResponse::Control(json) => Ok(json),
         ShardResponse::Failure(failure) => Err(failure.to_string()),
         ShardResponse::Answer(_)
         | ShardResponse::Stamp(_)
@@ -579,5 +613,29 @@ pub async fn send_command(
         | ShardResponse::Watch(_)
         | ShardResponse::Batch(_)
         | ShardResponse::Hash(_) => Err("an answer to something else".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_with_a_capacity_is_one_that_earlier_releases_read() {
+        let view = ViewDto {
+            groups: BTreeMap::from([(1, 2)]),
+            ..ViewDto::default()
+        };
+        let capacity = Some(MemberCapacity::new(7, 8, [(GroupId(1), 1 << 20)]));
+        let report = ReportWithCapacity::View {
+            view: &view,
+            capacity: capacity.clone(),
+        };
+        let (json, earlier) = (
+            serde_json::to_vec(&report).unwrap(),
+            ReplicaReport::View(Box::new(view)),
+        );
+        assert_eq!(capacity_in(&serde_json::to_vec(&earlier).unwrap()), None);
+        assert_eq!((parse_report(&json), capacity_in(&json)), (Ok(earlier), capacity));
     }
 }

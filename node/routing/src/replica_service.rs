@@ -4,7 +4,8 @@ use crate::keyspace::quota::SizesQuery;
 use crate::lifecycle::{self, LifecycleError};
 use crate::platform::{Env, GroupRequest, Platform};
 use crate::queue::within;
-use crate::replica_command::{ReplicaCommand, ReplicaReport, StepDto, source, spec_of};
+use crate::replica_command::{ReplicaCommand, ReplicaReport, ReportWithCapacity, StepDto, source, spec_of};
+use crate::replica_query::ReplicaQuery;
 use crate::report::Reporter;
 use crate::request_layer::RequestLayer;
 use crate::scheduler::LOOK_TIMEOUT;
@@ -88,15 +89,28 @@ impl<P: Platform> ReplicaService<P> {
 
     /// Carries out a command in its JSON form. Returns the report in the same form.
     pub async fn answer(&self, json: &Bytes) -> Bytes {
+        let platform = &self.layer.platform;
         let report = match serde_json::from_slice(json) {
             Ok(command) => self.carry_out(command).await.unwrap_or_else(ReplicaReport::No),
-            Err(error) => match serde_json::from_slice::<SizesQuery>(json) {
-                Ok(query) => return query.answer(&self.layer.platform),
-                Err(_) => ReplicaReport::No(format!("not understood: {error}")),
-            },
+            Err(error) => {
+                if let Ok(query) = serde_json::from_slice::<SizesQuery>(json) {
+                    return query.answer(platform);
+                }
+                if let Ok(query) = serde_json::from_slice::<ReplicaQuery>(json) {
+                    return query.answer(platform);
+                }
+                ReplicaReport::No(format!("not understood: {error}"))
+            }
         };
-        let json = serde_json::to_vec(&report).expect("invariant: numbers, strings and lists always serialise");
-        json.into()
+        let json = match &report {
+            ReplicaReport::View(view) => {
+                let capacity = platform.capacity();
+                serde_json::to_vec(&ReportWithCapacity::View { view, capacity })
+            }
+            ReplicaReport::Done | ReplicaReport::No(_) => serde_json::to_vec(&report),
+        };
+        json.expect("invariant: numbers, strings and lists always serialise")
+            .into()
     }
 
     async fn carry_out(&self, command: ReplicaCommand) -> Result<ReplicaReport, String> {

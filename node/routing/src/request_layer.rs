@@ -2,7 +2,7 @@
 
 use crate::cross_shard::CrossShard;
 use crate::forwarding::RequestForwarder;
-use crate::keyspace::needs_memory;
+use crate::keyspace::lacks_memory;
 use crate::leases::lessors::Lessors;
 use crate::leases::renewals::Renewals;
 use crate::local::{LocalReplicas, executed, refused};
@@ -18,7 +18,7 @@ use crate::watch::Watches;
 use althing_raft::ids::GroupId;
 use althing_shard::{AllocationId, Event};
 use althing_store::codec::decode_command;
-use althing_store::ops::{OpError, Revision};
+use althing_store::ops::{Command, OpError, Revision};
 use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -139,6 +139,11 @@ impl<P: Platform> RequestLayer<P> {
         }
     }
 
+    pub(crate) fn lacks_memory(&self, group: GroupId, command: &Command) -> bool {
+        let keyspace = || self.platform.tenants().shares().of(group).keyspace;
+        lacks_memory(&self.platform, command, keyspace)
+    }
+
     async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
         // A member without clients of its own has not looked for the move yet.
         drop(self.shard_maps.current());
@@ -151,7 +156,10 @@ impl<P: Platform> RequestLayer<P> {
         }
         let decoded = decode_command(command.clone()).ok();
         // The member that sends it may have no replica of the shard, and room in its own memory.
-        if self.platform.short_of_memory() && decoded.as_ref().is_some_and(needs_memory) {
+        if decoded
+            .as_ref()
+            .is_some_and(|command| self.lacks_memory(group, command))
+        {
             return ShardResponse::Answer(refused(OpError::NoSpace));
         }
         let admitted = match &decoded {

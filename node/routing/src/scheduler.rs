@@ -10,7 +10,7 @@ use crate::local::LocalReplicas;
 use crate::member_info::MemberInfo;
 use crate::platform::{Env, GroupRequest, Platform, PlatformEvent};
 use crate::queue::within;
-use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, send_command};
+use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, call, capacity_in, parse_report};
 use crate::request_layer::RequestLayer;
 use crate::running_tasks::RunningTasks;
 use crate::shard_map::{ShardMapCache, ShardMapError};
@@ -20,7 +20,7 @@ use althing_raft::entry::ConfigStep;
 use althing_raft::ids::{GroupId, MemberId, Now, Term};
 use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
-use althing_shard::load::LoadHistory;
+use althing_shard::load::{LoadHistory, MemberCapacity};
 use althing_shard::map::MemberRecord;
 use althing_shard::meta::{MetaChange, MetaState};
 use althing_shard::scheduler::{
@@ -90,7 +90,7 @@ struct Memory {
 }
 
 /// When a member answered a look, and what it said.
-pub(crate) type Looked = (Now, Result<ReplicaReport, String>);
+pub(crate) type Looked = (Now, Result<ReplicaReport, String>, Option<MemberCapacity>);
 /// Why a step was begun, and what came of it.
 pub(crate) type Told = (String, Result<(), String>);
 
@@ -105,8 +105,9 @@ fn compaction<S: StateStore>(meta: &Mvcc<S>) -> Option<Command> {
 
 /// Asks a member for its report, as a task.
 pub(crate) async fn look_at<P: Platform>(platform: &P, member: MemberId, known: BTreeMap<u64, u64>) -> Looked {
-    let said = send_command(platform, member, &ReplicaCommand::Observe { known }, LOOK_TIMEOUT).await;
-    (platform.now(), said)
+    let json = call(platform, member, &ReplicaCommand::Observe { known }, LOOK_TIMEOUT).await;
+    let capacity = json.as_deref().ok().and_then(capacity_in);
+    (platform.now(), json.and_then(|json| parse_report(&json)), capacity)
 }
 
 /// Has a member do a step, as a task.
@@ -437,9 +438,12 @@ impl<P: Platform> Scheduler<P> {
 impl Memory {
     /// Takes in what members answer within this time.
     async fn hear(&mut self, env: &impl Env, patience: Duration) {
-        for (member, (at, said)) in self.looks.ended(env, patience).await {
+        for (member, (at, said, capacity)) in self.looks.ended(env, patience).await {
             match said {
-                Ok(ReplicaReport::View(form)) => self.take_in(member, *form, at),
+                Ok(ReplicaReport::View(form)) => {
+                    self.load.record_capacity(member, capacity);
+                    self.take_in(member, *form, at);
+                }
                 Ok(ReplicaReport::Done) => {
                     tracing::warn!(%member, "a member answered a request for its report with something else")
                 }

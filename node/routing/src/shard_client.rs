@@ -42,7 +42,7 @@ impl<P: Platform> ShardClient<P> {
     }
 
     /// The replicas, the likely leader first.
-    fn order(&self, group: GroupId, replicas: &[MemberId]) -> Vec<MemberId> {
+    pub(crate) fn order(&self, group: GroupId, replicas: &[MemberId]) -> Vec<MemberId> {
         let leader = self.platform.soft(group).and_then(|soft| soft.leader);
         let votes = || self.platform.is_voter(group);
         let leader = leader.filter(|leader| replicas.contains(leader) || votes());

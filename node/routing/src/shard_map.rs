@@ -65,6 +65,11 @@ impl ShardMap {
         Some((self.state.increment(rows)?, written_at))
     }
 
+    /// A revision of the meta group at which this was the map: the newest that [`ShardMapCache::current`] has seen.
+    pub(crate) fn revision(&self) -> i64 {
+        self.revision.load(Ordering::Relaxed)
+    }
+
     /// The routes of a keyspace; `None` if it does not serve (yet, or any more).
     #[must_use]
     pub fn table(&self, keyspace: KeyspaceId) -> Option<&Arc<RouteTable>> {

@@ -5,6 +5,9 @@
 //! keyspace has taken since this member started.
 
 pub mod memory;
+mod usage;
+
+pub use usage::TenantStream;
 
 use althing_raft::ids::{GroupId, Now};
 use althing_shard::map::KeyspaceId;
@@ -17,6 +20,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
+use usage::MemberUsage;
 
 /// How long a request may have to wait so that its keyspace keeps a rate. One that would wait for longer is refused. etcd's
 /// client for Go does not repeat what was refused so, and a short wait spares its users most of these errors. It is half
@@ -58,6 +62,7 @@ pub struct Tenant {
     quota_bytes: AtomicU64,
     rates: Mutex<Rates>,
     counts: Counts,
+    member: Arc<MemberUsage>,
 }
 
 /// What [`Load`] says. All threads write it with each request, so it shares no line of a processor's cache with what they only
@@ -70,6 +75,9 @@ struct Counts {
     bytes: AtomicU64,
     watches: AtomicUsize,
     connections: AtomicUsize,
+    /// Connections to the shared port.
+    named_connections: AtomicUsize,
+    streams: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -220,7 +228,7 @@ impl Tenant {
             self.refuse();
             return None;
         }
-        Some(TenantConnection(Arc::clone(self)))
+        Some(TenantConnection::new(self, false))
     }
 
     /// Counts something as refused because of a limit. Returns what its client is told.
@@ -243,13 +251,33 @@ impl Tenant {
     }
 }
 
-/// A connection to a keyspace's own port; it counts until this is dropped.
+/// A connection of a keyspace's client; it counts until this is dropped.
 #[derive(Debug)]
-pub struct TenantConnection(Arc<Tenant>);
+pub struct TenantConnection {
+    tenant: Arc<Tenant>,
+    /// Whether it is to the shared port.
+    is_named: bool,
+}
+
+impl TenantConnection {
+    /// The tenant has counted it already.
+    fn new(tenant: &Arc<Tenant>, is_named: bool) -> Self {
+        tenant.member.connections.fetch_add(1, Ordering::Relaxed);
+        let tenant = Arc::clone(tenant);
+        Self { tenant, is_named }
+    }
+}
 
 impl Drop for TenantConnection {
     fn drop(&mut self) {
-        self.0.counts.connections.fetch_sub(1, Ordering::Relaxed);
+        let counts = &self.tenant.counts;
+        let own = if self.is_named {
+            &counts.named_connections
+        } else {
+            &counts.connections
+        };
+        own.fetch_sub(1, Ordering::Relaxed);
+        self.tenant.member.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -277,10 +305,12 @@ impl TenantWatches {
     pub(crate) fn admit(&mut self) -> bool {
         let limit = self.tenant.rates().limits.watches;
         let watches = &self.tenant.counts.watches;
-        let is_full = is_reached(limit, watches.fetch_add(1, Ordering::Relaxed));
+        let has_share = self.tenant.may_add_watch();
+        let is_full = is_reached(limit, watches.fetch_add(1, Ordering::Relaxed)) || !has_share;
         if is_full {
             watches.fetch_sub(1, Ordering::Relaxed);
         } else {
+            self.tenant.member.watches.fetch_add(1, Ordering::Relaxed);
             self.count += 1;
         }
         if is_full && !self.full {
@@ -292,9 +322,10 @@ impl TenantWatches {
 
     /// The stream has so many now.
     pub(crate) fn set(&mut self, count: usize) {
-        let watches = &self.tenant.counts.watches;
-        watches.fetch_add(count, Ordering::Relaxed);
-        watches.fetch_sub(self.count, Ordering::Relaxed);
+        for watches in [&self.tenant.counts.watches, &self.tenant.member.watches] {
+            watches.fetch_add(count, Ordering::Relaxed);
+            watches.fetch_sub(self.count, Ordering::Relaxed);
+        }
         self.count = count;
     }
 }
@@ -367,9 +398,17 @@ pub struct Tenants {
     full: RwLock<BTreeSet<GroupId>>,
     memory: Arc<MemoryBudget>,
     default_quota: OnceLock<u64>,
+    usage: Arc<MemberUsage>,
 }
 
 impl Tenants {
+    fn new_tenant(&self) -> Arc<Tenant> {
+        Arc::new(Tenant {
+            member: Arc::clone(&self.usage),
+            ..Tenant::default()
+        })
+    }
+
     /// A keyspace, also if the shard map does not have it yet.
     #[must_use]
     pub fn get(&self, keyspace: KeyspaceId) -> Arc<Tenant> {
@@ -379,7 +418,7 @@ impl Tenants {
         }
         drop(all);
         let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(all.entry(keyspace).or_default())
+        Arc::clone(all.entry(keyspace).or_insert_with(|| self.new_tenant()))
     }
 
     /// The memory for the responses of all keyspaces.
@@ -426,7 +465,7 @@ impl Tenants {
     pub fn update(&self, map: &MetaState) {
         let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
         for (keyspace, record) in &map.keyspaces {
-            let tenant = all.entry(*keyspace).or_default();
+            let tenant = all.entry(*keyspace).or_insert_with(|| self.new_tenant());
             tenant.set_limits(record.limits);
             let assumed = self.default_quota.get().filter(|_| *keyspace == KeyspaceId::DEFAULT);
             let quota = record.quota_bytes.or(assumed.copied());
@@ -435,6 +474,7 @@ impl Tenants {
         // One that is in use stays, because its user would miss its next limits.
         all.retain(|keyspace, tenant| map.keyspaces.contains_key(keyspace) || Arc::strong_count(tenant) > 1);
         drop(all);
+        self.usage.is_shared.store(map.keyspaces.len() > 1, Ordering::Relaxed);
         *self.shares.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(Shares::of_map(map));
         let is_full = |keyspace| map.keyspaces.get(&keyspace).is_some_and(|record| record.full);
         let full = map.shards.iter().filter(|(_, shard)| is_full(shard.keyspace));

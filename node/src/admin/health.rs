@@ -3,6 +3,7 @@
 use super::Context;
 use super::error::refuse;
 use super::shards::shard_statuses;
+use crate::service::quota::overcommitment;
 use crate::storage::formats::formats;
 use althing_admin::{ClientsStatus, NodeStatus, ProblemReason, ShardStatus, StorageStatus, paths};
 use althing_raft::ids::GroupId;
@@ -52,6 +53,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
     let readiness = member.health.readiness();
     let metrics = &member.scraper.metrics;
     let (no_space, no_memory) = (volume.writes_refused(), member.memory_limit.writes_refused());
+    let overcommitted = || overcommitment(&context.shard_maps.current().state, node.me, volume.space().size);
     NodeStatus {
         name: node.advertised.name.clone(),
         member_id: node.me.to_string(),
@@ -70,7 +72,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
                 (Some(why), _) => format!("the volume is almost full: writes are refused: {why}"),
                 (None, _) if !readiness.reason.is_empty() => readiness.reason,
                 (None, Some(why)) => format!("writes are refused: {why}"),
-                (None, None) => slots.problem().unwrap_or_default(),
+                (None, None) => slots.problem().or_else(overcommitted).unwrap_or_default(),
             }),
         uptime_seconds: context.clock.uptime().as_secs(),
         process_id: Some(std::process::id()),

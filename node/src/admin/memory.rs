@@ -10,5 +10,5 @@ use axum::extract::State;
 #[utoipa::path(get, path = paths::MEMORY, responses((status = 200, description = "the memory by parts", body = Memory)))]
 pub(super) async fn memory(State(context): State<Context>) -> Json<Memory> {
     let views = context.member.replicas.views().await;
-    Json(context.member.memory.look(&context.shard_maps.current(), &views))
+    Json(context.member.memory.look(&views))
 }

@@ -11,7 +11,7 @@ use crate::net::connection::{Connection, DetachedConnection};
 use crate::net::connection_limits::{ConnectionSlots, SlotStream, Traffic};
 use crate::net::places::Visit;
 use althing_api::PortService;
-use althing_routing::tenants::{Tenant, TenantConnection};
+use althing_routing::tenants::{Tenant, TenantConnection, Tenants};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,19 +32,21 @@ pub(crate) type Arrival = (DetachedConnection, Slot, PortService);
 
 /// Accepts connections for `port_service` until the task is aborted. Without a free slot it accepts none: the descriptors
 /// and the memory that are left are for the log, the state store and peers. If the port is that of `tenant` and has as many
-/// connections as it may have, a new one is closed. Clients of gRPC take that for a server that is not there yet, and come back
+/// connections as it may have, a new one is closed; so is one beyond the share of those whose keyspace is not known. Clients of gRPC take that for a server that is not there yet, and come back
 /// after ever longer pauses.
 pub(crate) async fn accept(
     mut acceptor: Acceptor,
     worker_queues: Vec<mpsc::Sender<Arrival>>,
     port_service: PortService,
     client_slots: Arc<ConnectionSlots>,
-    tenant: Option<Arc<Tenant>>,
+    (tenants, tenant): (Arc<Tenants>, Option<Arc<Tenant>>),
 ) {
     let dealer = Arc::new(Dealer {
         worker_queues,
         next: AtomicUsize::new(0),
         port_service,
+        client_slots: Arc::clone(&client_slots),
+        tenants,
         tenant,
     });
     // They end with the port. Each has a slot.
@@ -68,6 +70,8 @@ struct Dealer {
     /// Counts the turns.
     next: AtomicUsize,
     port_service: PortService,
+    client_slots: Arc<ConnectionSlots>,
+    tenants: Arc<Tenants>,
     /// The keyspace whose port it is.
     tenant: Option<Arc<Tenant>>,
 }
@@ -99,6 +103,15 @@ impl Dealer {
         let certificate = socket.certificate();
         let is_stranger = certificate.is_some_and(|certificate| !self.port_service.is_open_to(&certificate));
         let tenant = self.tenant.as_ref().filter(|_| !is_stranger);
+        // This connection has its slot already.
+        let (open, free) = (self.client_slots.taken() - 1, self.client_slots.free() + 1);
+        let has_share = match tenant {
+            Some(tenant) => tenant.admits_connection(free),
+            None => self.tenants.admits_anonymous_connection(open, free),
+        };
+        if !has_share {
+            return;
+        }
         let of_tenant = tenant.map(Tenant::connect);
         if of_tenant.as_ref().is_some_and(Option::is_none) {
             return;

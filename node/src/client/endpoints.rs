@@ -88,6 +88,8 @@ struct Endpoint {
     server: ClientServer,
     /// None for the default keyspace, whose health is told elsewhere.
     health: Option<(Arc<dyn Keyspace>, HealthSwitch)>,
+    /// What its health service says.
+    is_serving: bool,
     port: Option<Port>,
     /// The port that could not be had and was complained about.
     refused: Option<u16>,
@@ -170,8 +172,11 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
                 let authorities = wanted.client_authorities.as_deref();
                 endpoint.listen(name, number, authorities, &self.config).await;
             }
-            if let Some((keyspace, health)) = &endpoint.health {
-                health.refresh(&**keyspace).await;
+            if let Some((keyspace, health)) = &endpoint.health
+                && keyspace.serving() != endpoint.is_serving
+            {
+                endpoint.is_serving = !endpoint.is_serving;
+                health.set(endpoint.is_serving).await;
             }
         }
         let ports = self
@@ -188,6 +193,7 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
                 id,
                 server: config.default.clone(),
                 health: None,
+                is_serving: false,
                 port: None,
                 refused: None,
             };
@@ -203,6 +209,7 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
             id,
             server,
             health: Some((keyspace, health)),
+            is_serving: false,
             port: None,
             refused: None,
         }
@@ -245,7 +252,10 @@ impl Endpoint {
                     config.worker_queues.clone(),
                     port_service,
                     Arc::clone(&config.client_slots),
-                    Some(config.tenants.get(KeyspaceId(self.id))),
+                    (
+                        Arc::clone(&config.tenants),
+                        Some(config.tenants.get(KeyspaceId(self.id))),
+                    ),
                 );
                 let accepting = tokio::spawn(accepting).abort_handle();
                 self.port = Some(Port {

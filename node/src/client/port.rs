@@ -74,7 +74,13 @@ impl ClientPort {
         let tls = first.tls();
         let accept = |acceptor| {
             let (worker_queues, client_slots) = (worker_queues.clone(), Arc::clone(&client_slots));
-            let accepting = connections::accept(acceptor, worker_queues, port_service.clone(), client_slots, None);
+            let accepting = connections::accept(
+                acceptor,
+                worker_queues,
+                port_service.clone(),
+                client_slots,
+                (Arc::clone(&replicas.tenants), None),
+            );
             tokio::spawn(accepting).abort_handle()
         };
         let accepting = acceptors.into_iter().map(accept).collect();

@@ -1,4 +1,7 @@
-//! Whether this member serves linearizable requests, found out by doing one.
+//! Whether this member serves linearizable requests, found out by doing one. It is ready while it reaches the meta group and
+//! serves some keyspace: one tenant's lost shard must not take the others off the Service.
+
+mod replicas;
 
 use crate::clock::Clock;
 use crate::health::{Health, Readiness};
@@ -12,13 +15,17 @@ use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;
 use althing_api::health::HealthSwitch;
-use althing_raft::ids::GroupId;
+use althing_raft::ids::{GroupId, Now};
 use althing_raft::io::Role;
 use althing_raft::roster::{ReadMode, ReadSpec};
 use althing_routing::group_status::GroupStatus;
 use althing_routing::platform::ReplicaError;
 use althing_routing::shard_map::ShardMap;
+use althing_routing::tenants::Tenants;
 use althing_shard::Refusal;
+use althing_shard::map::KeyspaceId;
+use futures::StreamExt;
+use replicas::UnservedReplica;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -37,6 +44,8 @@ const EVENT_LOOP_TIMEOUT: Duration = Duration::from_secs(4);
 const DISK_WAIT_ELECTION_TIMEOUTS: u32 = 2;
 /// Probes that must fail one after the other before a ready member counts as not ready: one is an election.
 const FAILURES_MAX: u32 = 2;
+/// Replicas that are probed at a time. Each probe wakes its group.
+const PROBES_MAX: usize = 16;
 
 /// Finds out whether this member serves, and notes it in [`Health`].
 pub(crate) struct ReadinessProbe {
@@ -46,6 +55,7 @@ pub(crate) struct ReadinessProbe {
     status: Arc<GroupStatus>,
     stores: Arc<Groups>,
     membership: Arc<Membership>,
+    tenants: Arc<Tenants>,
     volume: Arc<VolumeStatus>,
     clock: Clock,
     /// How new shards answer reads.
@@ -54,6 +64,13 @@ pub(crate) struct ReadinessProbe {
     disk_patience: Duration,
     /// Whether this process has seen non-voters.
     was_large: bool,
+    election_timeout: Duration,
+    /// When the meta group first answered a probe.
+    reached: Option<Now>,
+    /// Groups that have answered one.
+    caught_up: BTreeSet<GroupId>,
+    /// Keyspaces with a replica that did not serve at the last look.
+    suspects: BTreeSet<KeyspaceId>,
 }
 
 /// What the keyspace lacks before clients may use it.
@@ -76,11 +93,16 @@ impl ReadinessProbe {
             status: Arc::clone(&replicas.status),
             stores: Arc::clone(&replicas.stores),
             membership: Arc::clone(&replicas.membership),
+            tenants: Arc::clone(&replicas.tenants),
             volume,
             clock: setup.clock,
             reads: setup.config.reads.clone(),
             disk_patience: setup.config.election_timeout * DISK_WAIT_ELECTION_TIMEOUTS,
             was_large: false,
+            election_timeout: setup.config.election_timeout,
+            reached: None,
+            caught_up: BTreeSet::new(),
+            suspects: BTreeSet::new(),
         };
         if let Some(reason) = probe.obstacle() {
             probe.health.set_readiness(Readiness { ready: false, reason });
@@ -94,7 +116,14 @@ impl ReadinessProbe {
         if self.health.is_draining() {
             return Some("the node is shutting down".to_owned());
         }
-        if let Some(reason) = self.stores.damage.obstacle() {
+        // A shard that is being rebuilt concerns its keyspace alone.
+        let is_of_shards = self.stores.damage.is_rebuilding() && !self.stores.lacks_state(GroupId::META);
+        if let Some(reason) = self
+            .stores
+            .damage
+            .obstacle()
+            .filter(|_| !is_of_shards || self.tenants.shares().are_one())
+        {
             return Some(reason);
         }
         // A volume without room is another matter: its member reads.
@@ -160,31 +189,31 @@ impl ReadinessProbe {
         }
     }
 
-    /// What of the shard map stands against it: this member serves what it is listed for.
-    fn unserved(&self, shard_map: &ShardMap) -> Option<String> {
+    /// Why the shard map has no place for this member yet.
+    fn unplaced(&self, shard_map: &ShardMap) -> Option<&'static str> {
         if shard_map.state.version == 0 {
-            return Some("waits for the first shard map, which the leader of the meta group makes".to_owned());
+            return Some("waits for the first shard map, which the leader of the meta group makes");
         }
-        if !shard_map.state.members.contains_key(&self.node.me) {
-            return Some("waits for its place in the shard map".to_owned());
-        }
-        for group in self.groups(shard_map) {
-            match self.status.soft(group) {
-                None => return Some(format!("waits for a replica of shard {group}")),
-                Some(soft) if !soft.config.voters.contains(&self.node.me) => {
-                    return Some(format!("waits for its vote in shard {group}"));
-                }
-                Some(_) => {}
-            }
-        }
-        None
+        let is_placed = shard_map.state.members.contains_key(&self.node.me);
+        (!is_placed).then_some("waits for its place in the shard map")
     }
 
-    /// A shard without a leader, as far as this member knows.
-    fn leaderless(&self, shard_map: &ShardMap) -> Option<String> {
-        let mut groups = self.groups(shard_map).into_iter();
-        let group = groups.find(|group| self.status.soft(*group).is_some_and(|soft| soft.leader.is_none()))?;
-        Some(format!("shard {group} has no leader"))
+    /// Why a replica cannot serve, as far as this member knows without a message, and whether it follows a leader.
+    fn fault_of(&self, group: GroupId) -> Option<(String, bool)> {
+        let Some(soft) = self.status.soft(group) else {
+            return Some((format!("waits for a replica of shard {group}"), false));
+        };
+        let is_led = soft.leader.is_some();
+        let reason = if self.stores.lacks_state(group) {
+            format!("waits for the state of shard {group}")
+        } else if !soft.config.voters.contains(&self.node.me) {
+            format!("waits for its vote in shard {group}")
+        } else if !is_led {
+            format!("shard {group} has no leader")
+        } else {
+            return None;
+        };
+        Some((reason, is_led))
     }
 
     /// On the leader of a new shard, applies the read mode of this node's settings. A mode that was set through the admin API, or that the
@@ -212,21 +241,73 @@ impl ReadinessProbe {
         }
     }
 
-    /// Reads in group 0, and once in every other group that came here: that also shows that this member has caught up with it. Were they
-    /// all read each time, none could ever hibernate.
-    async fn probe(&self, shard_map: &ShardMap, caught_up: &mut BTreeSet<GroupId>) -> Result<(), ReplicaError> {
+    /// Reads in a group: that also shows that this member has caught up with it.
+    async fn probe(&self, group: GroupId, deadline: Now) -> Result<(), String> {
+        let answer = tokio::time::timeout(EVENT_LOOP_TIMEOUT, self.replicas.probe(group, deadline)).await;
+        let answer = answer.unwrap_or(Err(ReplicaError::Refused(Refusal::Timeout)));
+        answer.map_err(|error| format!("a linearizable read is not answered: {error}"))
+    }
+
+    /// The replicas that do not serve. Each is probed until it has answered once: were they all read each time, none could
+    /// ever hibernate.
+    async fn unserved(&mut self, shard_map: &ShardMap) -> Vec<UnservedReplica> {
         let groups = self.groups(shard_map);
-        caught_up.retain(|group| groups.contains(group));
-        let new: Vec<GroupId> = groups.difference(caught_up).copied().collect();
-        for group in [GroupId::META].into_iter().chain(new) {
-            let probing = self.replicas.probe(group, self.clock.now().after(PROBE_TIMEOUT));
-            let answer = tokio::time::timeout(EVENT_LOOP_TIMEOUT, probing).await;
-            answer.unwrap_or(Err(ReplicaError::Refused(Refusal::Timeout)))?;
-            if group != GroupId::META {
-                caught_up.insert(group);
+        self.caught_up.retain(|group| groups.contains(group));
+        let (mut faults, mut new) = (Vec::new(), Vec::new());
+        for group in groups {
+            match self.fault_of(group) {
+                Some(fault) => faults.push((group, fault)),
+                None if self.caught_up.contains(&group) => {}
+                None => new.push(group),
             }
         }
-        Ok(())
+        let (this, deadline) = (&*self, self.clock.now().after(PROBE_TIMEOUT));
+        let probes = futures::stream::iter(new).map(|group| async move {
+            if this.clock.now() >= deadline {
+                return (group, Err(format!("catches up with shard {group}")));
+            }
+            (group, this.probe(group, deadline).await)
+        });
+        let answers: Vec<(GroupId, Result<(), String>)> = probes.buffer_unordered(PROBES_MAX).collect().await;
+        for (group, answer) in answers {
+            match answer {
+                Ok(()) => drop(self.caught_up.insert(group)),
+                Err(reason) => faults.push((group, (reason, true))),
+            }
+        }
+        let unserved = faults.into_iter().filter_map(|(group, (reason, is_led))| {
+            let keyspace = shard_map.state.shards.get(&group)?.keyspace;
+            // Nobody waits for a keyspace that is being created or dropped.
+            shard_map.table(keyspace)?;
+            Some(UnservedReplica {
+                keyspace,
+                is_led,
+                reason,
+            })
+        });
+        unserved.collect()
+    }
+
+    /// Why this member does not serve now, although nothing of its own stands against it.
+    async fn check(&mut self, shard_map: &ShardMap, keyspace: &RoutedKeyspace) -> Result<(), String> {
+        if let Some(reason) = self.unplaced(shard_map) {
+            return Err(reason.to_owned());
+        }
+        self.probe(GroupId::META, self.clock.now().after(PROBE_TIMEOUT)).await?;
+        let reached = *self.reached.get_or_insert(self.clock.now());
+        let unserved = self.unserved(shard_map).await;
+        // One look is an election, or a map that shows a split or a move a moment before this member has applied it.
+        let suspects: BTreeSet<KeyspaceId> = unserved.iter().map(|replica| replica.keyspace).collect();
+        self.health.set_impaired(&suspects & &self.suspects);
+        self.suspects = suspects;
+        // What is not set by then is wished again.
+        let _ = tokio::time::timeout(EVENT_LOOP_TIMEOUT, self.wish_reads(shard_map)).await;
+        let starting = (!self.health.has_been_ready()).then(|| self.clock.now().since(reached));
+        let keyspaces = shard_map.tables().map(|(id, _)| id);
+        match replicas::obstacle(&unserved, keyspaces, starting, self.election_timeout) {
+            Some(replica) => Err(replica.reason.clone()),
+            None => unprepared(keyspace).map_or(Ok(()), Err),
+        }
     }
 
     /// Looks until the task is aborted. `switch` is that of `keyspace`'s health service.
@@ -236,8 +317,7 @@ impl ReadinessProbe {
         keyspace: Arc<RoutedKeyspace>,
         switch: HealthSwitch,
     ) {
-        let mut failures = 0;
-        let mut caught_up = BTreeSet::new();
+        let (mut failures, mut is_serving) = (0, false);
         loop {
             let shard_map = shard_maps.current();
             self.volume.report_log_wait();
@@ -246,51 +326,24 @@ impl ReadinessProbe {
             {
                 self.was_large = self.stores.any_was_promoted(&meta.config.learners);
             }
-            let readiness = match (self.obstacle(), self.unserved(&shard_map)) {
-                (Some(reason), _) => Readiness { ready: false, reason },
-                // The map may show a split or a move a moment before this member has applied it.
-                (None, Some(reason)) => {
-                    failures += 1;
+            let readiness = match self.obstacle() {
+                Some(reason) => Readiness { ready: false, reason },
+                None => {
+                    let reason = self.check(&shard_map, &keyspace).await.err();
+                    failures = if reason.is_some() { failures + 1 } else { 0 };
                     Readiness {
-                        ready: self.health.readiness().ready && failures < FAILURES_MAX,
-                        reason,
+                        ready: reason.is_none() || (self.health.readiness().ready && failures < FAILURES_MAX),
+                        reason: reason.unwrap_or_default(),
                     }
                 }
-                (None, None) => match self.probe(&shard_map, &mut caught_up).await {
-                    Ok(()) => {
-                        // What is not set by then is wished again.
-                        let _ = tokio::time::timeout(EVENT_LOOP_TIMEOUT, self.wish_reads(&shard_map)).await;
-                        match self.leaderless(&shard_map).or_else(|| unprepared(&keyspace)) {
-                            None => {
-                                failures = 0;
-                                Readiness {
-                                    ready: true,
-                                    reason: String::new(),
-                                }
-                            }
-                            Some(reason) => {
-                                failures += 1;
-                                Readiness {
-                                    ready: self.health.readiness().ready && failures < FAILURES_MAX,
-                                    reason,
-                                }
-                            }
-                        }
-                    }
-                    Err(error) => {
-                        failures += 1;
-                        let reason = format!("a linearizable read is not answered: {error}");
-                        Readiness {
-                            ready: self.health.readiness().ready && failures < FAILURES_MAX,
-                            reason,
-                        }
-                    }
-                },
             };
             let before = self.health.set_readiness(readiness.clone());
             if before.ready != readiness.ready {
                 tracing::info!(ready = readiness.ready, reason = readiness.reason, "readiness changed");
-                switch.refresh(&*keyspace).await;
+            }
+            if self.health.serves(KeyspaceId::DEFAULT) != is_serving {
+                is_serving = !is_serving;
+                switch.set(is_serving).await;
             }
             tokio::time::sleep(if readiness.ready {
                 PROBE_INTERVAL

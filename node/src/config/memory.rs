@@ -20,6 +20,11 @@ const KEY_INDEXES_MIN: u64 = 8 << 20;
 /// The least that a deletion gets, for the same reason. Deleting must always be possible, because it makes room.
 const DELETION_MIN: u64 = 16 << 20;
 
+/// Watches and the streams of clients get one part in so many of the limit. Responses get what they leave.
+const WATCHES_SHARE: u64 = 6;
+/// About the bytes of a watch: its places in its client's stream and in the feed of its shard.
+pub(crate) const WATCH_BYTES: u64 = 1_300;
+
 /// What the parts of a member may keep in memory, in bytes. All of them together leave room for the program, for clients' connections and for
 /// the key indexes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -94,6 +99,12 @@ impl Budgets {
         let queues = (self.log + self.checkpoint + self.watch_changes) as u64;
         self.beyond_cache()
             .saturating_sub(key_indexes + queues + self.total / RESPONSES_SPARE_SHARE)
+    }
+
+    /// Most watches of all keyspaces.
+    #[must_use]
+    pub(crate) fn watches(self) -> usize {
+        usize::try_from(self.total / WATCHES_SHARE / WATCH_BYTES).unwrap_or(usize::MAX)
     }
 
     /// Bytes that one deletion may take beside key indexes of so many bytes.

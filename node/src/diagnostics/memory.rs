@@ -1,19 +1,17 @@
 //! What takes the member's memory. Each part is counted where it grows, or estimated from such counts: a look costs little.
 
+use crate::config::memory::WATCH_BYTES;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::storage::groups::Groups;
 use crate::telemetry::process::ProcessUsage;
 use althing_admin::memory::Memory;
 use althing_raft::ids::GroupId;
-use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::multi_raft::GroupView;
 use std::sync::Arc;
 
-/// About the bytes of a watch: its places in its client's stream and in the feed of its shard.
-const WATCH_BYTES: u64 = 1_300;
 /// About the bytes of a client's connection, without what the kernel has for it.
 const CONNECTION_BYTES: u64 = 32 << 10;
 
@@ -39,7 +37,7 @@ impl MemoryParts {
 
     /// The memory now. `views`: how the Raft groups are.
     #[must_use]
-    pub(crate) fn look(&self, shard_map: &ShardMap, views: &[(GroupId, GroupView)]) -> Memory {
+    pub(crate) fn look(&self, views: &[(GroupId, GroupView)]) -> Memory {
         let stores = self.stores.all();
         // All groups share one engine.
         let cache = stores.first().map_or(0, |(_, store)| store.engine().cache_bytes());
@@ -53,9 +51,6 @@ impl MemoryParts {
             log += view.raft.log_bytes as u64;
             requests += view.pending_bytes as u64;
         }
-        let watches = shard_map
-            .tables()
-            .map(|(id, _)| self.tenants.get(id).load().watches as u64);
         let usage = ProcessUsage::read();
         let bytes = |bytes: Option<i64>| bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
         let outgoing = self.tenants.memory().usage();
@@ -67,7 +62,7 @@ impl MemoryParts {
             ("requests", requests),
             ("responses", outgoing.used + outgoing.background),
             ("watch_changes", self.feeds.recent_bytes() as u64),
-            ("watches", watches.sum::<u64>() * WATCH_BYTES),
+            ("watches", self.tenants.watches() as u64 * WATCH_BYTES),
             ("connections", self.client_slots.taken() as u64 * CONNECTION_BYTES),
         ];
         Memory::divide(bytes(usage.memory), bytes(usage.anonymous), known)

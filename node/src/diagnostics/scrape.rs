@@ -191,7 +191,7 @@ impl Scraper {
         ] {
             counter.inner().store(bytes.load(Ordering::Relaxed), Ordering::Relaxed);
         }
-        for (part, bytes) in self.memory.look(shard_map, views).parts {
+        for (part, bytes) in self.memory.look(views).parts {
             let part = MemoryPart { part };
             metrics.memory_parts.get_or_create(&part).set(number(bytes));
         }

@@ -109,6 +109,12 @@ impl ConnectionSlots {
         self.count - self.free.available_permits()
     }
 
+    /// How many more there may be.
+    #[must_use]
+    pub(crate) fn free(&self) -> usize {
+        self.free.available_permits()
+    }
+
     /// A place for one connection; waits until there is one.
     pub(crate) async fn take(&self) -> OwnedSemaphorePermit {
         let free = Arc::clone(&self.free);

@@ -41,6 +41,7 @@ use althing_routing::task::Task;
 use althing_routing::tenants::Tenants;
 use althing_routing::tenants::memory::MemoryUse;
 use althing_routing::watch::Feeds;
+use althing_shard::load::MemberCapacity;
 use althing_shard::map::Work;
 use althing_shard::{Done, Event, Refusal};
 use althing_store::ops::{KeyRange, Range, Txn};
@@ -531,6 +532,22 @@ impl Platform for Member {
 
     fn short_of_memory(&self) -> bool {
         self.0.memory_limit.is_reached()
+    }
+
+    fn capacity(&self) -> Option<MemberCapacity> {
+        let volume = &self.0.volume;
+        let is_measured = volume.space().size > 0;
+        let disk_free = if is_measured {
+            volume.free_for_clients()
+        } else {
+            u64::MAX
+        };
+        let capacity = MemberCapacity::new(
+            self.0.memory_limit.index_budget(),
+            disk_free,
+            self.0.stores.index_bytes(),
+        );
+        Some(capacity.with_over_share(self.tenants().over_share()))
     }
 
     fn deletion_bytes_max(&self) -> u64 {

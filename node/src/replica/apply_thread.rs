@@ -157,13 +157,11 @@ impl ApplyThread {
     }
 
     fn measure_indexes(&self) {
-        let stores = self.applier.groups.all();
-        let bytes = stores.iter().map(|(_, store)| store.limited_index_bytes());
-        self.applier.memory_limit.set_indexes(bytes.sum());
-        self.applier
-            .tenants
-            .memory()
-            .set_limit(self.applier.memory_limit.response_bytes_max());
+        let (limit, tenants) = (&self.applier.memory_limit, &self.applier.tenants);
+        let indexes = self.applier.groups.index_bytes();
+        limit.set_indexes(indexes.iter().map(|(_, bytes)| bytes).sum());
+        tenants.set_indexes(limit.index_budget(), &indexes);
+        tenants.memory().set_limit(limit.response_bytes_max());
     }
 
     /// The groups that this thread can write to without waiting for the pool.

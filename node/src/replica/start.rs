@@ -63,6 +63,7 @@ impl Replicas {
     #[must_use]
     pub(crate) fn new(setup: &Setup, workers: usize) -> Self {
         let shared = Shared::new(setup, workers);
+        shared.tenants.set_watches_max(setup.budgets.watches());
         let membership = Membership::new(
             shared.me,
             Arc::clone(&shared.status),

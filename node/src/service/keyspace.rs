@@ -13,14 +13,14 @@ use crate::telemetry::metrics::CONTENT_TYPE;
 use althing_api::keyspace::{
     Admission, Alarm, Auth, AuthCommand, AuthError, AuthState, Cluster, Consistency, HashQuery, Header, HistoryHash,
     Identity, Keyspace, KeyspaceError, Kv, Maintenance, MemberChange, MemberEntry, MemberMove, MemberRefusal,
-    MetricsPage, ResponseMemory, Scratch, Status,
+    MemoryHold, MetricsPage, ResponseMemory, Scratch, Status,
 };
 use althing_api::render::ETCD_API_VERSION;
 use althing_api::user_and_keyspace;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::keyspace::{KeyspaceRouter, grows};
 use althing_routing::local::failed;
-use althing_routing::shard_map::ShardMap;
+use althing_routing::platform::Replicas as _;
 use althing_shard::map::{KeyspaceId, RouteTable};
 use althing_shard::route::ReadConsistency;
 use althing_store::AccessError;
@@ -91,14 +91,25 @@ impl RoutedKeyspace {
         Ok(())
     }
 
-    /// The group that stands for the keyspace where etcd has only one.
-    fn first(&self) -> GroupId {
-        self.first_in(&self.layer.shard_maps.current())
+    /// The group that stands for the keyspace where etcd has only one. The default keyspace has it before the first shard map.
+    fn first(&self) -> Option<GroupId> {
+        let first = self.table().ok().map(|table| table.shards()[0].group);
+        first.or((self.id == KeyspaceId::DEFAULT).then_some(GroupId::FIRST_SHARD))
     }
 
-    fn first_in(&self, shard_map: &ShardMap) -> GroupId {
-        let table = shard_map.table(self.id);
-        table.map_or(GroupId::META, |table| table.shards()[0].group)
+    /// Whether `holds` is true of the meta group, which has the keyspace's routes and users, or of one of its own groups.
+    fn any_group(&self, holds: impl Fn(GroupId) -> bool) -> bool {
+        let shard_map = self.layer.shard_maps.current();
+        let mut shards = shard_map.state.shards.iter();
+        holds(GroupId::META) || shards.any(|(group, shard)| shard.keyspace == self.id && holds(*group))
+    }
+
+    /// Why the alarm CORRUPT is raised, unless the damage is in other keyspaces alone.
+    fn corruption(&self) -> Option<String> {
+        let damage = &self.member.stores.damage;
+        let is_concerned = |_: &String| self.withholds_data() || self.any_group(|group| damage.is_disputed(group));
+        let is_alone = self.layer.platform.tenants().shares().are_one();
+        damage.alarm().filter(|text| is_alone || is_concerned(text))
     }
 
     /// Refuses to change the members for clients of another keyspace than the default one. All keyspaces share the members,
@@ -113,15 +124,11 @@ impl RoutedKeyspace {
 
     /// The header of an answer, whose request has looked at the shard map.
     fn header_at(&self, revision: Revision) -> Header {
-        let first = self.first_in(&self.layer.shard_maps.last_found());
         Header {
             cluster_id: self.member.node.cluster().unwrap_or_default(),
             member_id: self.member.listed_id(),
             revision,
-            raft_term: match self.member.status.term(first) {
-                0 => self.member.status.term(GroupId::META),
-                term => term,
-            },
+            raft_term: self.router.term(|group| self.member.status.term(group)),
         }
     }
 }
@@ -208,10 +215,8 @@ impl Maintenance for RoutedKeyspace {
             &self.member.replicas,
             meant.map_or(MemberId(target), |(member, _)| member),
         );
-        let (group, _) = self.shown_group().await?;
-        if group == GroupId::META {
-            self.check_administers()?;
-        }
+        let group = self.first().filter(|group| self.member.status.soft(*group).is_some());
+        let group = group.ok_or(KeyspaceError::NotLeader)?;
         let transferred = replicas.transfer(group, Some(target), replicas.deadline());
         if transferred.await.map_err(failed)? == target {
             Ok(self.header())
@@ -251,7 +256,7 @@ impl Maintenance for RoutedKeyspace {
     }
 
     fn alarms(&self) -> Vec<Alarm> {
-        let corrupt = self.member.stores.damage.alarm().map(|_| Alarm::Corrupt);
+        let corrupt = self.corruption().map(|_| Alarm::Corrupt);
         corrupt
             .into_iter()
             .chain(self.short_of_space().then_some(Alarm::NoSpace))
@@ -334,6 +339,17 @@ impl Admission for RoutedKeyspace {
         self.router.transfer(bytes, more)
     }
 
+    fn connect(&self) -> Option<MemoryHold> {
+        let tenant = self.router.tenant();
+        // This connection has its slot already.
+        let admits = tenant.admits_connection(self.member.client_slots.free() + 1);
+        admits.then(|| Box::new(tenant.connect_by_name()) as MemoryHold)
+    }
+
+    fn open_stream(&self) -> Option<MemoryHold> {
+        Some(Box::new(self.router.tenant().open_stream()?))
+    }
+
     fn memory(&self) -> Option<&Arc<dyn ResponseMemory>> {
         Some(&self.memory)
     }
@@ -345,7 +361,7 @@ impl Keyspace for RoutedKeyspace {
     }
 
     fn serving(&self) -> bool {
-        self.member.health.readiness().ready
+        self.member.health.serves(self.id) && self.table().is_ok()
     }
 
     fn withholds_data(&self) -> bool {
@@ -357,15 +373,7 @@ impl Keyspace for RoutedKeyspace {
             return false;
         }
         // A lost shard of one tenant does not cost the others their data.
-        let shard_map = self.layer.shard_maps.current();
-        let mut own = shard_map
-            .state
-            .shards
-            .iter()
-            .filter(|(_, shard)| shard.keyspace == self.id);
-        !stores.damage.is_rebuilding()
-            || stores.lacks_state(GroupId::META)
-            || own.any(|(group, _)| stores.lacks_state(*group))
+        !stores.damage.is_rebuilding() || self.any_group(|group| stores.lacks_state(group))
     }
 
     fn has_leader(&self) -> bool {

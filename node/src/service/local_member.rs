@@ -96,10 +96,13 @@ impl LocalMember {
         self.listed_id.get().or_else(look_up).map_or(me.0, |id| *id)
     }
 
-    /// Takes what client connections need out of the budget for responses, until the task is aborted.
-    pub(crate) async fn count_connections(self: Arc<Self>, tenants: Arc<Tenants>) {
+    /// Takes what the connections and watches of clients need out of the budget for responses, until the task is aborted.
+    pub(crate) async fn count_clients(self: Arc<Self>, tenants: Arc<Tenants>) {
         loop {
-            if self.memory_limit.set_connections(self.client_slots.taken() as u64) {
+            if self
+                .memory_limit
+                .set_clients(self.client_slots.taken(), tenants.watches())
+            {
                 tenants.memory().set_limit(self.memory_limit.response_bytes_max());
             }
             tokio::time::sleep(CONNECTION_COUNT_INTERVAL).await;

@@ -1,11 +1,14 @@
 //! Gives the default keyspace the quota that this node was started with, as etcd's members have it: by a setting, not by a request.
+//! Also compares the quotas of all keyspaces with the volume.
 
 use crate::platform::{Scheduler, ShardMapCache};
-use althing_raft::ids::GroupId;
+use althing_admin::OVERCOMMITTED_PREFIX;
+use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
 use althing_shard::map::{KeyspaceId, KeyspaceRecord};
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaState};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,6 +55,26 @@ fn change(state: &MetaState, quota_bytes: u64) -> Option<MetaChange> {
     (!change.is_empty()).then_some(change)
 }
 
+/// A warning if the keyspaces of a member would fill its volume before their quotas. Shards count as equally large.
+pub(crate) fn overcommitment(state: &MetaState, member: MemberId, volume_bytes: u64) -> Option<String> {
+    let mut shards = BTreeMap::<KeyspaceId, (u64, u64)>::new();
+    for shard in state.shards.values().filter(|shard| !shard.sequencer) {
+        let (here, all) = shards.entry(shard.keyspace).or_default();
+        (*here, *all) = (*here + u64::from(shard.replicas.contains(&member)), *all + 1);
+    }
+    let parts = shards
+        .iter()
+        .filter_map(|(id, (here, all))| Some(state.keyspaces.get(id)?.quota_bytes? / all * here));
+    let promised = parts.fold(0, u64::saturating_add);
+    (state.keyspaces.len() > 1 && volume_bytes > 0 && promised > volume_bytes).then(|| {
+        format!(
+            "{OVERCOMMITTED_PREFIX}its keyspaces may hold {} MiB, and the volume has {} MiB, so one may be refused within its quota",
+            promised >> 20,
+            volume_bytes >> 20
+        )
+    })
+}
+
 /// The spec that leaves a keyspace as it is.
 pub(crate) fn spec_of(record: &KeyspaceRecord) -> KeyspaceSpec {
     KeyspaceSpec {
@@ -73,9 +96,45 @@ pub(crate) fn spec_of(record: &KeyspaceRecord) -> KeyspaceSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use althing_raft::ids::MemberId;
-    use althing_shard::map::MemberRecord;
-    use std::collections::BTreeMap;
+    use althing_shard::map::{MemberRecord, ShardRecord};
+
+    #[test]
+    fn quotas_count_for_a_member_by_the_shards_that_it_holds() {
+        const MIB: u64 = 1 << 20;
+        let mut state = MetaState::default();
+        state.apply(
+            &state
+                .initial_map(&BTreeMap::from([(MemberId(1), MemberRecord::default())]))
+                .unwrap(),
+        );
+        state.apply(&change(&state, 60 * MIB).unwrap());
+        assert_eq!(
+            overcommitment(&state, MemberId(1), MIB),
+            None,
+            "one keyspace has no neighbour to starve"
+        );
+        let spec = KeyspaceSpec {
+            shards: 2,
+            quota_bytes: Some(100 * MIB),
+            ..KeyspaceSpec::default()
+        };
+        state.apply(&state.put_keyspace("blue", &spec).unwrap());
+        for member in [1, 2] {
+            let shard = ShardRecord {
+                keyspace: KeyspaceId(2),
+                replicas: vec![MemberId(member)],
+                ..state.shards[&GroupId::FIRST_SHARD].clone()
+            };
+            state.shards.insert(GroupId(1 + member), shard);
+        }
+        let warning = overcommitment(&state, MemberId(1), 109 * MIB).unwrap();
+        assert!(
+            warning.contains("may hold 110 MiB, and the volume has 109 MiB"),
+            "{warning}"
+        );
+        assert_eq!(overcommitment(&state, MemberId(1), 110 * MIB), None);
+        assert_eq!(overcommitment(&state, MemberId(2), 50 * MIB), None);
+    }
 
     #[test]
     fn the_quota_changes_once_and_nothing_else_does() {

@@ -100,6 +100,14 @@ impl Groups {
         self.damage.withholds() && (self.lacks(group, |(_, commit)| commit).is_some() || self.damage.record().is_some())
     }
 
+    /// The bytes of each key index that count against the memory limit.
+    pub(crate) fn index_bytes(&self) -> Vec<(GroupId, u64)> {
+        let stores = self.all().into_iter();
+        stores
+            .map(|(group, store)| (group, store.limited_index_bytes()))
+            .collect()
+    }
+
     pub(crate) fn remove(&self, group: GroupId) {
         self.stateless
             .write()

@@ -92,6 +92,7 @@ impl Transport {
             stores: Arc::clone(&replicas.stores),
             imports: Arc::clone(&replicas.imports),
             memory: Arc::clone(replicas.tenants.memory()),
+            memory_limit: Arc::clone(&setup.memory_limit),
             disk_space,
         };
         Arc::new(Self {

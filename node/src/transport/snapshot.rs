@@ -2,6 +2,7 @@
 //! connection breaks is carried on over the next one, from where the receiver's import stands.
 
 use crate::clock::Clock;
+use crate::memory_limit::MemoryLimit;
 use crate::net::connection::Connection;
 use crate::replica::handle::ReplicaHandle;
 use crate::storage::disk_space::DiskSpace;
@@ -37,6 +38,8 @@ const RESUME_WINDOW: Duration = Duration::from_secs(30);
 const IMPORT_WINDOW: Duration = Duration::from_secs(90);
 /// Broken transfers that are kept: as many as run at a time.
 const PARKED_MAX: usize = SENDS_MAX;
+/// A snapshot with a smaller key index is never refused for want of memory.
+const SMALL_INDEX_BYTES: u64 = 4 << 20;
 
 /// Sends snapshots.
 pub(crate) struct SnapshotSender {
@@ -328,6 +331,7 @@ pub(super) struct SnapshotReceiver {
     pub(super) stores: Arc<Groups>,
     pub(super) imports: Arc<SnapshotImports>,
     pub(super) memory: Arc<MemoryBudget>,
+    pub(super) memory_limit: Arc<MemoryLimit>,
     pub(super) disk_space: DiskSpace,
 }
 
@@ -407,9 +411,12 @@ impl SnapshotReceiver {
             match timely(read_frame(socket)).await?.0 {
                 Frame::SnapshotChunk(chunk) => {
                     // One at a time: the disk sets the pace.
-                    let has_room = |bytes| self.disk_space.takes(bytes);
+                    let fits = index_bytes <= SMALL_INDEX_BYTES
+                        || self.memory.usage().background <= self.memory_limit.deletion_bytes_max();
+                    let has_room = |bytes| fits && self.disk_space.takes(bytes);
+                    let no_memory = || "its key index does not fit into the memory limit of the receiver".to_owned();
                     tokio::task::block_in_place(|| imports.chunk(group, import, &chunk, has_room))
-                        .map_err(WireError::Refused)?;
+                        .map_err(|why| WireError::Refused(if fits { why } else { no_memory() }))?;
                 }
                 Frame::SnapshotEnd => {
                     return tokio::task::block_in_place(|| imports.end(group, import, meta, offer))

@@ -98,6 +98,39 @@ async fn a_tenants_certificate_opens_its_own_keyspace_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_tenants_certificate_opens_no_other_keyspace_while_its_member_starts() {
+    const TENANTS: usize = 12;
+    let ours = Authority::new("ours");
+    let mut member = alone(&ours).await;
+    let host = member.host.clone();
+    let operator = Client::new(&[&ours], Some(&ours.member(&host)));
+    for number in 0..TENANTS {
+        declare(&member, &operator, &format!("t{number}"), r#"{"shards":1}"#).await;
+    }
+    let put = |name: &str| {
+        let request = http_request("POST", "/v3/kv/put", r#"{"key":"aw=="}"#);
+        request.replacen("host: localhost", &format!("host: {name}"), 1)
+    };
+    let tenant = async |number: usize| {
+        let client = Client::new(&[&ours], Some(&ours.client_named(&format!("root@t{number}"))));
+        eventually("the tenant writes in its own keyspace", || async {
+            for other in [format!("t{}", (number + 1) % TENANTS), "localhost".to_owned()] {
+                let response = client.ask(&host, SHARED, &put(&other)).await;
+                assert!(!response.starts_with("HTTP/1.1 200"), "t{number} writes in {other}");
+            }
+            let response = client.ask(&host, SHARED, &put(&format!("t{number}"))).await;
+            response.starts_with("HTTP/1.1 200").then_some(()).ok_or(response)
+        })
+        .await;
+    };
+    for _ in 0..3 {
+        member.terminate();
+        member.run(&format!("a={}", member.peer_url()));
+        futures::future::join_all((0..TENANTS).map(&tenant)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn certificates_of_a_keyspaces_own_authority_open_its_port_and_nothing_else() {
     let [ours, theirs, next] = ["ours", "theirs", "next"].map(Authority::new);
     let member = alone(&ours).await;

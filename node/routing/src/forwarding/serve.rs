@@ -1,7 +1,6 @@
 //! Answers a batch at its shard's leader.
 
 use super::message::{BatchKind, RequestBatch, decode_range};
-use crate::keyspace::needs_memory;
 use crate::local::{executed, refused};
 use crate::message::{ReadTerms, ShardResponse};
 use crate::platform::Platform;
@@ -46,7 +45,7 @@ impl<P: Platform> RequestLayer<P> {
         if store.single_keys_bytes(&decoded) > UNCOUNTED_BYTES {
             return SEND_ALONE;
         }
-        if self.platform.short_of_memory() && needs_memory(&decoded) {
+        if self.lacks_memory(group, &decoded) {
             return ShardResponse::Answer(refused(OpError::NoSpace));
         }
         executed(self.local.execute(group, command).await.map(|(answer, _)| answer))

@@ -81,7 +81,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         self.quota.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the keyspace has used up its quota, as far as this member knows without a message.
+    /// Whether the keyspace has used up its quota or its share of the key index, as far as this member knows without a message.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let Ok(table) = self.table() else { return false };
@@ -89,7 +89,17 @@ impl<P: Platform> KeyspaceRouter<P> {
             let meter = self.meter();
             meter.is_full && meter.is_recent(self.platform.now())
         };
-        table.full || self.is_full_here(&table).unwrap_or_else(was_full)
+        table.full
+            || self.platform.tenants().is_over_share(|| self.id)
+            || self.is_full_here(&table).unwrap_or_else(was_full)
+    }
+
+    /// The bytes that count against the quota, of all shards that have a replica here or at a member that responds.
+    pub async fn size(&self) -> u64 {
+        match self.table() {
+            Ok(table) => self.held_bytes(&table, self.platform.now()).await,
+            Err(_) => 0,
+        }
     }
 
     /// `None` if only [`Self::measure_quota`] can tell.

@@ -224,3 +224,45 @@ fn the_shards_of_a_keyspace_are_full_for_as_long_as_it_is() {
     });
     assert_eq!(is_full, [true, false]);
 }
+
+#[test]
+fn a_tenant_gets_three_quarters_of_the_watches_and_a_keyspace_that_is_alone_gets_all() {
+    let tenants = Tenants::default();
+    tenants.set_watches_max(1_000);
+    let fill = |keyspace| {
+        let mut watches = TenantWatches::new(tenants.get(keyspace));
+        while watches.admit() {}
+        watches
+    };
+    assert_eq!(fill(KeyspaceId::DEFAULT).count, 1_000);
+    tenants.update(&map(KeyspaceLimits::default()));
+    let flood = fill(ORDERS);
+    assert_eq!(flood.count, 750);
+    assert!(tenants.get(ORDERS).open_stream().is_none());
+    let stream = tenants.get(KeyspaceId::DEFAULT).open_stream();
+    assert!(stream.is_some() && fill(KeyspaceId::DEFAULT).count > 150);
+    drop((flood, stream));
+    assert_eq!(tenants.watches(), 0);
+}
+
+#[test]
+fn only_the_tenant_with_a_large_key_index_is_beyond_its_share_until_it_has_freed_some() {
+    let mut map = map(KeyspaceLimits::default());
+    let (first, second) = (GroupId::FIRST_SHARD, GroupId(2));
+    let tenants = Tenants::default();
+    tenants.set_indexes(1_000, &[(first, 999)]);
+    assert!(tenants.over_share().is_empty(), "it is alone");
+    let mut shard = map.shards[&first].clone();
+    shard.keyspace = ORDERS;
+    map.shards.insert(second, shard);
+    tenants.update(&map);
+    for (bytes, is_over) in [(740, false), (745, true), (735, true), (730, false), (2_000, true)] {
+        tenants.set_indexes(1_000, &[(first, 10), (second, bytes)]);
+        assert_eq!(
+            tenants.over_share(),
+            BTreeSet::from_iter(is_over.then_some(ORDERS)),
+            "{bytes}"
+        );
+        assert_eq!(tenants.is_over_share(|| ORDERS), is_over);
+    }
+}

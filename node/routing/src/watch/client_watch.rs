@@ -29,6 +29,8 @@ pub(super) struct ClientWatch {
     retained: bool,
     /// Whether its start revision was the compacted one when it began.
     starts_at_compaction: bool,
+    /// The first revision of shards without a replica here, when it was created.
+    pub(super) remote_first: Option<Revision>,
     bell: Arc<Bell>,
     merge: Merge,
     /// In the order of the merge. Empty: it has to look for its shards.
@@ -82,6 +84,7 @@ impl ClientWatch {
             spec,
             retained,
             starts_at_compaction: false,
+            remote_first: None,
             bell,
             merge: Merge::default(),
             parts: Vec::new(),
@@ -260,7 +263,7 @@ impl ClientWatch {
     fn check_start<P: Platform>(&mut self, watches: &Watches<P>, group: GroupId) -> Result<(), WatchEnd> {
         let first = watches
             .replica(group)
-            .and_then(|store| store.first_revision(self.retained));
+            .map_or(self.remote_first, |store| store.first_revision(self.retained));
         self.starts_at_compaction |= first.is_some() && first == self.spec.start;
         match first {
             Some(first) if self.spec.start.is_some_and(|start| start < first) => Err(WatchEnd::Compacted(first)),

@@ -57,6 +57,7 @@ use althing_store::KeyspaceError;
 use althing_store::ops::{Revision, Span};
 use feed::Feed;
 use futures::channel::oneshot;
+use present::RevisionBounds;
 use remote_feeds::RemoteFeeds;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
@@ -95,7 +96,9 @@ pub(crate) enum Job<P> {
     Present {
         watches: Arc<Watches<P>>,
         keyspace: KeyspaceId,
-        answer: oneshot::Sender<Revision>,
+        /// The oldest start revision of new watches, and whether they may read retained history.
+        start: Option<(Revision, bool)>,
+        answer: oneshot::Sender<RevisionBounds>,
     },
 }
 
@@ -109,10 +112,11 @@ impl<P: Platform> Job<P> {
             Self::Present {
                 watches,
                 keyspace,
+                start,
                 mut answer,
             } => {
                 // Without a leader it searches for as long as the stream is there.
-                let present = within(watches.present(keyspace), answer.cancellation()).await;
+                let present = within(watches.bounds(keyspace, start), answer.cancellation()).await;
                 if let Some(present) = present {
                     // The stream may be gone just now.
                     let _ = answer.send(present);

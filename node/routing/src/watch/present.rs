@@ -2,6 +2,7 @@
 
 use crate::platform::Platform;
 use crate::queue::within;
+use crate::replica_query;
 use crate::watch::{RETRY_PAUSE, Watches};
 use althing_shard::map::KeyspaceId;
 use althing_store::ops::{Revision, RevisionSource};
@@ -11,7 +12,35 @@ use std::time::Duration;
 /// whose members may be behind too.
 pub const SEARCH_MAX: Duration = Duration::from_secs(3);
 
+/// The revisions between which a watch may begin.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RevisionBounds {
+    /// `None` if it is not needed, or not known.
+    pub(super) first: Option<Revision>,
+    pub(super) present: Revision,
+}
+
 impl<P: Platform> Watches<P> {
+    /// As [`Self::present`]. For a watch that starts in the past it also asks for the first revision, unless all shards are here:
+    /// a feed may still have changes that their shard has compacted. The first shard is compacted first.
+    pub(super) async fn bounds(&self, keyspace: KeyspaceId, start: Option<(Revision, bool)>) -> RevisionBounds {
+        let (present, mut first) = (self.present(keyspace).await, None);
+        let table = self.shard_maps.current().table(keyspace).cloned();
+        if let (Some(table), Some((start, retained))) = (table, start)
+            && start <= present
+            && table.shards().iter().any(|route| self.replica(route.group).is_none())
+        {
+            let route = &table.shards()[0];
+            first = match self.replica(route.group) {
+                Some(store) => store.first_revision(retained),
+                None => replica_query::query(&self.platform, &self.shard_client, route)
+                    .await
+                    .and_then(|state| state.first_revision(retained)),
+            };
+        }
+        RevisionBounds { first, present }
+    }
+
     /// The present revision, if this member knows it by itself: it has a replica of the only shard, which numbers its
     /// revisions.
     pub(super) fn present_here(&self, keyspace: KeyspaceId) -> Option<Revision> {
@@ -42,7 +71,7 @@ impl<P: Platform> Watches<P> {
 
     /// A revision at or above every one that clients had been told of when this was called; if there is no quorum, the
     /// newest one that this member has heard of. 0 if this member does not know the keyspace.
-    pub(super) async fn present(&self, keyspace: KeyspaceId) -> Revision {
+    async fn present(&self, keyspace: KeyspaceId) -> Revision {
         let end = self.platform.now().after(SEARCH_MAX);
         loop {
             let mut left = end.since(self.platform.now());

@@ -7,6 +7,7 @@ use crate::tenants::TenantWatches;
 use crate::watch::bell::Bell;
 use crate::watch::bookmarks::Bookmarks;
 use crate::watch::client_watch::{ClientWatch, Pulled};
+use crate::watch::present::RevisionBounds;
 use crate::watch::turns::Turns;
 use crate::watch::{Job, Watches};
 use althing_raft::ids::{GroupId, Now};
@@ -73,13 +74,13 @@ struct Need {
 
 struct Question {
     need: Need,
-    answer: oneshot::Receiver<Revision>,
+    answer: oneshot::Receiver<RevisionBounds>,
 }
 
 /// Why a stream goes on.
 enum Woken {
     Rung(VecDeque<WatchId>),
-    Answered(Option<Revision>),
+    Answered(Option<RevisionBounds>),
     Due,
 }
 
@@ -249,9 +250,12 @@ impl<P: Platform> WatchSession<P> {
             return self.found_present(need, present);
         }
         let (answer, question) = oneshot::channel();
+        let starts = self.new.iter().filter_map(|(id, _)| self.all.get(id)?.spec.start);
+        let start = starts.min().map(|start| (start, self.retained));
         self.watches.platform.spawn(Task(Work::Watch(Job::Present {
             watches: Arc::clone(&self.watches),
             keyspace: self.keyspace,
+            start,
             answer,
         })));
         self.question = Some(Question { need, answer: question });
@@ -410,10 +414,15 @@ impl<P: Platform> WatchSession<P> {
                     self.line_up(id);
                 }
             }
-            Woken::Answered(present) => {
+            Woken::Answered(bounds) => {
                 if let Some(question) = self.question.take() {
+                    for (id, _) in self.new.iter().take(question.need.new) {
+                        if let Some(watch) = self.all.get_mut(id) {
+                            watch.remote_first = bounds.and_then(|bounds| bounds.first);
+                        }
+                    }
                     let known = || self.watches.known(self.keyspace);
-                    let present = present.unwrap_or_else(known);
+                    let present = bounds.map_or_else(known, |bounds| bounds.present);
                     self.found_present(question.need, present);
                 }
             }

@@ -151,7 +151,7 @@ impl Harness {
                 vec![worker_queue.clone()],
                 port_service,
                 Arc::clone(&client_slots),
-                None,
+                (Arc::default(), None),
             )),
         ];
         let config = EndpointConfig {

@@ -12,13 +12,12 @@ use althing_admin::address::host_port;
 use althing_api::keyspace::{
     Consistency, Header, Keyspace, KeyspaceError, MemberEntry, MemberMove, Room, Scratch, Status,
 };
-use althing_raft::ids::{GroupId, MemberId};
+use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_routing::member_info::{Addresses, MemberInfo, with_port};
 use althing_routing::platform::Replicas;
 use althing_routing::replica_command::{ReplicaCommand, StepDto};
 use althing_routing::tenants::memory::{MemoryAccount, Reservation};
 use althing_shard::map::KeyspaceId;
-use althing_shard::multi_raft::GroupView;
 use althing_store::ops::OpError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,18 +47,21 @@ impl Room for VolumeRoom {
 }
 
 impl RoutedKeyspace {
-    /// The group whose state this member shows as that of the keyspace, and whose leadership `etcdctl move-leader` moves: the first shard, or
-    /// the meta group on a member without a replica of that shard. etcdctl asks the endpoint that shows itself as the leader, so both calls
-    /// must mean the same group.
-    pub(super) async fn shown_group(&self) -> Result<(GroupId, GroupView), KeyspaceError> {
+    /// The leader of the first shard, and its commit index and applied index: by the replica here, or else as other members say.
+    /// A member without a replica shows no index without a leader, so that nobody takes it for the survivor with most data.
+    async fn first_shard(&self) -> (Option<MemberId>, Index, Index) {
         // Not the stores: that of a replica that leaves is there a little longer.
-        let mut views = self.member.replicas.views().await;
-        let position = |group| views.iter().position(|(id, _)| *id == group);
-        let at = position(self.first()).or_else(|| position(GroupId::META));
-        Ok(views.swap_remove(at.ok_or(KeyspaceError::Stopped)?))
+        let (views, first) = (self.member.replicas.views().await, self.first());
+        if let Some((_, view)) = views.into_iter().find(|(group, _)| Some(*group) == first) {
+            return (view.raft.soft.leader, view.raft.commit, view.applied.index);
+        }
+        match self.router.remote_leader().await {
+            Some((leader, applied)) => (Some(leader), applied, applied),
+            None => (None, Index::ZERO, Index::ZERO),
+        }
     }
 
-    /// What the keyspace may hold. Without a quota it is the volume that is the limit; `on_disk` is what the state store takes of it.
+    /// What the keyspace may hold. Without a quota it is the volume that is the limit; `on_disk` is what the keyspace takes of it.
     pub(super) fn quota_bytes(&self, on_disk: u64) -> u64 {
         let shard_map = self.layer.shard_maps.current();
         let record = shard_map.state.keyspaces.get(&self.id);
@@ -70,29 +72,36 @@ impl RoutedKeyspace {
 
     pub(super) async fn status_here(&self) -> Result<(Header, Status), KeyspaceError> {
         let member = &self.member;
-        let (group, view) = self.shown_group().await?;
-        let store = self.layer.local.store(group)?;
-        let size = elsewhere(move || store.size()).await?.map_err(|error| broken(&error))?;
-        let soft = &view.raft.soft;
-        let mut errors = Vec::from_iter(member.stores.damage.alarm());
+        let ((leader, commit, applied), in_use) = tokio::join!(self.first_shard(), self.router.size());
+        // The state store is that of all keyspaces, and none of several can make it smaller.
+        let on_disk = if self.layer.platform.tenants().shares().are_one() {
+            let store = self.layer.local.store(GroupId::META)?;
+            elsewhere(move || store.size())
+                .await?
+                .map_err(|error| broken(&error))?
+                .on_disk
+        } else {
+            in_use
+        };
+        let (header, mut errors) = (self.header(), Vec::from_iter(self.corruption()));
         if self.short_of_space() {
             errors.push("etcdserver: mvcc: database space exceeded".to_owned());
         }
         let status = Status {
-            db_size: i64::try_from(size.on_disk).unwrap_or(i64::MAX),
+            db_size: i64::try_from(on_disk).unwrap_or(i64::MAX),
             // JSON would omit a 0.
-            db_size_in_use: i64::try_from(size.without_retained().max(1)).unwrap_or(i64::MAX),
-            db_size_quota: i64::try_from(self.quota_bytes(size.on_disk)).unwrap_or(i64::MAX),
-            leader: soft.leader.map_or(0, |leader| {
+            db_size_in_use: i64::try_from(in_use.max(1)).unwrap_or(i64::MAX),
+            db_size_quota: i64::try_from(self.quota_bytes(on_disk)).unwrap_or(i64::MAX),
+            leader: leader.map_or(0, |leader| {
                 listed_id(leader, &member.info_of(leader).unwrap_or_default())
             }),
-            raft_index: view.raft.commit.0,
-            raft_term: soft.term.0,
-            raft_applied_index: view.applied.index.0,
+            raft_index: commit.0,
+            raft_term: header.raft_term,
+            raft_applied_index: applied.0,
             errors,
             is_learner: member.is_learner(),
         };
-        Ok((self.header(), status))
+        Ok((header, status))
     }
 
     pub(super) async fn list_members(

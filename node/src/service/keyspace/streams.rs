@@ -3,6 +3,7 @@
 use super::RoutedKeyspace;
 use crate::platform::member::Member;
 use althing_api::keyspace::{Header, KeyspaceError, Lease, TimeToLive, Watch, WatchStream};
+use althing_raft::ids::GroupId;
 use althing_routing::group_status::GroupStatus;
 use althing_routing::watch::WatchSession;
 use althing_store::ops::{LeaseId, OpError};
@@ -104,7 +105,7 @@ impl Lease for RoutedKeyspace {
     }
 
     async fn leases(&self) -> Result<(Header, Vec<LeaseId>), KeyspaceError> {
-        let home = self.layer.local.store(self.first());
+        let home = self.layer.local.store(self.first().unwrap_or(GroupId::META));
         let _memory = self
             .memory
             .reserve(home.map_or(0, |home| home.lease_count()) * LISTED_LEASE_BYTES)

@@ -8,6 +8,7 @@ use crate::platform::{
     TxnAnswer,
 };
 use crate::replica_command::ViewDto;
+use crate::replica_query::ReplicaQuery;
 use crate::request_layer::RequestLayer;
 use crate::stand_in::{common_replicas, fixed_replicas};
 use crate::task::Task;
@@ -121,13 +122,18 @@ impl Rpc for Member {
                 }))
             }
             ShardRequest::Watch(request) => Ok(self.world.voter.get().unwrap().watches.answer(request).await),
+            ShardRequest::Control(json) => {
+                let query: ReplicaQuery = serde_json::from_slice(&json).unwrap();
+                Ok(ShardResponse::Control(
+                    query.answer(&self.world.voter.get().unwrap().platform),
+                ))
+            }
             ShardRequest::Execute { .. }
             | ShardRequest::Read { .. }
             | ShardRequest::Stamp { .. }
             | ShardRequest::Lease { .. }
             | ShardRequest::Batch { .. }
-            | ShardRequest::Hash { .. }
-            | ShardRequest::Control(_) => unused(),
+            | ShardRequest::Hash { .. } => unused(),
         }
     }
 }

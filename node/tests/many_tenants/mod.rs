@@ -1,26 +1,37 @@
 //! Dozens of keyspaces on one cluster: none reaches another, and together they keep to the member's budgets.
 
+mod health;
+
 use crate::keyspaces::{asked, becomes, channel, get, put};
 use crate::support::{Node, eventually, three};
-use althing_admin::KeyspaceState;
+use althing_admin::{KeyspaceRequest, KeyspaceState};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::{PutRequest, RangeRequest};
-use std::time::Duration;
+use althing_shard::meta::KEYSPACES_MAX;
+use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
 const TENANTS: usize = 24;
-const RESTARTS: usize = 4;
+/// Longest time in which no keyspace may get its replicas.
+const PROGRESS_WAIT: Duration = Duration::from_secs(60);
 /// A client that has lost its connection tries so often, a millisecond apart.
 const CONNECTS_MAX: usize = 60_000;
 
-fn tenant(number: usize) -> String {
+pub(crate) fn tenant(number: usize) -> String {
     format!("t{number}")
 }
 
-async fn create(nodes: &[&Node], name: &str) {
+pub(crate) fn replicated(replicas: u32) -> KeyspaceRequest {
+    KeyspaceRequest {
+        replicas: Some(replicas),
+        ..asked(1)
+    }
+}
+
+async fn ask_for(nodes: &[&Node], name: &str, request: &KeyspaceRequest) {
     eventually("the meta leader takes the keyspace", || async {
         for node in nodes {
-            if node.admin().put_keyspace(name, &asked(1)).await.is_ok() {
+            if node.admin().put_keyspace(name, request).await.is_ok() {
                 return Ok(());
             }
         }
@@ -29,13 +40,39 @@ async fn create(nodes: &[&Node], name: &str) {
     .await;
 }
 
-async fn create_tenants(node: &Node) {
-    for number in 0..TENANTS {
-        create(&[node], &tenant(number)).await;
+async fn create(nodes: &[&Node], name: &str) {
+    ask_for(nodes, name, &asked(1)).await;
+}
+
+/// Creates keyspaces, and waits until every member serves all that there are.
+pub(crate) async fn create_all(nodes: &[Node], names: impl Iterator<Item = String>, request: &KeyspaceRequest) {
+    let mut created = Vec::new();
+    for name in names {
+        ask_for(&Vec::from_iter(nodes), &name, request).await;
+        created.push(name);
     }
-    for number in 0..TENANTS {
-        becomes(node, &tenant(number), |found| found.state == KeyspaceState::Active).await;
+    for node in nodes {
+        let (mut left, mut end) = (created.clone(), Instant::now() + PROGRESS_WAIT);
+        while !left.is_empty() {
+            let (before, listed) = (left.len(), node.admin().keyspaces().await.unwrap().keyspaces);
+            let active = listed.into_iter().filter(|found| found.state == KeyspaceState::Active);
+            let active: std::collections::BTreeSet<String> = active.map(|found| found.name).collect();
+            left.retain(|name| !active.contains(name));
+            if left.len() < before {
+                end = Instant::now() + PROGRESS_WAIT;
+            }
+            assert!(Instant::now() < end, "{} does not serve {left:?}", node.name);
+            tokio::time::sleep(Duration::from_millis(20 + left.len() as u64)).await;
+        }
     }
+}
+
+pub(crate) async fn create_as(nodes: &[Node], name: &str, request: &KeyspaceRequest) {
+    create_all(nodes, std::iter::once(name.to_owned()), request).await;
+}
+
+async fn create_tenants(node: &Node, count: usize) {
+    create_all(std::slice::from_ref(node), (0..count).map(tenant), &asked(1)).await;
 }
 
 /// Connects as soon as the port is open, and writes the host name.
@@ -60,22 +97,24 @@ async fn assert_default_is_untouched(node: &Node) {
     assert_eq!(node.get("owner").await.unwrap(), None);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_request_of_a_tenant_reaches_the_default_keyspace_while_its_member_starts() {
+/// The tenants whose names come last write as soon as their member starts.
+async fn restart_under_tenants(tenants: usize, restarts: usize) {
     let mut node = Node::start("t-0");
     node.bootstrap().await;
-    create_tenants(&node).await;
-    for restart in 0..RESTARTS {
+    create_tenants(&node, tenants).await;
+    let mut acknowledged = 0;
+    for restart in 0..restarts {
         if restart % 2 == 0 {
             node.kill();
         } else {
             node.terminate();
         }
         node.run();
-        let names: Vec<String> = (0..TENANTS).map(tenant).collect();
+        let names: Vec<String> = (tenants - TENANTS..tenants).map(tenant).collect();
         let puts = futures::future::join_all(names.iter().map(|name| first_put(&node, name))).await;
         assert_default_is_untouched(&node).await;
         for (name, put) in names.iter().zip(puts) {
+            acknowledged += usize::from(put.is_ok());
             match put {
                 Ok(()) => assert_eq!(
                     get(&channel(&node, 2379, name).await, "owner").await.as_ref(),
@@ -85,6 +124,58 @@ async fn no_request_of_a_tenant_reaches_the_default_keyspace_while_its_member_st
             }
         }
     }
+    println!(
+        "{acknowledged} of {} first puts were acknowledged, the others refused",
+        restarts * TENANTS
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_request_of_a_tenant_reaches_the_default_keyspace_while_its_member_starts() {
+    restart_under_tenants(TENANTS, 4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes"]
+async fn long_no_request_goes_astray_in_fifty_restarts_with_a_thousand_keyspaces() {
+    restart_under_tenants(KEYSPACES_MAX - 1, 50).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes"]
+async fn long_a_thousand_keyspaces_serve_after_a_restart_of_all_members_without_an_election_storm() {
+    /// A split vote takes another term.
+    const TERMS_PER_GROUP_MAX: u64 = 3;
+    let mut nodes = three().await;
+    let names: Vec<String> = (1..KEYSPACES_MAX).map(tenant).collect();
+    create_all(&nodes, names.iter().cloned(), &asked(1)).await;
+    for name in &names {
+        put(&channel(&nodes[0], 2379, name).await, "owner", name).await;
+    }
+    let terms = async |node: &Node| node.status().await.shards.iter().map(|shard| shard.term).sum::<u64>();
+    let before = terms(&nodes[0]).await;
+    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter_mut().for_each(Node::run);
+    let began = Instant::now();
+    for node in &nodes {
+        node.ready().await;
+    }
+    let ready = began.elapsed();
+    for (name, node) in names.iter().zip(nodes.iter().cycle()) {
+        assert_eq!(
+            get(&channel(node, 2379, name).await, "owner").await.as_ref(),
+            Some(name)
+        );
+    }
+    let elections = terms(&nodes[0]).await - before;
+    println!(
+        "ready after {ready:.1?}, all keys read after {:.1?}, {elections} terms",
+        began.elapsed()
+    );
+    assert!(
+        elections <= TERMS_PER_GROUP_MAX * KEYSPACES_MAX as u64,
+        "{elections} terms"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -167,7 +258,7 @@ async fn the_logs_of_all_tenants_share_one_budget_also_after_a_restart() {
     const LOG_BYTES_MAX: u64 = 12 << 20;
     let mut node = Node::start_with("t-0", &[LIMIT]);
     node.bootstrap().await;
-    create_tenants(&node).await;
+    create_tenants(&node, TENANTS).await;
     let value = "v".repeat(1 << 20);
     for number in 0..TENANTS {
         let channel = channel(&node, 2379, &tenant(number)).await;

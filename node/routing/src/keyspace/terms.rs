@@ -1,0 +1,139 @@
+//! The Raft term in a keyspace's headers: that of its first shard, which stays the first through all splits and merges.
+//!
+//! Clients take a member for stale if it shows a lower term than they have seen. So if some members have no replica of that
+//! shard, all members show the term that the meta group's leader has published, a second or two after an election.
+
+use super::KeyspaceRouter;
+use crate::encoding::encoded;
+use crate::platform::Platform;
+use crate::request_layer::RequestLayer;
+use crate::scheduler::Scheduler;
+use crate::shard_map::ShardMap;
+use althing_raft::ids::GroupId;
+use althing_raft::mutant::Mutant;
+use althing_shard::map::{KeyspaceId, RouteTable};
+use althing_shard::meta::{term_key, term_rows};
+use althing_shard::scheduler::Observed;
+use althing_store::ops::{Command, Compare, CompareOp, CompareTarget, Delete, KeyRange, KeyValue, Op, Put, Range, Txn};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+/// Most rows that one entry of the meta group's log changes.
+const ROWS_MAX: usize = 512;
+
+#[derive(Debug, Default)]
+pub(super) struct TermCache {
+    /// The revision of the meta group at which `published` was read.
+    revision: AtomicI64,
+    /// 0 without a row.
+    published: AtomicU64,
+    /// The highest term that a client of this process has seen.
+    shown: AtomicU64,
+}
+
+fn is_everywhere(map: &ShardMap, table: &RouteTable) -> bool {
+    table.shards()[0].replicas.len() >= map.state.members.len()
+}
+
+fn term_of(row: &KeyValue) -> u64 {
+    let text = std::str::from_utf8(&row.value).unwrap_or_default();
+    text.parse().unwrap_or_default()
+}
+
+fn rows(platform: &impl Platform, keys: KeyRange) -> Option<Vec<KeyValue>> {
+    let (_, found) = platform.store(GroupId::META)?.range(&Range::of(keys)).ok()?.ok()?;
+    Some(found.kvs)
+}
+
+impl<P: Platform> KeyspaceRouter<P> {
+    /// The term for a header; 0 if it is not known yet. `local` gives the term of a replica here, and 0 without one.
+    pub fn term(&self, local: impl Fn(GroupId) -> u64) -> u64 {
+        let (map, cache) = (self.shard_maps.last_found(), &self.term);
+        if cache.revision.load(Ordering::Acquire) != map.revision()
+            && let Some(rows) = rows(&self.platform, KeyRange::Single(term_key(self.id)))
+        {
+            let published = rows.first().map_or(0, term_of);
+            cache.published.fetch_max(published, Ordering::Relaxed);
+            cache.revision.store(map.revision(), Ordering::Release);
+        }
+        let published = cache.published.load(Ordering::Relaxed);
+        let own = match map.table(self.id) {
+            Some(table) if Mutant::TermOfAnyGroup.active() => match local(table.shards()[0].group) {
+                0 => return local(GroupId::META),
+                term => term,
+            },
+            Some(table) if published == 0 || is_everywhere(&map, table) => local(table.shards()[0].group),
+            // A member serves it before it has the first shard map.
+            None if self.id == KeyspaceId::DEFAULT => local(GroupId::FIRST_SHARD),
+            Some(_) | None => 0,
+        };
+        let (term, shown) = (published.max(own), cache.shown.load(Ordering::Relaxed));
+        if term > shown {
+            cache.shown.fetch_max(term, Ordering::Relaxed);
+        }
+        term.max(shown)
+    }
+}
+
+/// Raises the rows that are behind, and deletes those of dropped keyspaces. It has no effect if another leader has changed one.
+fn update(map: &ShardMap, seen: &Observed, rows: Vec<KeyValue>) -> Txn {
+    let mut rows: BTreeMap<Bytes, KeyValue> = rows.into_iter().map(|row| (row.key.clone(), row)).collect();
+    let (leaders, mut txn) = (seen.leaders(|_| true), Txn::default());
+    for id in map.state.keyspaces.keys() {
+        let (key, row) = (term_key(*id), rows.remove(&term_key(*id)));
+        let Some(table) = map
+            .table(*id)
+            .filter(|table| row.is_some() || !is_everywhere(map, table))
+        else {
+            continue;
+        };
+        let term = leaders.get(&table.shards()[0].group).map_or(0, |(_, seen)| seen.term.0);
+        if term > row.as_ref().map_or(0, term_of) && txn.success.len() < ROWS_MAX {
+            txn.compares.push(Compare {
+                keys: KeyRange::Single(key.clone()),
+                op: CompareOp::Equal,
+                target: CompareTarget::Mod(row.map_or(0, |row| row.mod_revision.0)),
+            });
+            txn.success.push(Op::Put(Put {
+                key,
+                value: Some(term.to_string().into()),
+                lease: Some(0),
+                prev_kv: false,
+            }));
+        }
+    }
+    let dropped = rows.into_keys().take(ROWS_MAX - txn.success.len());
+    txn.success.extend(dropped.map(|key| {
+        Op::Delete(Delete {
+            keys: KeyRange::Single(key),
+            prev_kv: false,
+        })
+    }));
+    txn
+}
+
+/// Publishes the terms while this member runs the scheduler, until the task is aborted.
+pub async fn publish_terms<P: Platform>(layer: Arc<RequestLayer<P>>, scheduler: Arc<Scheduler<P>>) {
+    loop {
+        layer.platform.sleep(PUBLISH_INTERVAL).await;
+        let seen = scheduler.seen();
+        if seen.members.is_empty() {
+            continue;
+        }
+        // The rows first, so that the map has the keyspace of each, unless that was dropped.
+        let txn = match (rows(&layer.platform, term_rows()), layer.shard_maps.latest()) {
+            (Some(rows), Ok(map)) => update(&map, &seen, rows),
+            (None, _) | (_, Err(_)) => continue,
+        };
+        drop(seen);
+        if !txn.success.is_empty()
+            && let Err(error) = layer.local.execute(GroupId::META, encoded(&Command::Txn(txn))).await
+        {
+            tracing::debug!(%error, "the terms of keyspaces are not published yet");
+        }
+    }
+}

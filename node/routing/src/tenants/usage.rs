@@ -1,0 +1,157 @@
+//! What all keyspaces together hold of the member's watches, connections and key index, and the share of each
+//! ([`share_of`]). A keyspace that is alone may have everything.
+
+use super::{Tenant, TenantConnection, Tenants};
+use althing_raft::ids::GroupId;
+use althing_shard::map::KeyspaceId;
+use althing_shard::tenancy::share_of;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+
+/// The buffers of a client's stream take as much memory as so many watches.
+const STREAM_WATCHES: usize = 12;
+/// A keyspace that has used up its share of the key index must free one part in so many. Otherwise its puts would be taken and
+/// refused in turns.
+const INDEX_HYSTERESIS_PARTS: u64 = 16;
+
+/// The counts are not ordered with each other: threads that race may exceed a share by a few.
+#[derive(Debug, Default)]
+pub(super) struct MemberUsage {
+    pub(super) is_shared: AtomicBool,
+    /// With streams, each as [`STREAM_WATCHES`].
+    pub(super) watches: AtomicUsize,
+    /// 0: no limit.
+    watches_max: AtomicUsize,
+    /// Those whose keyspace is known.
+    pub(super) connections: AtomicUsize,
+    over_share: RwLock<BTreeSet<KeyspaceId>>,
+    /// Spares the writes of clients the lock.
+    any_over_share: AtomicBool,
+}
+
+impl MemberUsage {
+    fn may_grow(&self, own: usize, free: usize) -> bool {
+        free > 0 && (!self.is_shared.load(Ordering::Relaxed) || (own as u64) < share_of(free as u64))
+    }
+}
+
+/// A client's stream; it counts until this is dropped.
+#[derive(Debug)]
+pub struct TenantStream(Arc<Tenant>);
+
+impl Drop for TenantStream {
+    fn drop(&mut self) {
+        self.0.counts.streams.fetch_sub(1, Ordering::Relaxed);
+        self.0.member.watches.fetch_sub(STREAM_WATCHES, Ordering::Relaxed);
+    }
+}
+
+impl Tenant {
+    pub(super) fn may_add_watch(&self) -> bool {
+        let (counts, member) = (&self.counts, &self.member);
+        let own = counts.watches.load(Ordering::Relaxed) + counts.streams.load(Ordering::Relaxed) * STREAM_WATCHES;
+        match member.watches_max.load(Ordering::Relaxed) {
+            0 => true,
+            max => member.may_grow(own, max.saturating_sub(member.watches.load(Ordering::Relaxed))),
+        }
+    }
+
+    /// A client opens a stream. `None`: the keyspace has used up its share of the memory for watches.
+    #[must_use]
+    pub fn open_stream(self: &Arc<Self>) -> Option<TenantStream> {
+        if !self.may_add_watch() {
+            self.refuse();
+            return None;
+        }
+        self.counts.streams.fetch_add(1, Ordering::Relaxed);
+        self.member.watches.fetch_add(STREAM_WATCHES, Ordering::Relaxed);
+        Some(TenantStream(Arc::clone(self)))
+    }
+
+    /// Whether the keyspace may have another connection while so many are `free`, with that one. If not, it counts as refused.
+    #[must_use]
+    pub fn admits_connection(&self, free: usize) -> bool {
+        let counts = &self.counts;
+        let own = counts.connections.load(Ordering::Relaxed) + counts.named_connections.load(Ordering::Relaxed);
+        let admits = self.member.may_grow(own, free);
+        if !admits {
+            self.refuse();
+        }
+        admits
+    }
+
+    /// A connection to the shared port turns out to be for this keyspace.
+    #[must_use]
+    pub fn connect_by_name(self: &Arc<Self>) -> TenantConnection {
+        self.counts.named_connections.fetch_add(1, Ordering::Relaxed);
+        TenantConnection::new(self, true)
+    }
+}
+
+impl Tenants {
+    /// Bounds the watches of all keyspaces together. A stream counts as several.
+    pub fn set_watches_max(&self, watches: usize) {
+        self.usage.watches_max.store(watches, Ordering::Relaxed);
+    }
+
+    /// The watches of all keyspaces, counted as for [`Self::set_watches_max`].
+    #[must_use]
+    pub fn watches(&self) -> usize {
+        self.usage.watches.load(Ordering::Relaxed)
+    }
+
+    /// Whether there may be another connection whose keyspace is not known. All of those have one share together. `open`
+    /// counts all other connections, and `free` includes this one.
+    #[must_use]
+    pub fn admits_anonymous_connection(&self, open: usize, free: usize) -> bool {
+        let anonymous = open.saturating_sub(self.usage.connections.load(Ordering::Relaxed));
+        self.usage.may_grow(anonymous, free)
+    }
+
+    /// Notes the bytes of each replica's key index. Only one thread calls it.
+    pub fn set_indexes(&self, budget: u64, indexes: &[(GroupId, u64)]) {
+        let used: u64 = indexes.iter().map(|(_, bytes)| bytes).sum();
+        let share = share_of(budget.saturating_sub(used));
+        let lower_share = share - share / INDEX_HYSTERESIS_PARTS;
+        let usage = &self.usage;
+        if used < lower_share && !usage.any_over_share.load(Ordering::Relaxed) {
+            return;
+        }
+        let (shares, mut held) = (self.shares(), BTreeMap::<KeyspaceId, u64>::new());
+        for (group, bytes) in indexes {
+            if let Some(share) = shares.0.get(group) {
+                *held.entry(share.keyspace).or_default() += bytes;
+            }
+        }
+        let mut over_share = usage.over_share.write().unwrap_or_else(PoisonError::into_inner);
+        held.retain(|keyspace, bytes| {
+            let is_over = *bytes
+                > if over_share.contains(keyspace) {
+                    lower_share
+                } else {
+                    share
+                };
+            // A full member refuses all puts itself. Other members may have room for its small keyspaces.
+            is_over && *bytes >= budget / shares.0.len() as u64
+        });
+        *over_share = held.into_keys().collect();
+        usage.any_over_share.store(!over_share.is_empty(), Ordering::Relaxed);
+    }
+
+    /// The keyspaces that have used up their share of the key index.
+    #[must_use]
+    pub fn over_share(&self) -> BTreeSet<KeyspaceId> {
+        let over_share = self.usage.over_share.read();
+        over_share.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Whether a keyspace is one of them. `keyspace` is called only if there are any.
+    pub(crate) fn is_over_share(&self, keyspace: impl FnOnce() -> KeyspaceId) -> bool {
+        self.usage.any_over_share.load(Ordering::Relaxed) && {
+            let keyspace = keyspace();
+            let over_share = self.usage.over_share.read();
+            over_share.unwrap_or_else(PoisonError::into_inner).contains(&keyspace)
+        }
+    }
+}
