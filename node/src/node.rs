@@ -311,7 +311,7 @@ impl Node {
         // revisions, and both of these use the replicas. What comes in before the event loop runs waits in its mailbox.
         let replicas = Replicas::new(&setup, net.handles().count());
         integrity::begin(&setup.config, volume.damage.as_ref(), &replicas.stores);
-        let triage = integrity::FatalErrorTriage::install(&replicas.stores, &volume.engine);
+        let triage = integrity::FatalErrorTriage::install(&replicas.stores, &volume);
         let register = ReplicaRegister::new(volume.retired).with_unused(volume.unused);
         let steps = replicas.steps(volume.engine.clone(), register);
         let connector = Connector::new(tls.calls().filter(|_| !options.calls_in_plain_text));

@@ -11,7 +11,9 @@ use althing_wal::RecoveredGroup;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-fn splits_or_merges(entry: &Entry) -> bool {
+/// Whether applying an entry needs another group.
+#[must_use]
+pub fn splits_or_merges(entry: &Entry) -> bool {
     let Payload::Command(envelope) = &entry.payload else {
         return false;
     };

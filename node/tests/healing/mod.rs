@@ -6,7 +6,8 @@ mod rounds;
 
 use crate::bad_volumes::copy_all;
 use crate::support::requests::{changes_of, next, open};
-use crate::support::{Node, cut, eventually, http1, leader, leader_of, metric};
+use crate::support::{Node, cut, eventually, http1, lay_out, leader, leader_of, metric};
+use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_api::pb::etcdserverpb::{AlarmRequest, AlarmType, HashKvRequest, PutRequest};
 use althing_store::SledStore;
@@ -221,6 +222,32 @@ async fn members_with_damage_in_different_shards_rebuild_each_other() {
     }
     assert_equal_hashes(&all(&nodes)).await;
     assert!(nodes[1].get("z").await.unwrap() == Some(other_value));
+}
+
+/// No log is cut yet, so nothing shows the loss before the merge is applied again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_that_is_lost_after_a_merge_is_rebuilt() {
+    let mut nodes = cluster(3, &[]).await;
+    nodes[0].fill("z", "of the right shard").await;
+    let merged = KeyspaceRequest {
+        shards: 1,
+        ..KeyspaceRequest::default()
+    };
+    lay_out(&all(&nodes), merged).await;
+    eventually("the right shard is gone", || async {
+        let shards = nodes[0].status().await.shards;
+        // The meta group, the sequencer and one shard.
+        (shards.len() <= 3).then_some(()).ok_or(format!("{shards:?}"))
+    })
+    .await;
+    assert_equal_hashes(&all(&nodes)).await;
+
+    nodes[0].kill();
+    fs::remove_dir_all(nodes[0].data_dir().join("state")).unwrap();
+    nodes[0].run();
+    wait_for_rebuild(&nodes[0], 0).await;
+    assert_equal_hashes(&all(&nodes)).await;
+    assert_eq!(nodes[0].get("z").await.unwrap().as_deref(), Some("of the right shard"));
 }
 
 /// sled may fall back to an older checkpoint, whose log is applied while the member is still starting.
