@@ -310,6 +310,10 @@ impl Node {
         // Handles before threads, because they go round in a circle: replicas send through the transport and ask the request layer for
         // revisions, and both of these use the replicas. What comes in before the event loop runs waits in its mailbox.
         let replicas = Replicas::new(&setup, net.handles().count());
+        if let Some(cluster) = identity.cluster() {
+            let recalled = replicas.membership.recall_survivor(cluster);
+            recalled.map_err(|error| NodeError::Refused(format!("cannot list the data directory: {error}")))?;
+        }
         integrity::begin(&setup.config, volume.damage.as_ref(), &replicas.stores);
         let triage = integrity::FatalErrorTriage::install(&replicas.stores, &volume);
         let register = ReplicaRegister::new(volume.retired).with_unused(volume.unused);

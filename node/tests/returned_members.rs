@@ -34,7 +34,12 @@ async fn recovered(mut lost: Vec<Node>) -> (Node, Vec<Node>) {
     survivor.run();
     survivor.ready().await;
     lost.iter_mut().for_each(Node::run);
-    for node in &lost {
+    are_fenced(&lost).await;
+    (survivor, lost)
+}
+
+async fn are_fenced(lost: &[Node]) {
+    for node in lost {
         eventually("it has met the survivor, and has leaders", || async {
             let status = node.status().await;
             let has_leaders = status.shards.iter().all(|shard| shard.leader.is_some());
@@ -44,7 +49,6 @@ async fn recovered(mut lost: Vec<Node>) -> (Node, Vec<Node>) {
         })
         .await;
     }
-    (survivor, lost)
 }
 
 async fn serves_only_serializable_reads(node: &Node) {
@@ -84,10 +88,21 @@ async fn they_acknowledge_nothing_and_a_snapshot_saves_their_keys() {
     assert!(String::from_utf8_lossy(&snapshot(&lost[0]).await).contains(MISSED));
     assert_eq!(survivor.get("k").await.unwrap(), None);
 
-    // Their owner prefers them to the survivor.
     survivor.kill();
     lost.iter_mut().for_each(Node::kill);
     lost.iter_mut().for_each(Node::run);
+    are_fenced(&lost).await;
+    serves_only_serializable_reads(&lost[0]).await;
+
+    // Their owner prefers them to the survivor.
+    for node in &mut lost {
+        node.kill();
+        let files = std::fs::read_dir(node.data_dir()).unwrap().map(|entry| entry.unwrap());
+        for mark in files.filter(|file| file.file_name().to_string_lossy().starts_with("superseded-")) {
+            std::fs::remove_file(mark.path()).unwrap();
+        }
+        node.run();
+    }
     lost[0].ready().await;
     lost[0].fill("l", "v").await;
 }

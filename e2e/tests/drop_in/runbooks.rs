@@ -90,6 +90,12 @@ fn a_forgotten_force_new_cluster_splits_nothing_and_serves_the_next_disaster() {
 
 #[test]
 #[ignore = "needs etcd: cargo xtask setup"]
+fn a_majority_that_returns_after_force_new_cluster_stays_fenced() {
+    passes_with(&[System::Althing], "returned-majority.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn a_generated_peer_certificate_gets_no_root_token() {
     passes_with(&[System::Althing], "auto-tls-admin.sh");
 }

@@ -5,11 +5,14 @@
 //! The member believes only what is newer than its own configuration.
 
 use crate::replica::handle::ReplicaHandle;
+use crate::storage::fence;
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
 use althing_routing::group_status::GroupStatus;
+use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -37,21 +40,20 @@ pub(crate) struct Membership {
     removed_by: AtomicU64,
     /// A peer that has left this cluster behind in a recovery.
     survivor: OnceLock<MemberId>,
-    /// Otherwise a peer may have left by `--force-new-cluster`, which says nothing about the rest of its cluster.
-    is_operated: bool,
+    data_dir: PathBuf,
 }
 
 impl Membership {
     /// As the configuration of group 0 says it.
     #[must_use]
-    pub(super) fn new(me: MemberId, status: Arc<GroupStatus>, replicas: Arc<ReplicaHandle>, is_operated: bool) -> Self {
+    pub(super) fn new(me: MemberId, status: Arc<GroupStatus>, replicas: Arc<ReplicaHandle>, data_dir: PathBuf) -> Self {
         Self {
             me,
             status,
             replicas,
             removed_by: AtomicU64::new(0),
             survivor: OnceLock::new(),
-            is_operated,
+            data_dir,
         }
     }
 
@@ -60,10 +62,26 @@ impl Membership {
         self.removed_by.fetch_max(config.0, Ordering::AcqRel);
     }
 
-    pub(crate) fn note_survivor(&self, peer: MemberId) {
-        if self.is_operated && self.survivor.set(peer).is_ok() {
-            tracing::warn!(%peer, "a peer has recovered the cluster under a new id; only serializable reads are served here");
+    /// A peer has left `cluster`, that of this member, in a recovery.
+    pub(crate) fn note_survivor(&self, peer: MemberId, cluster: u64) {
+        if self.survivor.set(peer).is_err() {
+            return;
         }
+        tracing::warn!(%peer, "a peer has recovered the cluster under a new id; only serializable reads are served here");
+        match fence::mark(&self.data_dir, cluster, peer) {
+            Ok(mark) => {
+                tracing::warn!(mark = %mark.display(), "this lasts through restarts, until the mark is deleted")
+            }
+            Err(error) => tracing::error!(%error, "the recovery cannot be recorded: do not restart this member"),
+        }
+    }
+
+    /// Takes up what an earlier process has noted. To be called before any replica starts.
+    pub(crate) fn recall_survivor(&self, cluster: u64) -> io::Result<()> {
+        if let Some(peer) = fence::survivor(&self.data_dir, cluster)? {
+            self.note_survivor(peer, cluster);
+        }
+        Ok(())
     }
 
     /// A member that has gone on without this one in a recovery.

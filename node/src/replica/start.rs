@@ -68,7 +68,7 @@ impl Replicas {
             shared.me,
             Arc::clone(&shared.status),
             Arc::clone(&shared.handle),
-            !setup.config.self_managed,
+            setup.config.data_dir.clone(),
         );
         Self {
             handle: Arc::clone(&shared.handle),

@@ -8,6 +8,7 @@ mod digest_points;
 pub(crate) mod disk_space;
 pub mod error;
 pub(crate) mod etcd_guard;
+pub(crate) mod fence;
 pub(crate) mod forced_recovery;
 pub mod formats;
 pub(crate) mod groups;

@@ -202,9 +202,9 @@ impl Handshake {
             self.note_duplicate(peer, &reply);
         }
         if let HelloReply::OtherCluster { cluster: other @ 1.. } = reply
-            && self.node.cluster().is_some_and(|own| has_gone_on(peer.0, own, other))
+            && let Some(own) = self.node.cluster().filter(|own| has_gone_on(peer.0, *own, other))
         {
-            self.membership.note_survivor(peer);
+            self.membership.note_survivor(peer, own);
         }
         match refusal(&reply) {
             None => Ok(socket),
