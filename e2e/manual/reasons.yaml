@@ -8,7 +8,7 @@ sections:
       Available: The cluster serves clients.
       QuorumHealthy: The meta group and every shard have a quorum.
       Spread: Losing one Kubernetes node would not cost the quorum.
-      EnoughSpace: No volume is forecast to fill within a day.
+      EnoughSpace: No volume is forecast to fill within a day, and the quotas fit.
       CertificatesValid: No certificate is near expiry. Only with TLS.
       KeyspacesCovered: Every keyspace of the schedule's cluster has a backup.
   - title: Reasons of several kinds
@@ -35,7 +35,7 @@ sections:
       DataLost: The cluster existed, and no volume has its data.
       DataCorrupt: A member has found damage and rebuilds itself, or replicas differ. The message says if a backup is needed.
       LastVoter: The only voter has lost its volume. Bring it back, or restore a backup.
-      NoMemberReady: There is a leader, but no member serves yet.
+      NoMemberReady: There is a leader, but no member is ready, so the Service has no endpoint.
       FirstMember: Bootstrap waits for the first member to run.
       MemberStarting MemberTerminating: A pod is starting, or stopping.
       MemberPending: A pod cannot be scheduled or started.
@@ -61,6 +61,7 @@ sections:
       PodSpecRefused: "`spec.podTemplate.spec` is ignored because of `allowPodSpec: false`."
       WritesRefused: A member is out of space or memory, or a keyspace is at its quota.
       FullSoon: A volume is forecast to fill within a day.
+      QuotasOvercommitted: The quotas of a member's keyspaces add up to more than its volume.
       NoMemberAnswers: Free space is unknown.
       NodeEach NodeShared OneVoter: Each voter has its own node; some share one safely; there is nothing to spread.
       OneNodeHoldsQuorum: Losing one node would cost the quorum.
@@ -81,7 +82,7 @@ sections:
       Sequencing Splitting Merging Moving: An operation on shards is in progress.
       Resharding: The number of shards is not as declared, for example for lack of keys to split at.
       Loading: A restore or import is in progress; clients are refused.
-      QuotaExceeded: The keyspace refuses puts.
+      QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port.
       PartitioningDiffers: The existing keyspace has another partitioning, which cannot change.

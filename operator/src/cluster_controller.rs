@@ -13,7 +13,7 @@ use althing_plan::layout::undeclared;
 use althing_plan::model::{Desired, Held, Observed, Plan, Workload};
 use althing_plan::release::Program;
 use althing_plan::{
-    ConditionKind, ConditionState, ConditionStatus, assess, explain, plan, release, spare, spare_now, voters,
+    ConditionKind, ConditionState, ConditionStatus, assess, explain, plan, release, spare_for_drains, spare_now, voters,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -201,9 +201,10 @@ impl Look {
 
     /// Builds the objects that are neither pods nor volumes.
     fn resources(&self, context: &Context, cluster: &ValidatedCluster, layouts: &[LayoutClaim]) -> Resources {
+        let voters = voters(&self.desired, &self.world.observed, &self.plan);
         let follows = Follows {
-            voters: voters(&self.desired, &self.world.observed, &self.plan),
-            spare: spare(&self.world.observed.groups),
+            voters,
+            spare: spare_for_drains(&self.world.observed, voters),
             ports: ports(layouts, &self.world.ports),
         };
         build::resources(cluster, &follows, context.settings.access())

@@ -133,7 +133,7 @@ impl ConditionHistory<'_> {
 
     /// Applies the grace period to the new conditions of a layout. A missing leader or listener that outlasts it is damage.
     pub fn soften_layout(&self, states: &mut [ConditionState]) {
-        let passing = [Reason::NoLeader, Reason::PortNotServed];
+        let passing = [Reason::NoLeader, Reason::PortNotServed, Reason::NoMemberReady];
         let is_cause = |state: &&ConditionState| state.kind == Ready && Reason::includes(&passing, &state.reason);
         let Some(cause) = states.iter().find(is_cause).cloned() else {
             return;

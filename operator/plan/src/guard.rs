@@ -104,6 +104,27 @@ pub fn spare(groups: &BTreeMap<u64, Group>) -> Option<usize> {
         .min()
 }
 
+/// How many of `voters` may be unready, for a disruption budget. It is less than [`spare`] while a ready member's replica is
+/// missing or behind: a member stays ready for its other keyspaces.
+#[must_use]
+pub fn spare_for_drains(observed: &Observed, voters: usize) -> Option<usize> {
+    let reports = observed.slots.values().filter_map(|slot| slot.report.as_ref());
+    let unready = voters.saturating_sub(reports.filter(|report| report.ready).count());
+    let margins = observed
+        .groups
+        .values()
+        .filter(|group| group.voters.len() > 1)
+        .map(|group| {
+            let working = if group.leader.is_some() {
+                &group.caught_up
+            } else {
+                &group.active
+            };
+            working.len().saturating_sub(quorum(group.voters.len()))
+        });
+    Some(spare(&observed.groups)?.min(unready + margins.min()?))
+}
+
 /// How many more members may fail before the weakest group loses its quorum: negative if it has, and `None` if no group was
 /// observed.
 #[must_use]

@@ -37,7 +37,7 @@ pub mod view;
 
 pub use assess::{Assessment, ConditionKind, ConditionState, ConditionStatus, MemberRow, Role, assess};
 pub use explain::explain;
-pub use guard::{spare, spare_now, voters};
+pub use guard::{spare, spare_for_drains, spare_now, voters};
 pub use planner::plan;
 pub use reason::Reason;
 pub use space::told_hours;

@@ -1,5 +1,7 @@
 //! Judges whether the volumes have enough space for the forecast growth.
 
+use althing_admin::OVERCOMMITTED_PREFIX;
+
 use crate::Reason;
 use crate::assess::{ConditionKind, ConditionState, ConditionStatus, hibernating, state};
 use crate::model::{Desired, Observed};
@@ -43,7 +45,7 @@ pub fn told_hours(message: &str) -> Option<u64> {
     HOURS.into_iter().find(|hours| message.contains(&forecast(*hours)))
 }
 
-/// Judges the volumes of the members that answer. Layouts tell of quotas.
+/// Judges the volumes of the members that answer. Layouts tell of single quotas.
 pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionState {
     use ConditionStatus::{False, True, Unknown};
     let kind = ConditionKind::EnoughSpace;
@@ -70,14 +72,21 @@ pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionS
         let hours = within_hours(report.full_in_seconds?, observed.told_hours)?;
         Some((hours, name))
     });
-    match full.min() {
-        Some((hours, name)) => {
+    let overcommitted = reports
+        .iter()
+        .find_map(|(name, report)| Some((name, report.not_ready_reason.strip_prefix(OVERCOMMITTED_PREFIX)?)));
+    match (full.min(), overcommitted) {
+        (Some((hours, name)), _) => {
             let when = forecast(hours);
             let message =
                 format!("the volume of {name} is full {when}: raise spec.storage.size, or delete keys and compact");
             state(kind, False, Reason::FullSoon, message)
         }
-        None => {
+        (None, Some((name, why))) => {
+            let message = format!("{name}: {why}; raise spec.storage.size, or lower spec.quota of some ShardLayouts");
+            state(kind, False, Reason::QuotasOvercommitted, message)
+        }
+        (None, None) => {
             let message = "no volume is known to be full within a day".to_owned();
             state(kind, True, Reason::SpaceLasts, message)
         }

@@ -14,7 +14,7 @@ use althing_plan::backup::run::Work;
 use althing_plan::backup::schedule::Schedule;
 use althing_plan::layout::ClusterSeen;
 use althing_plan::model::{Desired, MemberId, Observed, Ordinal, Plan, Step};
-use althing_plan::{ConditionStatus, plan, spare, voters};
+use althing_plan::{ConditionStatus, plan, spare_for_drains, voters};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -113,7 +113,7 @@ fn budget(desired: &Desired, observed: &Observed, plan: &Plan) -> Option<usize> 
     let voters = voters(desired, observed, plan);
     (voters > 1).then(|| {
         let most = (voters - 1) / 2;
-        voters - spare(&observed.groups).map_or(most, |shards| shards.min(most))
+        voters - spare_for_drains(observed, voters).map_or(most, |shards| shards.min(most))
     })
 }
 

@@ -1,7 +1,8 @@
 //! How the planner handles failures of nodes and volumes, and mistakes of people.
 
+use althing_admin::OVERCOMMITTED_PREFIX;
 use althing_plan::model::{Group, Ordinal, Volume};
-use althing_plan::{ConditionKind, ConditionStatus, assess, plan};
+use althing_plan::{ConditionKind, ConditionStatus, assess, plan, spare_for_drains};
 use expect_test::expect;
 
 use crate::world::{MISSING_IMAGE, World, told};
@@ -241,6 +242,46 @@ fn the_volume_that_is_full_first_is_told_before_it_is() {
     );
     let (status, _, _) = condition(&mut world, ConditionKind::Ready);
     assert_eq!(status, ConditionStatus::True, "it is a warning");
+}
+
+#[test]
+fn quotas_that_exceed_a_volume_together_are_a_warning() {
+    let mut world = World::settled(3);
+    let mut observed = world.observe();
+    let slot = observed.slots.get_mut(&Ordinal(2)).expect("a member");
+    slot.report.as_mut().expect("it responds").not_ready_reason = format!("{OVERCOMMITTED_PREFIX}by 7 MiB");
+    let judged = assess(&world.desired, &observed, &plan(&world.desired, &observed));
+    let of_kind = |kind| judged.conditions.iter().find(|state| state.kind == kind).unwrap();
+    let space = of_kind(ConditionKind::EnoughSpace);
+    assert_eq!(
+        (space.status, space.reason.as_str()),
+        (ConditionStatus::False, "QuotasOvercommitted")
+    );
+    assert!(
+        space.message.contains("x-2") && space.message.contains("by 7 MiB"),
+        "{space:?}"
+    );
+    assert_eq!(of_kind(ConditionKind::Ready).status, ConditionStatus::True);
+}
+
+#[test]
+fn no_member_may_be_drained_while_a_ready_one_lags_in_a_shard() {
+    let mut world = World::sharded(5, 4, 3);
+    let mut observed = world.observe();
+    assert_eq!(spare_for_drains(&observed, 5), Some(1));
+    let shard = observed.groups.values_mut().last().expect("a shard");
+    let lagging = shard.caught_up.pop_last().expect("a voter");
+    assert_eq!(spare_for_drains(&observed, 5), Some(0));
+    let mut reports = observed.slots.values_mut().filter_map(|slot| slot.report.as_mut());
+    reports
+        .find(|report| report.member_id == lagging)
+        .expect("its member")
+        .ready = false;
+    assert_eq!(
+        spare_for_drains(&observed, 5),
+        Some(1),
+        "Kubernetes counts that one itself"
+    );
 }
 
 #[test]

@@ -166,6 +166,17 @@ fn judge(
         };
         assessment = assess(layout, &world.observed, &LayoutPlan::default(), Some(&unserved));
     }
+    if assessment.is_ready() && !world.has_endpoint && matches!(world.observed.layout, Seen::Layout(_)) {
+        let unserved = Obstacle {
+            reason: Reason::NoMemberReady.word(),
+            message: format!(
+                "no member is ready, so the Service has no endpoint: see RaftCluster {}",
+                layout.cluster
+            ),
+            stuck: false,
+        };
+        assessment = assess(layout, &world.observed, &LayoutPlan::default(), Some(&unserved));
+    }
     let history = ConditionHistory {
         conditions: raw.status.as_ref().map_or(&[], |status| &status.conditions),
         generation: raw.metadata.generation,

@@ -27,6 +27,8 @@ pub(super) struct ObservedLayout {
     pub(super) leader: Option<String>,
     /// The ports of keyspaces that each serving member listens on.
     pub(super) ports: BTreeMap<String, Vec<u16>>,
+    /// Whether a member is ready.
+    pub(super) has_endpoint: bool,
     /// Calls the members.
     pub(super) admin: AdminClient,
     /// Whether another installation of the operator owns the cluster, and so its layouts.
@@ -72,7 +74,11 @@ async fn ask(
     let key = format!("{namespace}/{}", raw.spec.cluster_ref.name);
     let unread = objects.pods.values().any(has_tls) && !context.standings().contains_key(&key);
     let admin = context.admin(&key);
-    let Listeners { leader, ports } = match cluster {
+    let Listeners {
+        leader,
+        ports,
+        has_endpoint,
+    } = match cluster {
         Some(cluster) => listeners(&admin, cluster, objects).await,
         None => Listeners::default(),
     };
@@ -92,6 +98,7 @@ async fn ask(
         observed,
         leader,
         ports,
+        has_endpoint,
         admin,
         cluster: cluster.cloned(),
         anothers: cluster.is_some_and(|cluster| is_anothers(context, cluster)),

@@ -98,6 +98,8 @@ pub(crate) struct Listeners {
     pub(crate) leader: Option<String>,
     /// The ports of keyspaces, by the name of each member that gets clients and reports them.
     pub(crate) ports: BTreeMap<String, Vec<u16>>,
+    /// Whether a member is ready, and so an endpoint of the Service.
+    pub(crate) has_endpoint: bool,
 }
 
 pub(super) async fn listeners(
@@ -108,6 +110,7 @@ pub(super) async fn listeners(
     let statuses = without_strangers(cluster, statuses(admin, &cluster.name_any(), urls).await);
     Listeners {
         leader: leader(&statuses).and_then(|(ordinal, _)| urls.get(&ordinal).cloned()),
+        has_endpoint: statuses.values().any(|status| status.ready),
         ports: statuses
             .into_values()
             .filter(|status| status.ready)

@@ -31,6 +31,8 @@ pub(super) struct Group {
     pub(super) migrating_version: Option<String>,
     /// A port that another process has.
     pub(super) taken_port: Option<u16>,
+    /// No member is ready, although all have a leader.
+    pub(super) unready: bool,
     /// Every volume is full, so members refuse writes.
     pub(super) full: bool,
     /// What each member says is free on its volume.
@@ -189,7 +191,7 @@ async fn status(State(here): State<Here>) -> Answer {
             protocol: 1,
             oldest_reader,
         }),
-        ready: votes && group.leader.is_some(),
+        ready: votes && group.leader.is_some() && !group.unready,
         not_ready_reason: "it has no vote".into(),
         uptime_seconds: 1,
         process_id: None,

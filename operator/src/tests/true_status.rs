@@ -98,6 +98,20 @@ async fn a_keyspace_is_ready_only_at_a_port_that_members_have_and_is_listed_with
 }
 
 #[tokio::test]
+async fn a_layout_is_not_ready_while_the_service_has_no_endpoint() {
+    let mut harness = Harness::new(162, spec(3)).await;
+    harness.settle().await;
+    harness.declare("locks", 1, json!({"keyspace": "locks"}));
+    harness.settle_layout("locks").await;
+    for (unready, status) in [(true, "False"), (false, "True")] {
+        harness.members.0.lock().unwrap().unready = unready;
+        harness.reconcile_layout("locks").await.unwrap();
+        let ready = harness.layout_condition("locks", "Ready");
+        assert_eq!((ready.0.as_str(), ready.1 == "NoMemberReady"), (status, unready));
+    }
+}
+
+#[tokio::test]
 async fn a_shard_whose_only_replica_is_down_has_no_quorum() {
     let mut harness = Harness::new(161, spec(3)).await;
     harness.settle().await;

@@ -15,6 +15,9 @@ use crate::space::{forecast, within_hours};
 use crate::view::{CAUGHT_UP_LAG, coarse_lag};
 use crate::{ConditionKind, ConditionState, ConditionStatus};
 
+/// How the scheduler says that a keyspace is full because of a member's memory.
+const OVER_SHARE: &str = "share of the memory";
+
 /// The state of a layout.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LayoutAssessment {
@@ -273,6 +276,9 @@ fn too_few_members(desired: &ValidatedLayout, layout: &LayoutStatus) -> Option<S
 /// Why a full keyspace refuses puts, with the next step. It does not name the bytes that the keyspace holds: they change all the
 /// time, and each change of a status is a write to the API server.
 fn refusal(present: &KeyspaceStatus) -> String {
+    if present.message.contains(OVER_SHARE) {
+        return format!("keyspace {} refuses puts: {}", present.name, present.message);
+    }
     format!(
         "keyspace {} refuses puts: its quota of {} MiB is used up; delete keys and compact, or raise spec.quota",
         present.name,
