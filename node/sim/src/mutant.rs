@@ -70,6 +70,7 @@ impl Mutant {
         match self {
             Self::Core(core) if core.of_leases() => Profile::LeaseHeavy,
             Self::Core(core) if core.of_waiting() => Profile::HotKeys,
+            Self::Core(core) if core.of_tenants() => Profile::Tenants,
             Self::Core(core) if core.of_shards() => Profile::Shards,
             Self::Core(_) | Self::Shell(_) => Profile::Swarm,
         }

@@ -28,11 +28,13 @@ pub enum Profile {
     /// Many groups and few faults: each stalls a minority for a long time, without a crash or an error. A client must
     /// always be able to write.
     ShardStalls,
+    /// As `Shards`, beside dozens of keyspaces with other replicas and shards, which are created and dropped under the faults.
+    Tenants,
 }
 
 impl Profile {
     /// All profiles.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Calm,
         Self::Swarm,
         Self::LeaseHeavy,
@@ -40,6 +42,7 @@ impl Profile {
         Self::Shards,
         Self::HotKeys,
         Self::ShardStalls,
+        Self::Tenants,
     ];
 
     /// Whether its runs can be stored as lists of decisions ([`crate::Case`]), and not only as a seed.
@@ -53,7 +56,7 @@ impl Profile {
     pub const fn has_shards(self) -> bool {
         match self {
             Self::Calm | Self::Swarm | Self::LeaseHeavy | Self::WildClocks => false,
-            Self::Shards | Self::HotKeys | Self::ShardStalls => true,
+            Self::Shards | Self::HotKeys | Self::ShardStalls | Self::Tenants => true,
         }
     }
 }
@@ -68,6 +71,7 @@ impl fmt::Display for Profile {
             Self::Shards => "shards",
             Self::HotKeys => "hot-keys",
             Self::ShardStalls => "shard-stalls",
+            Self::Tenants => "tenants",
         })
     }
 }

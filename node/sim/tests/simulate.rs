@@ -68,6 +68,14 @@ fn shards_keep_every_promise_while_they_are_cut_joined_and_moved() {
 }
 
 #[test]
+fn tenants_keep_their_own_keys_and_terms_while_others_come_and_go() {
+    all_pass(
+        Profile::Tenants,
+        seeds(BASE, amount(3, 50)).chain(seeds(second_base(), amount(1, 25))),
+    );
+}
+
+#[test]
 fn no_request_waits_for_long_where_nothing_fails_however_many_want_the_same_keys() {
     let count = amount(6, 12);
     let counts = all_pass(Profile::HotKeys, seeds(BASE, count));
@@ -89,8 +97,8 @@ fn every_key_can_be_written_while_a_majority_works_whatever_stalls() {
 #[test]
 fn the_same_seed_gives_the_same_run_and_so_do_its_decisions() {
     for profile in Profile::ALL {
-        // A run with stalls takes as long as many others.
-        let count = if profile == Profile::ShardStalls {
+        // A run with stalls or tenants takes as long as many others.
+        let count = if matches!(profile, Profile::ShardStalls | Profile::Tenants) {
             1
         } else {
             amount(2, 8)

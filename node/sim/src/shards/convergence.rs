@@ -12,6 +12,9 @@ use bytes::Bytes;
 impl World {
     /// Traces a plan of the scheduler, and records which groups have no keys of the default keyspace.
     pub(super) fn note_plan(&mut self, plan: &Plan, state: &MetaState) {
+        if self.scenario.tenants > 0 {
+            self.check_first_voters(plan, state);
+        }
         let is_other = |keyspace: KeyspaceId| keyspace != KeyspaceId::DEFAULT;
         let shards = state.shards.iter();
         let others = shards.filter(|(_, shard)| shard.sequencer || is_other(shard.keyspace));

@@ -6,6 +6,7 @@ use super::reconfigure;
 use crate::world::simulation::Simulation;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::auto_compaction::AutoCompactor;
+use althing_routing::keyspace::publish_terms;
 use althing_routing::lifecycle;
 use althing_routing::message::ShardRequest;
 use althing_routing::platform::Replicas as _;
@@ -98,6 +99,10 @@ impl Simulation {
                     self.tasks.spawn(Some(machine), lifecycle::forget_groups(shard_maps));
                     if self.world.borrow().schedules {
                         self.tasks.spawn(Some(machine), Arc::clone(&shell.scheduler).run());
+                    }
+                    if self.world.borrow().scenario.tenants > 0 {
+                        let publishing = publish_terms(Arc::clone(&shell.layer), Arc::clone(&shell.scheduler));
+                        self.tasks.spawn(Some(machine), publishing);
                     }
                     let retention = self.world.borrow().scenario.retention;
                     if let Some(kept) = retention.map(Retention::Time) {

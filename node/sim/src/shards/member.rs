@@ -30,6 +30,7 @@ use althing_shard::{Done, Event};
 use althing_store::ops::{Range, Revision, Txn};
 use althing_store::{ChangeQuery, CommandResult, HashQuery, KeyspaceError, Locks, MemStore, RangeAnswer, StoreError};
 use bytes::Bytes;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -59,6 +60,8 @@ pub(crate) struct Shell {
     pub(crate) node: Node,
     pub(crate) layer: Arc<RequestLayer<Node>>,
     pub(crate) keyspace: KeyspaceRouter<Node>,
+    /// Of the other keyspaces.
+    pub(super) routers: RefCell<BTreeMap<KeyspaceId, Rc<KeyspaceRouter<Node>>>>,
     pub(crate) scheduler: Arc<Scheduler<Node>>,
     replicas: ReplicaService<Node>,
 }
@@ -71,6 +74,7 @@ impl Shell {
             scheduler: Scheduler::new(&layer, limits),
             replicas: ReplicaService::new(Arc::clone(&layer)),
             keyspace: KeyspaceRouter::new(KeyspaceId::DEFAULT, &layer),
+            routers: RefCell::default(),
             node,
             layer,
         }

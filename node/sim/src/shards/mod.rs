@@ -22,6 +22,7 @@ pub(crate) mod member;
 pub(crate) mod reconfigure;
 mod replica_steps;
 mod shard_ranges;
+mod tenant_client;
 pub(crate) mod waiting;
 mod watch_client;
 
@@ -40,6 +41,7 @@ impl Simulation {
                 + scenario.probers()
                 + scenario.lease_holders
                 + scenario.user_admins
+                + scenario.tenants
                 + usize::from(scenario.loads);
             world.watchers_busy = scenario.watchers;
         }
@@ -65,6 +67,12 @@ impl Simulation {
         if self.world.borrow().scenario.loads {
             let there = Rc::clone(self);
             self.tasks.spawn(None, load_client::load(there));
+        }
+        for tenant in 0..self.world.borrow().scenario.tenants {
+            let there = Rc::clone(self);
+            self.tasks.spawn(None, async move {
+                tenant_client::act(there, tenant).await;
+            });
         }
         for watcher in 0..self.world.borrow().scenario.watchers {
             let there = Rc::clone(self);

@@ -191,7 +191,7 @@ impl Conditions {
         let mut drawn = match profile {
             Profile::Calm => drawn.calm(&mut rng),
             // The numbers of shard profiles are drawn elsewhere.
-            Profile::Swarm | Profile::Shards | Profile::HotKeys | Profile::ShardStalls => drawn,
+            Profile::Swarm | Profile::Shards | Profile::HotKeys | Profile::ShardStalls | Profile::Tenants => drawn,
             Profile::LeaseHeavy => drawn.leased(&mut rng),
             Profile::WildClocks => {
                 let drawn = drawn.leased(&mut rng);

@@ -68,6 +68,8 @@ pub(crate) struct Scenario {
     pub(crate) user_admins: usize,
     /// Whether another keyspace is loaded from elsewhere.
     pub(crate) loads: bool,
+    /// Clients with a keyspace of their own.
+    pub(crate) tenants: usize,
     /// The scheduler's limits.
     pub(crate) limits: Limits,
     /// For how long history is kept, if it is compacted automatically.
@@ -225,6 +227,7 @@ impl Scenario {
             lease_holders: 0,
             user_admins: 0,
             loads: false,
+            tenants: 0,
             limits: Limits::PRODUCTION,
             retention: None,
             requests_per_second: None,
@@ -251,6 +254,7 @@ impl Scenario {
             Profile::ShardStalls => scenario.stalls(&mut Rng::split(seed, "shard stalls", 0), chaos_time),
             Profile::Shards if Rng::split(seed, "contended", 0).chance(150) => scenario.contended(),
             Profile::Shards => scenario,
+            Profile::Tenants => scenario.with_tenants(&mut Rng::split(seed, "tenants", 0)),
             Profile::Calm | Profile::Swarm | Profile::LeaseHeavy | Profile::WildClocks => {
                 return Self::one_group(Conditions::draw(profile, seed, chaos_time));
             }
@@ -271,6 +275,14 @@ impl Scenario {
             lease_holders: usize::try_from(lease_holders).expect("invariant: small"),
             ..drawn
         }
+    }
+
+    fn with_tenants(mut self, rng: &mut Rng) -> Self {
+        self.tenants = usize::try_from(rng.between(12, 36)).expect("invariant: small");
+        // The checker takes automatic compactions for those of the default keyspace.
+        self.retention = None;
+        self.conditions.clients = 1;
+        self
     }
 
     fn contended(mut self) -> Self {
@@ -383,6 +395,7 @@ impl Scenario {
             watchers: 0,
             lease_holders: 0,
             user_admins: 0,
+            tenants: 0,
             limits: Limits::PRODUCTION,
             loads: false,
             retention: None,
@@ -510,6 +523,7 @@ impl Scenario {
             kind: ScenarioKind::Shards,
             repeats_snapshots: false,
             loads,
+            tenants: 0,
             retention,
             requests_per_second,
             reconfigure_every: rng.between(300, 3000) * MS,
