@@ -445,35 +445,48 @@ async fn shards_under_transactions_are_cut_and_joined_and_a_key_that_they_do_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_without_the_first_shard_moves_the_leadership_that_its_status_shows() {
+async fn only_the_leader_of_the_first_shard_shows_itself_as_the_leader_and_moves_the_leadership() {
     let nodes = three().await;
     let nodes: Vec<&Node> = nodes.iter().collect();
-    let one_replica = KeyspaceRequest {
-        replicas: Some(1),
+    let two_replicas = KeyspaceRequest {
+        replicas: Some(2),
         ..wish(1)
     };
-    lay_out(&nodes, one_replica).await;
-    let without = eventually("two members have no replica of the shard", || async {
-        let mut without = Vec::new();
+    lay_out(&nodes, two_replicas).await;
+    let [(without, _), (from, from_id), (to, to_id)] = eventually("one member has no replica", || async {
+        let mut all = Vec::new();
         for node in &nodes {
             let status = node.status().await;
-            if status.shards.iter().all(|shard| shard.id != 1) {
-                without.push((*node, status.member_id));
-            }
+            let id = u64::from_str_radix(&status.member_id, 16).unwrap();
+            all.push((status.shards.iter().any(|shard| shard.id == 1), (*node, id)));
         }
-        <[_; 2]>::try_from(without).map_err(|without| format!("{} have none", without.len()))
+        all.sort_by_key(|(holds, _)| *holds);
+        match all[..] {
+            [(false, without), (true, from), (true, to)] => Ok([without, from, to]),
+            _ => Err("the replicas move".to_owned()),
+        }
     })
     .await;
-    let [(from, from_id), (to, to_id)] = without;
-    hand_over(&nodes, 0, from).await;
+    hand_over(&nodes, 0, without).await;
+    hand_over(&nodes, 1, from).await;
 
     // As `etcdctl move-leader` does: it asks the endpoint that shows itself as the leader.
-    let mut maintenance = MaintenanceClient::new(from.channel());
-    let shown = maintenance.status(StatusRequest::default()).await.unwrap().into_inner();
-    assert_eq!(format!("{:016x}", shown.leader), from_id);
-    let target_id = u64::from_str_radix(&to_id, 16).unwrap();
-    maintenance.move_leader(MoveLeaderRequest { target_id }).await.unwrap();
-    assert_eq!(leader_of(&nodes, 0).await.name, to.name);
+    for node in &nodes {
+        eventually("it shows the leader of the shard", || async {
+            let shown = MaintenanceClient::new(node.channel())
+                .status(StatusRequest::default())
+                .await;
+            let leader = shown.map_err(|status| status.to_string())?.into_inner().leader;
+            (leader == from_id).then_some(()).ok_or(format!("{leader:x}"))
+        })
+        .await;
+    }
+    let request = MoveLeaderRequest { target_id: to_id };
+    MaintenanceClient::new(from.channel())
+        .move_leader(request)
+        .await
+        .unwrap();
+    assert_eq!(leader_of(&nodes, 1).await.name, to.name);
 }
 
 /// Repeats a request until it succeeds, as clients do while leaders change. Returns how long that took.
