@@ -461,6 +461,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
         &[
             "clock",
             "mailbox",
+            "memory_limit",
             "net",
             "node_info",
             "replica",
@@ -489,6 +490,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
         "diagnostics",
         &[
             "clock",
+            "config",
             "health",
             "memory_limit",
             "net",

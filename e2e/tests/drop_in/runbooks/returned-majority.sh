@@ -3,6 +3,8 @@ source "$(dirname "$0")/common.sh"
 bootstrap 1 2 3
 for member in 1 2 3; do
   retry has $member key value
+done
+for member in 1 2 3; do
   stop $member
 done
 start 1 --force-new-cluster
