@@ -8,7 +8,7 @@ use std::time::Duration;
 use althing_harness::binaries::{OWN_PROFILE, build_node};
 use althing_harness::chaos::fault::{Cut, Fault, Planned, Target};
 use althing_harness::chaos::plan::{Abilities, FaultPlan};
-use althing_harness::chaos::{Options, Report, abilities, run};
+use althing_harness::chaos::{Options, Report, abilities, run, run_with_tenants};
 use althing_harness::workload::Reads;
 
 /// Lets one cluster run at a time, so that elections are not delayed by another cluster's use of the processor.
@@ -96,6 +96,16 @@ fn shards_that_are_cut_and_joined_under_faults_stay_linearizable_and_lose_nothin
     let _alone = alone();
     let options = Options::drawn(program(), 3, Duration::from_secs(35), 0xa17_0008, all_abilities()).with_shards(8);
     let report = run(&options, &|line| println!("{line}")).unwrap();
+    println!("{report}");
+    assert_eq!(report.failures(), [""; 0], "{report}");
+}
+
+#[test]
+#[ignore = "needs root, to mount volumes that can fill up"]
+fn two_dozen_tenants_keep_their_own_keys_and_terms_under_faults() {
+    let _alone = alone();
+    let options = Options::drawn(program(), 5, Duration::from_secs(35), 0xa17_0024, all_abilities());
+    let report = run_with_tenants(&options, 24, &|line| println!("{line}")).unwrap();
     println!("{report}");
     assert_eq!(report.failures(), [""; 0], "{report}");
 }

@@ -1,9 +1,9 @@
-//! The control planes of two Kubernetes clusters keep their state in one cluster, each in a keyspace of its own, as
-//! docs/concepts/tenants.md says.
+//! Tenants of one cluster, each with a keyspace of its own, as docs/concepts/tenants.md says: control planes of Kubernetes, and
+//! neighbours of a keyspace that loses its quorum.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use althing_harness::command::run;
+use althing_harness::command::{run, wait_until};
 use althing_harness::paths::checkout;
 use althing_harness::testbed::{HostedControlPlane, Testbed};
 use tempfile::TempDir;
@@ -127,5 +127,70 @@ fn two_control_planes_use_one_cluster_and_each_sees_its_own_objects_only() {
     }
     println!("all of it took {:.1} s", begun.elapsed().as_secs_f64());
     drop((blue, green));
+    cluster.delete();
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn tenants_with_five_replicas_serve_through_the_service_while_any_two_members_are_down() {
+    const PORTS: [u16; 2] = [2479, 2579];
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "two-down", 5);
+    let layout = |name: &str, spec: &str| {
+        cluster.apply(&format!(
+            "apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {{name: {name}}}\n\
+             spec: {{clusterRef: {{name: two-down}}, keyspace: {name}, {spec}}}\n"
+        ));
+    };
+    let split_keys: Vec<String> = (10..33).map(|number| format!("k{number}")).collect();
+    let partitioning = format!("{{range: {{splitKeys: {split_keys:?}}}}}");
+    layout(
+        "default",
+        &format!("shards: 24, replicas: 3, partitioning: {partitioning}"),
+    );
+    for port in PORTS {
+        layout(&format!("t{port}"), &format!("port: {port}, replicas: 5"));
+    }
+    cluster.wait_layout("default", 24);
+    for port in PORTS {
+        cluster.wait_layout(&format!("t{port}"), 1);
+    }
+    let (address, mut lost_quorums) = (cluster.address(), 0);
+    let nodes = testbed.get(&["nodes"]).unwrap();
+    let nodes = nodes["items"].as_array().unwrap().iter();
+    let nodes: Vec<&str> = nodes.map(|node| node["metadata"]["name"].as_str().unwrap()).collect();
+    let has_endpoints = |count: usize| {
+        wait_until(&format!("the Service has {count} endpoints"), CHANGE_LIMIT, || {
+            let ready = "-o=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].targetRef.name}";
+            let names = cluster.kubectl(&["get", "endpointslices", "-l=kubernetes.io/service-name=two-down", ready]);
+            (names.split_whitespace().count() == count).then_some(()).ok_or(names)
+        })
+        .unwrap();
+    };
+    for pair in (0..5).flat_map(|one| (0..one).map(move |other| [one, other])) {
+        let [one, other] = pair.map(|ordinal| format!("two-down-{ordinal}"));
+        kubectl(&testbed, &[&["cordon"], &nodes[..]].concat());
+        cluster.kubectl(&["delete", "pod", &one, &other, "--grace-period=1"]);
+        // Longer than members took to turn unready because of a shard without a leader.
+        let end = Instant::now() + Duration::from_secs(8);
+        while Instant::now() < end {
+            for port in PORTS {
+                let put = || {
+                    run(testbed
+                        .etcdctl(&format!("http://{address}:{port}"))?
+                        .args(["put", "k", "v"]))
+                };
+                insist(&format!("port {port} serves without {pair:?}"), put);
+            }
+        }
+        has_endpoints(3);
+        let ready = cluster.condition("Ready");
+        lost_quorums += usize::from(ready.is_some_and(|(_, reason, _)| reason == "QuorumLost"));
+        kubectl(&testbed, &[&["uncordon"], &nodes[..]].concat());
+        has_endpoints(5);
+    }
+    println!("{lost_quorums} of 10 pairs cost a shard of the default keyspace its quorum");
+    assert!(lost_quorums > 0);
     cluster.delete();
 }

@@ -21,6 +21,9 @@ pub(crate) struct Options {
     /// Ask for this many shards first, and for other numbers up to it later
     #[arg(long)]
     shards: Option<u32>,
+    /// Clients with a keyspace of their own, beside those of the default keyspace
+    #[arg(long)]
+    tenants: Option<u16>,
     /// Flag for every member, such as --read-mode=roster-lease; can be repeated
     #[arg(long = "member-flag", value_name = "FLAG", allow_hyphen_values = true)]
     member_flags: Vec<String>,
@@ -53,6 +56,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         .args(["--seconds", &options.seconds.to_string()])
         .args(options.seed.iter().flat_map(|seed| ["--seed", seed]))
         .args(options.shards.iter().map(|shards| format!("--shards={shards}")))
+        .args(options.tenants.iter().map(|tenants| format!("--tenants={tenants}")))
         .args(options.member_flags.iter().map(|flag| format!("--member-flag={flag}")))
         .args(options.without_faults.then_some("--without-faults"))
         .args(options.period_ms.iter().map(|period| format!("--period-ms={period}")))

@@ -34,6 +34,9 @@ struct Cli {
     /// Ask for this many shards first, and for other numbers up to it later.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
     shards: Option<u32>,
+    /// Clients with a keyspace of their own, beside those of the default keyspace.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=64))]
+    tenants: u16,
     /// Flag for every member, such as --read-mode=roster-lease; can be repeated.
     #[arg(long = "member-flag", value_name = "FLAG", allow_hyphen_values = true)]
     member_flags: Vec<String>,
@@ -105,7 +108,7 @@ fn run(cli: Cli) -> althing_harness::Result<ExitCode> {
         options.plan.faults.len(),
         cli.seconds
     );
-    let report = chaos::run(&options, &|line| eprintln!("{line}"))?;
+    let report = chaos::run_with_tenants(&options, cli.tenants, &|line| eprintln!("{line}"))?;
     println!("{report}");
     Ok(if report.failures().is_empty() {
         ExitCode::SUCCESS

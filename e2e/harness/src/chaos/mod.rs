@@ -16,6 +16,7 @@ pub mod nemesis;
 pub mod plan;
 pub mod proxy;
 mod report;
+mod tenants;
 pub mod volume;
 
 use std::fs;
@@ -32,6 +33,7 @@ use nemesis::Nemesis;
 pub use nemesis::Struck;
 use plan::{Abilities, FaultPlan};
 pub use report::{Report, Row};
+use tenants::TenantClients;
 
 use crate::error::{Error, Result};
 use crate::workload::{Attach, Mix, Plan, Reads, Workload};
@@ -143,8 +145,16 @@ pub fn abilities() -> Abilities {
 /// # Errors
 /// Members cannot be started, or the harness itself fails. Failures of the members are in the report instead.
 pub fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report> {
+    run_with_tenants(options, 0, say)
+}
+
+/// As [`run`], beside the clients of so many other keyspaces.
+///
+/// # Errors
+/// As of [`run`].
+pub fn run_with_tenants(options: &Options, tenants: u16, say: &dyn Fn(&str)) -> Result<Report> {
     let folder = own_folder()?;
-    let outcome = run_in(options, &folder, say);
+    let outcome = run_in(options, tenants, &folder, say);
     match &outcome {
         Ok(report) if report.failures().is_empty() => {
             fs::remove_dir_all(&folder).map_err(Error::io("remove", &folder))?;
@@ -155,7 +165,7 @@ pub fn run(options: &Options, say: &dyn Fn(&str)) -> Result<Report> {
     outcome
 }
 
-fn run_in(options: &Options, folder: &Path, say: &dyn Fn(&str)) -> Result<Report> {
+fn run_in(options: &Options, tenants: u16, folder: &Path, say: &dyn Fn(&str)) -> Result<Report> {
     let mut cluster = Cluster::start(
         &options.program,
         &options.flags,
@@ -184,6 +194,9 @@ fn run_in(options: &Options, folder: &Path, say: &dyn Fn(&str)) -> Result<Report
         ..plan
     })?;
     let layouts = Layouts::start(&cluster.admin_urls(), options.plan.layouts.clone(), workload.begun())?;
+    let neighbours = (tenants > 0)
+        .then(|| TenantClients::start(&cluster.members, tenants))
+        .transpose()?;
     let struck = Nemesis::new(&mut cluster, &workload, say).run(&options.plan)?;
     let ended = workload.elapsed();
     // Before the clients' last reads, which need members that serve. If some do not, this error says more than a failed
@@ -192,6 +205,14 @@ fn run_in(options: &Options, folder: &Path, say: &dyn Fn(&str)) -> Result<Report
         None => cluster.agree(ended),
         Some(_) => cluster.all_serve(ended).map(|()| 0),
     };
+    match neighbours.map(TenantClients::finish) {
+        Some(Ok(0)) => agreement = Err("no put of a tenant was acknowledged".to_owned()),
+        Some(Ok(puts)) => say(&format!(
+            "{tenants} tenants have their {puts} acknowledged puts, and no other keys"
+        )),
+        Some(Err(violation)) => agreement = agreement.and(Err(violation)),
+        None => {}
+    }
     let (laid, reached) = layouts.finish();
     agreement = agreement.and_then(|revision| reached.map(|()| revision));
     let summary = match &agreement {
@@ -207,7 +228,10 @@ fn run_in(options: &Options, folder: &Path, say: &dyn Fn(&str)) -> Result<Report
         seed: options.seed,
         members: options.members,
         length: options.plan.end,
-        command: options.command(),
+        command: options.command().map(|command| match tenants {
+            0 => command,
+            _ => format!("{command} --tenants {tenants}"),
+        }),
         struck,
         shards: options.shards,
         laid,

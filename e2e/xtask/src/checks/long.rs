@@ -31,7 +31,7 @@ pub(crate) enum Part {
     Simulator,
     /// Damaged volumes and power cuts
     Durability,
-    /// Memory limits, hot keys and a planner of 1,000 members
+    /// Memory limits, many tenants, hot keys and a planner of 1,000 members
     Limits,
     /// althing-sql
     Sql,
@@ -117,7 +117,7 @@ const DURABILITY: &[Check] = &[Check::tests(
 
 const LIMITS: &[Check] = &[Check::tests(
     "limits",
-    Suite::Ignored("PRODUCT & LONG & test(/^(hot_prefix|large_clusters|memory_limit|sequencer_cost)::/)"),
+    Suite::Ignored("PRODUCT & LONG & test(/^(hot_prefix|large_clusters|many_tenants|memory_limit|sequencer_cost)::/)"),
 )];
 
 const SQL: &[Check] = &[Check::tests_with("sql", Suite::Ignored(sql::CLIENT_TESTS), |run, _| {
