@@ -415,7 +415,8 @@ async fn large_lease(scale: Scale, split_keys: &[&str]) {
     balanced(&nodes).await;
     grant(nodes[0]).await;
     let keys = fill(nodes[0], scale.of(40_000, 800_000), 1, LEASE).await;
-    assert!(keys >= scale.of(40_000, 500_000), "only {keys} keys fit");
+    // Beside another tenant it gets three quarters of the key index.
+    assert!(keys >= scale.of(40_000, 375_000), "only {keys} keys fit");
 
     let (began, mut slowest, mut count) = (Instant::now(), Duration::ZERO, 0);
     let writes = async {
