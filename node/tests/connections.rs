@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 
 /// The test holds the other end of every connection, so it needs as many file descriptors itself.
-fn raise_own_limit() {
+pub(crate) fn raise_own_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let current = maximum;
     setrlimit(Resource::Nofile, Rlimit { current, maximum }).unwrap();

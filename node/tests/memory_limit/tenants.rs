@@ -2,6 +2,7 @@
 
 use super::cluster::{LimitedCluster, Scale};
 use super::loads::page;
+use crate::connections::raise_own_limit;
 use crate::keyspaces::{asked, channel};
 use crate::many_tenants::{create_all, create_as, replicated, tenant};
 use crate::support::requests::{changes_of, put};
@@ -188,6 +189,7 @@ async fn many_connections(node: &Node, port: u16, host: &str) -> Vec<Channel> {
 }
 
 async fn floods(scale: Scale) {
+    raise_own_limit();
     let cluster = LimitedCluster::start(scale, scale.of(1, 3)).await;
     let quiet = scale.of(8, 200 - FLOODS.len());
     create_all(&cluster.nodes, (0..quiet).map(tenant), &asked(1)).await;
