@@ -20,7 +20,7 @@ pub(crate) struct Clock {
 
 /// Time since 1970, for what people read.
 #[expect(clippy::disallowed_methods, reason = "the shell's clock")]
-fn wall_time() -> Duration {
+pub(crate) fn wall_time() -> Duration {
     SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default()

@@ -506,6 +506,10 @@ impl Maintenance for Guarded {
         self.0.keyspace.alarms()
     }
 
+    fn health_alarms(&self) -> Vec<Alarm> {
+        self.0.keyspace.health_alarms()
+    }
+
     async fn metrics(&self) -> Option<MetricsPage> {
         self.0.keyspace.metrics().await
     }

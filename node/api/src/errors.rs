@@ -103,6 +103,7 @@ pub fn status_of(error: &KeyspaceError) -> Status {
             OpError::WrongShard | OpError::Sealed | OpError::Locked { .. } | OpError::Unstamped | OpError::Stale => {
                 (Code::Unavailable, "etcdserver: the shard is moving, try again")
             }
+            OpError::ValueLost { .. } => return Status::data_loss(format!("etcdserver: {op}")),
             // etcd has no such state, and so no text for it.
             OpError::Loading | OpError::NotLoading => (
                 Code::Unavailable,

@@ -150,7 +150,7 @@ impl Check {
             read.map_err(|error| status_of(&error).message().to_owned())
         };
         match self {
-            Self::DataCorruption if keyspace.alarms().contains(&Alarm::Corrupt) => {
+            Self::DataCorruption if keyspace.health_alarms().contains(&Alarm::Corrupt) => {
                 Err("alarm activated: CORRUPT".to_owned())
             }
             Self::NonLearner if keyspace.is_learner() => Err("not supported for learner".to_owned()),
@@ -259,7 +259,7 @@ async fn health(State(probes): State<Arc<Probes>>, RawQuery(query): RawQuery) ->
         Consistency::Linearizable
     };
     let alarm = keyspace
-        .alarms()
+        .health_alarms()
         .into_iter()
         .map(alarm_name)
         .find(|name| !has(&format!("exclude={name}")));

@@ -296,6 +296,11 @@ pub trait Maintenance: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Those of them that fail the probes. A member that lacks single values must keep its clients.
+    fn health_alarms(&self) -> Vec<Alarm> {
+        self.alarms()
+    }
+
     /// The member's metrics; `None` if it exports none.
     async fn metrics(&self) -> Option<MetricsPage> {
         None

@@ -9,6 +9,7 @@ mod election;
 mod kv;
 mod lease;
 mod lock;
+mod lost_values;
 mod maintenance;
 mod snapshot;
 mod stream;

@@ -709,4 +709,19 @@ pub enum OpError {
     /// A load is refused, because the keyspace serves clients or has had keys.
     #[error("the keyspace has had keys or serves clients, so nothing is loaded into it; load into a new one")]
     NotLoading,
+    /// The request needs a value of which no replica has an intact copy. A write that only asked to see it has taken effect.
+    #[error("the value of revision {revision} is damaged, and no replica has an intact copy")]
+    ValueLost {
+        /// The revision that wrote it.
+        revision: Revision,
+        /// Tells its key from the others of that revision: [`key_checksum`].
+        key_checksum: u32,
+    },
+}
+
+/// FNV-1a of a key.
+#[must_use]
+pub fn key_checksum(key: &[u8]) -> u32 {
+    let add = |sum: u32, byte: &u8| (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+    key.iter().fold(0x811c_9dc5, add)
 }

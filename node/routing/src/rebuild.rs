@@ -1,6 +1,6 @@
 //! Finds the groups of a volume whose state only a peer can bring back.
 
-use crate::recover::FoundGroup;
+use crate::recover::{self, FoundGroup};
 use althing_raft::entry::{Entry, Payload};
 use althing_raft::ids::{GroupId, Index};
 use althing_raft::io::Start;
@@ -27,6 +27,33 @@ pub fn needs_snapshot(log: &RecoveredGroup, applied: Index, after_loss: bool) ->
     applied < log.log_start.index || after_loss && applied == Index::ZERO && log.entries.iter().any(splits_or_merges)
 }
 
+/// Settles what damaged values mean for groups whose logs reach back to their beginning. To be called before [`take_stateless`],
+/// once the loss is recorded.
+///
+/// A suspended state is cleared if its log rebuilds it. A log that has a value which the state has given up is cut: a new member that
+/// replayed it would apply later entries differently.
+///
+/// # Errors
+/// If the engine fails.
+pub fn prepare_damaged<S: StateStore>(
+    engine: &S,
+    states: &mut BTreeMap<GroupId, Mvcc<S>>,
+    logs: &mut BTreeMap<GroupId, RecoveredGroup>,
+) -> Result<(), StoreError> {
+    let is_whole = |log: &RecoveredGroup| log.log_start.index == Index::ZERO && !log.entries.is_empty();
+    for (group, log) in logs.iter_mut().filter(|(_, log)| is_whole(log)) {
+        let Some(store) = states.get(group) else { continue };
+        if !store.lost_values()?.is_empty() {
+            log.log_start = log.entries.remove(0).position();
+        } else if store.is_suspended() && !needs_snapshot(log, Index::ZERO, true) {
+            recover::clear(store)?;
+            engine.checkpoint()?;
+            states.remove(group);
+        }
+    }
+    Ok(())
+}
+
 /// Takes the groups that need a snapshot out of `states` and `logs`; [`crate::recover::judge_all`] judges the others.
 /// They start with their logs and votes, and [without a state](althing_raft::Raft::lacks_state). `after_loss` says that
 /// a state was discarded.
@@ -42,6 +69,7 @@ pub fn take_stateless<S: StateStore>(
     let applied = |group: &GroupId| {
         states
             .get(group)
+            .filter(|state| !state.is_suspended())
             .map_or(Index::ZERO, |state| state.applied().position.index)
     };
     let after_loss = after_loss

@@ -7,29 +7,68 @@
 use crate::lifecycle::command_entry;
 use crate::recover::FoundGroup;
 use crate::sequencers::ceiling;
-use althing_raft::entry::Payload;
-use althing_raft::ids::GroupId;
+use althing_raft::entry::{Payload, SnapshotMeta};
+use althing_raft::ids::{GroupId, Index};
+use althing_shard::envelope::Envelope;
 use althing_shard::map::{KeyspaceId, Work};
 use althing_shard::meta::{MetaState, map_rows};
 use althing_shard::sequencer::ahead;
-use althing_store::StateStore;
-use althing_store::load::REVISION_JUMP;
-use althing_store::ops::{Command, Range, Revision, ShardCommand};
+use althing_store::codec::decode_command;
+use althing_store::load::revision_after;
+use althing_store::ops::{Command, Range, ShardCommand};
+use althing_store::{ApplyItem, MemStore, Mvcc, StateStore};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-/// The entries that do it, one for the end of each group's log. They are the same whenever this is called before the groups
-/// start, and applying one again changes nothing. `None` if there is no shard map that can be read.
+/// As [`entries_at`] without a clock: revisions go ahead by a constant, so another recovery of the same data may repeat them.
 #[must_use]
 pub fn entries<S: StateStore>(groups: &BTreeMap<GroupId, FoundGroup<S>>) -> Option<BTreeMap<GroupId, Payload>> {
-    let meta = groups.get(&GroupId::META)?;
-    let (_, rows) = meta.store.range(&Range::of(map_rows())).ok()?.ok()?;
+    entries_at(groups, Duration::ZERO)
+}
+
+/// The entries that do it, one for the end of each group's log. Applying one again changes nothing. `None` if there is no
+/// shard map that can be read.
+#[must_use]
+pub fn entries_at<S: StateStore>(
+    groups: &BTreeMap<GroupId, FoundGroup<S>>,
+    since_1970: Duration,
+) -> Option<BTreeMap<GroupId, Payload>> {
+    Some(entries_of(&final_map(groups.get(&GroupId::META)?)?, groups, since_1970))
+}
+
+/// The shard map after the meta group's whole log. The stored one may lack the keyspaces and shards of the last seconds.
+#[must_use]
+pub fn final_map<S: StateStore>(meta: &FoundGroup<S>) -> Option<MetaState> {
+    let copy = Mvcc::open(MemStore::default(), GroupId::META).ok()?;
+    let stored = meta.store.applied().position.index;
+    if stored > Index::ZERO {
+        let mut import = copy.import();
+        for chunk in meta.store.export().ok()? {
+            import.chunk(&chunk.ok()?).ok()?;
+        }
+        copy.install(import).ok()?;
+    }
+    for entry in meta.start.entries.iter().filter(|entry| entry.index > stored) {
+        let item = if let Payload::Command(bytes) = &entry.payload {
+            ApplyItem::unstamped(decode_command(Envelope::decode(bytes.clone()).ok()?.command).ok()?)
+        } else {
+            ApplyItem::Noop
+        };
+        let applied = SnapshotMeta {
+            position: entry.position(),
+            ..copy.applied()
+        };
+        copy.apply(&[item], applied).ok()?;
+    }
+    let (_, rows) = copy.range(&Range::of(map_rows())).ok()?.ok()?;
     let state = MetaState::load(rows.kvs.into_iter().map(|kv| (kv.key, kv.value))).ok()?;
-    (state.version > 0).then(|| entries_of(&state, groups))
+    (state.version > 0).then_some(state)
 }
 
 fn entries_of<S: StateStore>(
     state: &MetaState,
     groups: &BTreeMap<GroupId, FoundGroup<S>>,
+    since_1970: Duration,
 ) -> BTreeMap<GroupId, Payload> {
     let mut entries = BTreeMap::new();
     // No client has seen revisions of a keyspace that is being loaded.
@@ -43,11 +82,11 @@ fn entries_of<S: StateStore>(
         let sequencers: Vec<GroupId> = sequencers.map(|(group, _)| *group).collect();
         let revisions = shards.iter().map(|group| groups[group].store.current_revision());
         let given_out = sequencers.iter().filter_map(|group| ceiling(&groups[group].store));
-        let Some(Revision(newest)) = revisions.chain(given_out).max() else {
+        let Some(newest) = revisions.chain(given_out).max() else {
             continue;
         };
         // The same for all of them. What their logs have beyond their states is far less than the jump.
-        let revision = Revision(newest.saturating_add(REVISION_JUMP));
+        let revision = revision_after(newest, since_1970);
         let jump = Command::Shard(ShardCommand::Loaded {
             revision,
             compacted: revision,
@@ -80,12 +119,10 @@ mod tests {
     use super::*;
     use althing_raft::ids::MemberId;
     use althing_raft::io::Start;
-    use althing_shard::envelope::Envelope;
     use althing_shard::map::{MemberRecord, Operation, OperationId, ShardRecord};
     use althing_shard::sequencer::start;
-    use althing_store::codec::decode_command;
-    use althing_store::ops::Put;
-    use althing_store::{ApplyItem, MemStore, Mvcc};
+    use althing_store::load::REVISION_JUMP;
+    use althing_store::ops::{Put, Revision};
     use bytes::Bytes;
     use std::sync::Arc;
 
@@ -146,13 +183,13 @@ mod tests {
             prev_kv: false,
         };
         run(shard, Command::Put(put));
-        let alone = entries_of(&state, &groups);
+        let alone = entries_of(&state, &groups, Duration::ZERO);
         assert_eq!(alone.keys().collect::<Vec<_>>(), [&GroupId::FIRST_SHARD]);
 
         // With a sequencer, which may have given out more than the survivor has.
         add_sequencer(&mut state);
         run(&groups[&SEQUENCER].store, Command::Txn(start(Revision(500))));
-        let entries = entries_of(&state, &groups);
+        let entries = entries_of(&state, &groups, Duration::ZERO);
         for _ in 0..2 {
             apply(&entries, &groups);
             let expected = Revision(500 + REVISION_JUMP);
@@ -165,7 +202,20 @@ mod tests {
 
         let keyspace = state.keyspaces.get_mut(&KeyspaceId::DEFAULT).unwrap();
         keyspace.loading = true;
-        assert!(entries_of(&state, &groups).is_empty());
+        assert!(entries_of(&state, &groups, Duration::ZERO).is_empty());
+    }
+
+    #[test]
+    fn a_second_recovery_of_the_same_data_goes_beyond_all_that_the_first_can_have_written() {
+        let revision_at = |seconds: u64| {
+            let groups = found([GroupId::FIRST_SHARD, SEQUENCER]);
+            apply(
+                &entries_of(&one_shard(), &groups, Duration::from_secs(seconds)),
+                &groups,
+            );
+            groups[&GroupId::FIRST_SHARD].store.current_revision().0
+        };
+        assert_eq!(revision_at(1_800_000_060) - revision_at(1_800_000_000), 60_000_000);
     }
 
     #[test]
@@ -187,14 +237,14 @@ mod tests {
         state.operations.insert(OperationId(1), split);
         let groups = found([GroupId::FIRST_SHARD, child]);
         let expected = Revision(groups[&child].store.current_revision().0 + REVISION_JUMP);
-        apply(&entries_of(&state, &groups), &groups);
+        apply(&entries_of(&state, &groups, Duration::ZERO), &groups);
         for (group, shard) in &groups {
             assert_eq!(shard.store.compacted_revision(), Some(expected), "shard {group}");
         }
 
         // The parent has not been split yet, so the child has no log.
         let groups = found([GroupId::FIRST_SHARD, SEQUENCER]);
-        assert!(!entries_of(&state, &groups).contains_key(&child));
+        assert!(!entries_of(&state, &groups, Duration::ZERO).contains_key(&child));
     }
 
     /// Its shard numbers revisions until then. If the sequencer had a ceiling already, it would give out the same ones again.
@@ -203,7 +253,7 @@ mod tests {
         let mut state = one_shard();
         add_sequencer(&mut state);
         let groups = found([GroupId::FIRST_SHARD, SEQUENCER]);
-        let entries = entries_of(&state, &groups);
+        let entries = entries_of(&state, &groups, Duration::ZERO);
         apply(&entries, &groups);
         assert_eq!(ceiling(&groups[&SEQUENCER].store), None);
 

@@ -7,6 +7,7 @@ use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::Rpc;
+use althing_store::repair::{RowCopies, RowQuery};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::sync::PoisonError;
@@ -32,6 +33,13 @@ pub(crate) enum ReplicaCall {
     Recheck,
     /// A snapshot that covers a log index.
     SendState { to: u64, covers: u64 },
+    /// Its copies of the rows of a [`RowQuery`]. They come as [`RowCopies`], not as JSON.
+    Rows {
+        from: i64,
+        to: i64,
+        row_bytes_max: usize,
+        removals: bool,
+    },
 }
 
 /// A digest as members send it.
@@ -65,20 +73,67 @@ fn json(message: &impl Serialize) -> Bytes {
 impl IntegrityService {
     /// Asks a member, which may be this one.
     pub(super) async fn ask(&self, member: MemberId, group: GroupId, call: ReplicaCall) -> ReplicaResponse {
-        let request = json(&IntegrityRequest::Integrity { group: group.0, call });
-        match self
-            .platform
-            .call(member, ShardRequest::Control(request), CALL_TIMEOUT)
-            .await
-        {
-            Ok(ShardResponse::Control(body)) => serde_json::from_slice(&body).unwrap_or(ReplicaResponse::OtherRelease),
-            Ok(_) | Err(_) => ReplicaResponse::Unable,
+        let body = self.send(member, group, call).await;
+        body.map_or(ReplicaResponse::Unable, |body| {
+            serde_json::from_slice(&body).unwrap_or(ReplicaResponse::OtherRelease)
+        })
+    }
+
+    /// Asks another member for its copies of rows.
+    pub(super) async fn ask_rows(
+        &self,
+        member: MemberId,
+        group: GroupId,
+        query: RowQuery,
+    ) -> Result<RowCopies, ReplicaResponse> {
+        let RowQuery {
+            from,
+            to,
+            row_bytes_max,
+            removals,
+            ..
+        } = query;
+        let call = ReplicaCall::Rows {
+            from,
+            to,
+            row_bytes_max,
+            removals,
+        };
+        let body = self.send(member, group, call).await.ok_or(ReplicaResponse::Unable)?;
+        RowCopies::decode(body.clone())
+            .map_err(|_| serde_json::from_slice(&body).unwrap_or(ReplicaResponse::OtherRelease))
+    }
+
+    async fn send(&self, member: MemberId, group: GroupId, call: ReplicaCall) -> Option<Bytes> {
+        let request = ShardRequest::Control(json(&IntegrityRequest::Integrity { group: group.0, call }));
+        match self.platform.call(member, request, CALL_TIMEOUT).await {
+            Ok(ShardResponse::Control(body)) => Some(body),
+            Ok(_) | Err(_) => None,
         }
     }
 
-    /// The response, in JSON. It may wait for a state's lock.
+    /// The response. It may wait for a state's lock, and for the disk.
     pub(crate) fn answer(&self, IntegrityRequest::Integrity { group, call }: IntegrityRequest) -> Bytes {
-        json(&self.respond(GroupId(group), call).unwrap_or(ReplicaResponse::Unable))
+        let response = if let ReplicaCall::Rows {
+            from,
+            to,
+            row_bytes_max,
+            removals,
+        } = call
+        {
+            self.row_copies(GroupId(group), RowQuery::new(from, to, row_bytes_max, removals))
+        } else {
+            self.respond(GroupId(group), call).map(|response| json(&response))
+        };
+        response.unwrap_or_else(|| json(&ReplicaResponse::Unable))
+    }
+
+    /// A replica that is suspended gives its rows too, unless it differs from the others or has other damage.
+    fn row_copies(&self, group: GroupId, query: RowQuery) -> Option<Bytes> {
+        let damage = &self.member.stores.damage;
+        let is_trusted = !damage.is_disputed(group) && damage.record().is_none();
+        let copies = self.member.stores.get(group).filter(|_| is_trusted)?.row_copies(query);
+        Some(copies.map_err(|error| damage.note(&error)).ok()?.encode())
     }
 
     fn respond(&self, group: GroupId, call: ReplicaCall) -> Option<ReplicaResponse> {
@@ -86,6 +141,7 @@ impl IntegrityService {
         let store = stores.get(group).filter(|_| !stores.lacks_state(group))?;
         let applied = store.applied().position.index.0;
         Some(match call {
+            ReplicaCall::Rows { .. } => return None,
             ReplicaCall::Digest { .. } if store.sealed().is_some() => return None,
             ReplicaCall::Digest { index } => match stores.digests.request(&store, Index(index)) {
                 Some(digest) => ReplicaResponse::Digest(ReplicaDigest {

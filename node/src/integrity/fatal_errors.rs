@@ -4,11 +4,8 @@ use crate::runtime::FATAL_ERROR_HANDLER;
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::groups::Groups;
 use crate::storage::volume::Volume;
-use althing_raft::ids::{GroupId, Index};
 use althing_routing::apply::SplitOffTwice;
-use althing_routing::rebuild::splits_or_merges;
 use althing_store::{SledStore, StateStore, StoreError};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Hears of the process's fatal errors until it is dropped.
@@ -17,22 +14,15 @@ pub(crate) struct FatalErrorTriage {
     engine: SledStore,
     /// The start has found that states are lost.
     rebuilds: bool,
-    /// Groups that start without a state, and apply their whole log. Only a merge in it can show that they had one.
-    replaying: BTreeSet<GroupId>,
 }
 
 impl FatalErrorTriage {
     /// To be called after [`super::begin`] and before any replica starts: a replica applies its log at once.
     pub(crate) fn install(stores: &Arc<Groups>, volume: &Volume) -> Arc<Self> {
-        let replaying = volume.groups.iter().filter(|(_, found)| {
-            let start = &found.start;
-            start.applied.position.index == Index::ZERO && start.entries.iter().any(splits_or_merges)
-        });
         let triage = Arc::new(Self {
             stores: Arc::clone(stores),
             engine: volume.engine.clone(),
-            replaying: replaying.map(|(group, _)| *group).collect(),
-            rebuilds: stores.damage.alarm().is_some(),
+            rebuilds: stores.damage.state_alarm().is_some(),
         });
         let weak = Arc::downgrade(&triage);
         FATAL_ERROR_HANDLER
@@ -43,18 +33,18 @@ impl FatalErrorTriage {
     /// Returns whether it has asked for a restart.
     ///
     /// Rebuilt groups get their snapshots at different moments, so a split or a merge may find the other group too early or too late.
+    /// So may a state that was lost or set back while its log was whole.
     fn repairs(&self, error: &(dyn std::error::Error + 'static)) -> bool {
-        let next = match error.downcast_ref() {
-            Some(StoreError::Neighbour { group, .. }) if self.rebuilds || self.replaying.contains(group) => {
-                RepairStep::Discard(group.0)
-            }
+        match error.downcast_ref() {
+            Some(StoreError::Neighbour { group, .. }) => self.stores.suspend([*group], error.to_string(), false),
             Some(error) => return self.stores.damage.note(error),
             None if self.rebuilds && error.is::<SplitOffTwice>() && self.engine.checkpoint().is_ok() => {
-                RepairStep::Rebuild
+                self.stores
+                    .damage
+                    .report(DamageRecord::new(error.to_string(), RepairStep::Rebuild));
             }
             None => return false,
-        };
-        self.stores.damage.report(DamageRecord::new(error.to_string(), next));
+        }
         true
     }
 }

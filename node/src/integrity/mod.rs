@@ -1,6 +1,6 @@
 //! Finds damage in this member's state, and repairs it. `docs/internals/storage.md` has the design.
 //!
-//! A member judges only itself. Once it has found damage it restarts (`node/repair.rs`), and the start discards what is
+//! A member judges only itself. It repairs single values while it serves (`values.rs`). For other damage it restarts (`node/repair.rs`), and the start discards what is
 //! damaged (`storage/states.rs`). Its replicas keep their logs and votes, and `rebuild.rs` gets their states from peers.
 
 mod calls;
@@ -10,6 +10,7 @@ mod history_hashes;
 mod pace;
 mod rebuild;
 mod schedule;
+mod values;
 mod verdict;
 
 pub(crate) use calls::IntegrityRequest;
@@ -55,6 +56,8 @@ pub(crate) struct IntegrityWork {
     hashes: HistoryHashes,
     /// Groups with a replica here that a peer has found to differ.
     accused: Mutex<BTreeSet<GroupId>>,
+    /// Damage was found, and there may be more.
+    scrub_now: Notify,
     /// Only peers of a release that sends no state on request have the data.
     pub(crate) unrepairable: Notify,
 }
@@ -106,13 +109,19 @@ impl IntegrityService {
             self.stores().damage.set(StateCondition::Trusted);
             tokio::join!(self.forget_damage(), self.compare_regularly(), self.scrub_regularly());
         };
-        tokio::join!(checks, self.watch());
+        tokio::join!(checks, self.watch(), self.repair_values());
+    }
+
+    fn note_damage_time(&self, seconds: u64) {
+        let time = &self.member.scraper.metrics.store_damage_time;
+        time.set(i64::try_from(seconds).unwrap_or_default());
     }
 
     async fn watch(&self) {
         let (metrics, status) = (&self.member.scraper.metrics, &self.stores().damage);
-        let found_at = self.loss().and_then(|record| i64::try_from(record.found_at).ok());
-        metrics.store_damage_time.set(found_at.unwrap_or_default());
+        if let Some(record) = self.loss() {
+            self.note_damage_time(record.found_at);
+        }
         loop {
             if let Some(reason) = self.engine.damage() {
                 status.suspect(reason.to_owned());

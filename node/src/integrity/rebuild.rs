@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 const ASK_INTERVAL: Duration = Duration::from_millis(250);
+/// Election timeouts in which a suspended group asks for no snapshot: the repair of its values costs less.
+const VALUE_REPAIR_ELECTION_TIMEOUTS: u32 = 3;
 /// Election timeouts for which peers may be connecting or restarting, before the status says that none has the data.
 const SEARCH_ELECTION_TIMEOUTS: u32 = 5;
 /// Election timeouts after which a member gives up whose leader is of a release that cannot help.
@@ -33,11 +35,16 @@ enum StateSource {
 impl IntegrityService {
     /// Ends when no replica lacks its state.
     pub(super) async fn rebuild(&self, record: &DamageRecord) {
-        let mut sources = BTreeMap::new();
+        let (mut sources, began) = (BTreeMap::new(), Instant::now());
         let (mut all_found_at, mut last_text) = (Instant::now(), String::new());
         loop {
-            for (group, _) in self.stores().all() {
-                let source = self.request_state(group, sources.get(&group).copied()).await;
+            for (group, store) in self.stores().all() {
+                let is_early = began.elapsed() < self.config.election_timeout * VALUE_REPAIR_ELECTION_TIMEOUTS;
+                let source = if store.is_suspended() && is_early {
+                    StateSource::NotFound
+                } else {
+                    self.request_state(group, sources.get(&group).copied()).await
+                };
                 sources.insert(group, source);
             }
             sources.retain(|group, _| self.stores().lacks_state(*group));

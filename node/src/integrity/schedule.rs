@@ -92,13 +92,12 @@ impl IntegrityService {
     }
 
     pub(super) async fn scrub_regularly(&self) {
-        let Some(interval) = self.config.corrupt_checks.interval else {
-            return;
-        };
-        sleep(interval.min(FIRST_CHECK_AFTER)).await;
+        let interval = self.config.corrupt_checks.interval;
+        let mut wait = interval.map(|interval| interval.min(FIRST_CHECK_AFTER));
         loop {
+            let _ = tokio::time::timeout(wait.unwrap_or(Duration::MAX), self.work.scrub_now.notified()).await;
             self.scrub().await;
-            sleep(interval).await;
+            wait = interval;
         }
     }
 
@@ -111,6 +110,10 @@ impl IntegrityService {
                 Ok(None) => {
                     self.member.scraper.metrics.store_scrubs.inc();
                     return;
+                }
+                Err(error) if error.awaits_repair() => {
+                    self.stores().damage.note(&error);
+                    sleep(scrub_rest(began.elapsed())).await;
                 }
                 Err(error) => {
                     tracing::error!(%error, "the scrub cannot read the state store");

@@ -27,7 +27,7 @@ use althing_store::{ApplyItem, CommandResult};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// Items that the event loop applies itself at most: some dozen microseconds, during which its thread serves no client.
@@ -38,6 +38,10 @@ const HERE_UNWRITTEN_MAX: usize = 8 * althing_store::BATCH_BYTES;
 /// Each entry counts so many bytes more towards a checkpoint, for what it takes in the log's memory until then. So a checkpoint
 /// is due after 16,384 entries at most. etcd's `--snapshot-count` is 10,000.
 const ENTRY_WEIGHT: usize = 1 << 10;
+/// How long an entry waits for the repair of a value that it reads. Other groups may wait behind it, so the member then restarts
+/// with that group suspended.
+const REPAIR_WAIT_MAX: Duration = Duration::from_secs(3);
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What the event loop and the apply thread share.
 pub(crate) struct Applier {
@@ -223,7 +227,19 @@ impl Applier {
         let started = self.clock.instant();
         let batch = decode(store.applied(), items);
         let apply = || batch.apply(store, |group| self.groups.get(group));
-        let applied = if batch.is_small() { self.soon(apply) } else { apply() };
+        let applied = loop {
+            match if batch.is_small() { self.soon(apply) } else { apply() } {
+                Err(error) if error.awaits_repair() && self.clock.instant() < started + REPAIR_WAIT_MAX => {
+                    self.groups.damage.note(&error);
+                    std::thread::sleep(REPAIR_POLL_INTERVAL);
+                }
+                Err(error) if error.awaits_repair() => {
+                    self.groups.suspend([group], error.to_string(), true);
+                    break Err(error);
+                }
+                applied => break applied,
+            }
+        };
         match applied {
             Ok(Applied { results, split_off }) => {
                 if let Some(split_off) = split_off {

@@ -106,10 +106,17 @@ impl RoutedKeyspace {
 
     /// Why the alarm CORRUPT is raised, unless the damage is in other keyspaces alone.
     fn corruption(&self) -> Option<String> {
+        let is_own = |damaged| self.any_group(|group| group == damaged);
+        self.state_corruption()
+            .or_else(|| self.member.stores.damage.value_alarm(is_own))
+    }
+
+    /// The same for more than single values.
+    fn state_corruption(&self) -> Option<String> {
         let damage = &self.member.stores.damage;
         let is_concerned = |_: &String| self.withholds_data() || self.any_group(|group| damage.is_disputed(group));
         let is_alone = self.layer.platform.tenants().shares().are_one();
-        damage.alarm().filter(|text| is_alone || is_concerned(text))
+        damage.state_alarm().filter(|text| is_alone || is_concerned(text))
     }
 
     /// Refuses to change the members for clients of another keyspace than the default one. All keyspaces share the members,
@@ -261,6 +268,12 @@ impl Maintenance for RoutedKeyspace {
             .into_iter()
             .chain(self.short_of_space().then_some(Alarm::NoSpace))
             .collect()
+    }
+
+    fn health_alarms(&self) -> Vec<Alarm> {
+        let mut alarms = self.alarms();
+        alarms.retain(|alarm| *alarm != Alarm::Corrupt || self.state_corruption().is_some());
+        alarms
     }
 }
 

@@ -31,6 +31,12 @@ pub(crate) struct DamageRecord {
     /// Seconds since 1970.
     pub(crate) found_at: u64,
     pub(crate) next: RepairStep,
+    /// Groups that cannot apply their next entry. They start suspended, and keep their states.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) suspended: Vec<u64>,
+    /// Whether the cause is a damaged value. If the start finds none, it suspends nothing.
+    #[serde(default)]
+    pub(crate) is_of_value: bool,
 }
 
 impl DamageRecord {
@@ -40,6 +46,8 @@ impl DamageRecord {
             reason,
             found_at: wall_seconds(),
             next,
+            suspended: Vec::new(),
+            is_of_value: false,
         }
     }
 

@@ -29,6 +29,8 @@ struct Findings {
     condition: StateCondition,
     /// Groups whose replicas differ, with no majority that could say which is right.
     disputes: BTreeMap<GroupId, String>,
+    /// Groups with values that have no intact copy so far. They serve their other keys.
+    values: BTreeMap<GroupId, String>,
     /// Until then, an error asks for no verification.
     verified_until: Option<Instant>,
 }
@@ -40,6 +42,8 @@ pub(crate) struct DamageStatus {
     /// Whether the condition is any other than `Trusted`. Every request reads it.
     withholds: AtomicBool,
     damaged: Notify,
+    /// A request or an entry has met a value that awaits its repair.
+    pub(crate) value_needed: Notify,
 }
 
 impl DamageStatus {
@@ -74,8 +78,12 @@ impl DamageStatus {
         is_due
     }
 
-    /// As [`Self::suspect`], if the error is one of damage.
+    /// As [`Self::suspect`], if the error is one of damage that only a restart repairs.
     pub(crate) fn note(&self, error: &StoreError) -> bool {
+        if error.awaits_repair() {
+            self.value_needed.notify_one();
+            return self.record().is_some();
+        }
         error.is_damage() && self.suspect(error.to_string())
     }
 
@@ -95,6 +103,18 @@ impl DamageStatus {
     #[must_use]
     pub(crate) fn is_disputed(&self, group: GroupId) -> bool {
         self.findings().disputes.contains_key(&group)
+    }
+
+    /// Replaces what is known of damaged and lost values.
+    pub(crate) fn set_values(&self, values: BTreeMap<GroupId, String>) {
+        self.findings().values = values;
+    }
+
+    /// Why the alarm CORRUPT is raised for values of one of these groups.
+    pub(crate) fn value_alarm(&self, concerns: impl Fn(GroupId) -> bool) -> Option<String> {
+        let findings = self.findings();
+        let (_, text) = findings.values.iter().find(|(group, _)| concerns(**group))?;
+        Some(format!("{CORRUPT_PREFIX}{text}"))
     }
 
     /// Whether clients are refused.
@@ -130,6 +150,12 @@ impl DamageStatus {
     /// Why the alarm CORRUPT is raised, if it is.
     #[must_use]
     pub(crate) fn alarm(&self) -> Option<String> {
+        self.state_alarm().or_else(|| self.value_alarm(|_| true))
+    }
+
+    /// The same for more than single values.
+    #[must_use]
+    pub(crate) fn state_alarm(&self) -> Option<String> {
         let findings = self.findings();
         let text = match &findings.condition {
             StateCondition::Lost(text) => text,
@@ -143,7 +169,7 @@ impl DamageStatus {
     #[must_use]
     pub(crate) fn obstacle(&self) -> Option<String> {
         let unchecked = || "compares its data with that of its peers".to_owned();
-        self.withholds().then(|| self.alarm().unwrap_or_else(unchecked))
+        self.withholds().then(|| self.state_alarm().unwrap_or_else(unchecked))
     }
 }
 

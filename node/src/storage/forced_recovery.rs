@@ -10,8 +10,7 @@ use crate::storage::volume::{FoundGroup, Volume};
 use althing_admin::recovery::next_cluster_id;
 use althing_raft::entry::{ConfigState, Payload};
 use althing_raft::ids::GroupId;
-use althing_shard::meta::{MetaState, map_rows};
-use althing_store::ops::Range;
+use althing_routing::revision_jump::final_map;
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::path::Path;
@@ -34,17 +33,10 @@ fn config(found: &FoundGroup, committed: bool) -> Option<ConfigState> {
     (applied >= start.log_start.index).then_some(config)
 }
 
-/// The shards in the stored shard map; `None` before the first one is stored.
+/// The shards in the shard map; `None` before there is one.
 fn mapped_shards(volume: &Volume) -> Option<Vec<GroupId>> {
-    let (_, rows) = volume
-        .groups
-        .get(&GroupId::META)?
-        .store
-        .range(&Range::of(map_rows()))
-        .ok()?
-        .ok()?;
-    let state = MetaState::load(rows.kvs.into_iter().map(|kv| (kv.key, kv.value))).ok()?;
-    (state.version > 0).then(|| in_use(&state).map(|(group, _)| group).collect())
+    let state = final_map(volume.groups.get(&GroupId::META)?)?;
+    Some(in_use(&state).map(|(group, _)| group).collect())
 }
 
 /// For a start with the flag.

@@ -1,5 +1,6 @@
 //! The state machines of this node's replicas.
 
+use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::damage_status::DamageStatus;
 use crate::storage::digest_points::DigestPoints;
 use althing_raft::ids::{GroupId, Index, MemberId};
@@ -85,7 +86,19 @@ impl Groups {
                 .unwrap_or_else(PoisonError::into_inner)
                 .get(&group)?,
         );
-        (self.get(group)?.applied().position.index < index).then_some(index)
+        let store = self.get(group)?;
+        (store.is_suspended() || store.applied().position.index < index).then_some(index)
+    }
+
+    /// Asks for a restart after which these groups are suspended, beside those that are.
+    pub(crate) fn suspend(&self, groups: impl IntoIterator<Item = GroupId>, reason: String, is_of_value: bool) {
+        let suspended = self.all().into_iter().filter(|(_, store)| store.is_suspended());
+        let suspended = suspended.map(|(group, _)| group).chain(groups);
+        self.damage.report(DamageRecord {
+            suspended: suspended.map(|group| group.0).collect(),
+            is_of_value,
+            ..DamageRecord::new(reason, RepairStep::Rebuild)
+        });
     }
 
     /// The index that a snapshot must cover, if the log cannot rebuild the state.

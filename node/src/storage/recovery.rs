@@ -253,7 +253,7 @@ pub(crate) fn carry_out(identity: &mut Identity, volume: &mut Volume) -> Result<
     if survivor != identity.member() {
         return Err(RecoveryError::GaveWay { survivor, next });
     }
-    let jumps = revision_jump::entries(&volume.groups).unwrap_or_else(|| {
+    let jumps = revision_jump::entries_at(&volume.groups, crate::clock::wall_time()).unwrap_or_else(|| {
         tracing::warn!(
             "there is no shard map to read, so revisions do not go ahead: restart clients that keep copies of what they read"
         );

@@ -1,7 +1,4 @@
-//! Copies the intact groups out of a store with damaged values.
-//!
-//! Without it, members with one bad value each, in different shards, would all discard everything: sending a snapshot is what makes
-//! the next one find its own.
+//! Copies the intact groups out of a store whose damage is not one that [`althing_store::repair`] mends, such as a table of leases.
 
 use althing_raft::ids::{GroupId, Index};
 use althing_store::{Mvcc, SledOptions, SledStore, StateStore, StoreError};

@@ -45,7 +45,7 @@ pub(super) fn carry_out(identity: &Identity, volume: &mut Volume) -> Result<(), 
         })
     });
     let ordered = |group: GroupId| shards.iter().find(|shard| shard.group == group.0);
-    let mut jumps = revision_jump::entries(&volume.groups).unwrap_or_default();
+    let mut jumps = revision_jump::entries_at(&volume.groups, crate::clock::wall_time()).unwrap_or_default();
     jumps.retain(|group, _| ordered(*group).is_some_and(|shard| shard.jumps));
     survive(
         volume,

@@ -51,6 +51,7 @@ fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenSta
         cache_bytes: config.budgets().store_cache,
     };
     let (engine, opened) = SledStore::open(&config.data_dir.join(STATE_DIR), options)?;
+    engine.enable_value_repair();
     if let Opened::Quarantined { reason, .. } = opened {
         damage = Some(record_step(&config.data_dir, reason, RepairStep::Salvage)?);
     }
@@ -71,6 +72,25 @@ fn try_open(config: &Config, mut damage: Option<DamageRecord>) -> Result<OpenSta
             }
             RepairStep::Salvage | RepairStep::Rebuild => {}
         }
+    }
+    if let Some(record) = damage.as_ref().filter(|record| !record.suspended.is_empty()) {
+        if record.is_of_value {
+            // The start has not read what a saved index covers.
+            engine.verify()?;
+        }
+        if !record.is_of_value || !engine.damaged_values().is_empty() {
+            record
+                .suspended
+                .iter()
+                .filter_map(|group| states.get(&GroupId(*group)))
+                .for_each(Store::suspend);
+        }
+    }
+    if let Some(group) = states.values().find(|store| store.is_suspended()).map(Store::group)
+        && damage.as_ref().is_none_or(|record| record.next != RepairStep::Rebuild)
+    {
+        let reason = format!("a value of shard {group} has a wrong checksum, or cannot be read");
+        damage = Some(record_loss(&config.data_dir, reason)?);
     }
     Ok(OpenStates { engine, states, damage })
 }

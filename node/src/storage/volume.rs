@@ -108,6 +108,7 @@ impl Volume {
         }
         let mut logs = recovered.groups;
         let after_loss = damage.as_ref().is_some_and(|record| record.next == RepairStep::Rebuild);
+        rebuild::prepare_damaged(&engine, &mut states, &mut logs)?;
         let stateless = rebuild::take_stateless(&engine, &mut states, &mut logs, after_loss)?;
         let unused = recover::unused_logs(&logs);
         let mut found = recover::judge_all::<_, VolumeError>(&engine, states, logs)?;

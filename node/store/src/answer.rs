@@ -285,6 +285,11 @@ fn put_error(error: OpError, out: &mut BytesMut) {
         OpError::LeaseExists => out.put_u8(10),
         OpError::Loading => out.put_u8(11),
         OpError::NotLoading => out.put_u8(12),
+        OpError::ValueLost { revision, key_checksum } => {
+            out.put_u8(13);
+            out.put_i64_le(revision.0);
+            out.put_u32_le(key_checksum);
+        }
     }
 }
 
@@ -306,6 +311,10 @@ fn take_error(reader: &mut Reader) -> Result<OpError, CodecError> {
         10 => Ok(OpError::LeaseExists),
         11 => Ok(OpError::Loading),
         12 => Ok(OpError::NotLoading),
+        13 => Ok(OpError::ValueLost {
+            revision: Revision(reader.i64("revision")?),
+            key_checksum: reader.u32("checksum of a key")?,
+        }),
         tag => Err(CodecError::Tag { what: "error", tag }),
     }
 }
@@ -355,6 +364,10 @@ mod tests {
             Just(OpError::LeaseExists),
             Just(OpError::Loading),
             Just(OpError::NotLoading),
+            Just(OpError::ValueLost {
+                revision: Revision(7),
+                key_checksum: 9
+            }),
         ]
     }
 

@@ -1,6 +1,7 @@
 //! Errors of the state machine's storage.
 
 use crate::codec::CodecError;
+use crate::state::KeySpan;
 use althing_raft::ids::{GroupId, Index, LogPosition};
 use std::io;
 use std::path::PathBuf;
@@ -37,6 +38,16 @@ pub enum StoreError {
         path: PathBuf,
         /// What was found.
         what: String,
+    },
+    /// A value with revision rows is damaged, and [can be repaired](crate::repair). The rest of the store is usable.
+    #[error("{path} is damaged: {what}")]
+    DamagedValue {
+        /// The file.
+        path: PathBuf,
+        /// What was found.
+        what: String,
+        /// The keys that it may hold. It is stored under the first.
+        span: KeySpan,
     },
     /// sled panicked. Its state is unknown afterwards, so every later call fails too.
     #[error("the store at {path} panicked while it tried to {action}: {message}")]
@@ -156,6 +167,7 @@ impl StoreError {
             }
             Self::Engine { .. }
             | Self::Damaged { .. }
+            | Self::DamagedValue { .. }
             | Self::Panicked { .. }
             | Self::Corrupt { .. }
             | Self::Unreadable { .. } => true,
@@ -171,6 +183,12 @@ impl StoreError {
         }
     }
 
+    /// Whether the call may succeed after the repair of a single value.
+    #[must_use]
+    pub fn awaits_repair(&self) -> bool {
+        matches!(self, Self::DamagedValue { .. })
+    }
+
     /// Whether the volume is full: time to stop writing and raise an alarm.
     #[must_use]
     pub fn is_no_space(&self) -> bool {
@@ -182,6 +200,7 @@ impl StoreError {
             } => source.kind() == io::ErrorKind::StorageFull,
             Self::Engine { .. }
             | Self::Damaged { .. }
+            | Self::DamagedValue { .. }
             | Self::Panicked { .. }
             | Self::WouldWait
             | Self::Locked { .. }

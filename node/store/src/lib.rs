@@ -29,6 +29,7 @@ pub mod codec;
 pub mod footprint;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod repair;
 pub mod snapshot;
 
 pub use althing_kv::{AccessError, HashQuery, HistoryHash, KeyspaceError, load, ops, partition, watch};

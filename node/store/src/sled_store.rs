@@ -15,7 +15,7 @@
 //! 3. One tree, and one batch per apply, which includes the applied record. Nothing spans trees.
 //! 4. If `open` fails or panics, the directory moves into quarantine and the store starts empty: the WAL and snapshots
 //!    rebuild it. Panics of all other calls are caught too; after one, every call fails. If a call finds damage, the next
-//!    `open` reads all rows (`verify.rs`). Half a snapshot of sled is no damage, although sled takes it for that: it names
+//!    `open` reads all rows (`verify.rs`), unless a single value can be repaired (`damaged_values.rs`). Half a snapshot of sled is no damage, although sled takes it for that: it names
 //!    the file `.generating`, and skips only `.in___motion`. `open` removes such a file of an interrupted start.
 //! 5. No value ever becomes a blob file: one above [`INLINE_BYTES_MAX`] lies in a file of our own, see `value_log.rs`.
 //! 6. One thread writes at a time; others only read. No sled transactions or merge operators.
@@ -33,6 +33,7 @@
 mod backlog;
 mod broken;
 mod cache;
+mod damaged_values;
 mod database;
 mod defrag;
 mod failed_writes;
@@ -50,13 +51,14 @@ mod verify;
 mod watchdog;
 mod write;
 
+pub(crate) use damaged_values::DamagedValue;
 pub use defrag::Defragmented;
 pub use value_file::ValueFile;
 pub use verify::ScrubCursor;
 pub use watchdog::has_spinning_thread;
 
 use crate::error::StoreError;
-use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};
+use crate::state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength, clear_page};
 use broken::Broken;
 use bytes::Bytes;
 use database::Database;
@@ -152,6 +154,8 @@ struct Inner {
     broken: OnceLock<Broken>,
     /// See [`SledStore::damage`].
     damage: OnceLock<String>,
+    /// Keys of damaged values; `None` unless the host repairs them.
+    damaged_values: OnceLock<Mutex<BTreeSet<Bytes>>>,
     /// Held by the writing thread. While a defragmentation copies, batches are applied to its copy too.
     writer: Mutex<Writing>,
     /// Held by the running defragmentation.
@@ -292,6 +296,7 @@ impl SledStore {
             dir: dir.to_owned(),
             current: RwLock::new(database),
             damage: OnceLock::new(),
+            damaged_values: OnceLock::new(),
             broken: OnceLock::new(),
             writer: Mutex::default(),
             defragmenting: Mutex::new(()),
@@ -453,9 +458,10 @@ impl SledStore {
         if let Some(broken) = self.0.broken.get() {
             return Err(broken.error(action, &database.path));
         }
-        let result = call(database);
+        let result = call(database).map_err(|error| self.list_damaged_value(error));
         if let Err(error) = &result
             && error.is_damage()
+            && !error.awaits_repair()
         {
             database.suspect();
             self.0.damage.get_or_init(|| error.to_string());
@@ -574,6 +580,13 @@ impl StateStore for SledStore {
             }
             Ok((removed, also(removed)))
         })
+    }
+
+    fn clear_some(&self, span: &KeySpan) -> Result<bool, StoreError> {
+        match clear_page(self, span) {
+            Err(error) => self.clear_damaged_value(span, error).map(|()| false),
+            cleared => cleared,
+        }
     }
 
     fn checkpoint(&self) -> Result<(), StoreError> {

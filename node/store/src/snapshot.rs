@@ -476,7 +476,7 @@ impl<S: StateStore> Import<S> {
             what: "a snapshot row",
             source,
         };
-        let mut run = Vec::new();
+        let (mut run, mut batch) = (Vec::new(), Batch::default());
         while reader.0.len() >= ROW_OVERHEAD_BYTES {
             let id = RowId {
                 main: reader.i64("revision").map_err(read)?,
@@ -508,11 +508,13 @@ impl<S: StateStore> Import<S> {
                 let lease = row.live.as_ref().and_then(|live| lease_id(live.lease));
                 self.state.leases.set_key(&row.key, lease);
             }
+            if row.is_lost() {
+                batch.put(self.state.slot().lost_key(id, false), row.key);
+            }
             run.push((self.state.slot().row_key(id).into(), bytes));
         }
         reader.finish("snapshot rows").map_err(read)?;
         // `Batch::run` needs this: the slot is new, and `fits` has checked the order.
-        let mut batch = Batch::default();
         batch.run(run);
         self.store.apply(batch)
     }

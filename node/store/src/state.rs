@@ -199,13 +199,7 @@ pub trait StateStore: Clone + Send + Sync + 'static {
     /// # Errors
     /// If the engine fails.
     fn clear_some(&self, span: &KeySpan) -> Result<bool, StoreError> {
-        let page = self.scan(span, Order::Forward, CLEAR_PAGE)?;
-        if page.is_empty() {
-            return Ok(true);
-        }
-        let keys: Vec<Bytes> = page.into_iter().map(|(key, _)| key).collect();
-        self.remove_some(&keys)?;
-        Ok(false)
+        clear_page(self, span)
     }
 
     /// Removes all of a span, in bounded batches.
@@ -216,4 +210,15 @@ pub trait StateStore: Clone + Send + Sync + 'static {
         while !self.clear_some(span)? {}
         Ok(())
     }
+}
+
+/// [`StateStore::clear_some`] by a scan and a removal.
+pub(crate) fn clear_page<S: StateStore>(store: &S, span: &KeySpan) -> Result<bool, StoreError> {
+    let page = store.scan(span, Order::Forward, CLEAR_PAGE)?;
+    if page.is_empty() {
+        return Ok(true);
+    }
+    let keys: Vec<Bytes> = page.into_iter().map(|(key, _)| key).collect();
+    store.remove_some(&keys)?;
+    Ok(false)
 }

@@ -69,3 +69,46 @@ fn a_group_that_is_all_of_its_keyspace_is_written_as_it_always_was() {
     mvcc.install(import).unwrap();
     expect_test::expect!["1591 bytes, 4ec025debec0067e"].assert_eq(&digest(&dump(&copy)));
 }
+
+/// Row version 2, with the mark that lists it.
+#[test]
+fn a_row_whose_value_is_lost_opens_and_goes_with_a_snapshot() {
+    use althing_store::ops::{OpError, Revision};
+    use althing_store::{Batch, StateStore};
+
+    let store = MemStore::default();
+    let open = |store: &MemStore| Keys {
+        mvcc: Mvcc::open(store.clone(), G).unwrap(),
+    };
+    open(&store).put("k", "v");
+    let (slot, id) = (b"\0\0\0\0\0\0\0\x01D\0\0\0\0", b"R\0\0\0\0\0\0\0\x02\0\0\0\0");
+    let numbers = [2_i64, 1, 0].map(i64::to_le_bytes).concat();
+    let mut batch = Batch::default();
+    batch.put(
+        [&slot[..], id].concat(),
+        [&b"\x02\x01\x01\0\0\0k"[..], &numbers].concat(),
+    );
+    batch.put([&slot[..], b"X", id].concat(), "k");
+    store.apply(batch).unwrap();
+
+    let (source, copy) = (open(&store), keys());
+    let mut import = copy.mvcc.import();
+    source
+        .mvcc
+        .export()
+        .unwrap()
+        .for_each(|chunk| import.chunk(&chunk.unwrap()).unwrap());
+    copy.mvcc.install(import).unwrap();
+    for keys in [source, copy] {
+        assert!(matches!(
+            keys.get_at("k", 2),
+            Err(OpError::ValueLost {
+                revision: Revision(2),
+                ..
+            })
+        ));
+        assert_eq!(keys.mvcc.lost_values().unwrap(), [(bytes("k"), Revision(2))]);
+        keys.put("k", "anew");
+        assert_eq!(keys.get("k").unwrap().version, 2);
+    }
+}

@@ -3,6 +3,7 @@
 mod divergence;
 mod load;
 mod rounds;
+mod values;
 
 use crate::bad_volumes::copy_all;
 use crate::support::requests::{changes_of, next, open};
@@ -18,9 +19,12 @@ use tonic::Code;
 
 const FREQUENT_CHECKS: [&str; 2] = ["--corrupt-check-interval", "1s"];
 const REBUILT: &str = "the state is rebuilt";
+const REPAIRED: &str = "the value is repaired";
 /// A key whose value is too large for a pack, and begins with `NEEDLE`.
 const LARGE_KEY: &str = "a-large";
 const NEEDLE: &str = "the needle";
+/// How far from a needle bytes may be changed.
+const DAMAGE_REACH: usize = 16 << 10;
 
 fn large_value() -> String {
     NEEDLE.to_owned() + &"x".repeat(20_000)
@@ -62,26 +66,40 @@ async fn flip_large_value(node: &Node) {
 }
 
 async fn flip(node: &Node, needle: &str) {
+    damage(node, needle, |bytes, at| bytes[at] ^= 1).await;
+}
+
+/// `change` gets the value log, and the place of each copy of the needle in it.
+async fn damage(node: &Node, needle: &str, change: impl Fn(&mut [u8], usize)) {
     eventually("the value is in the value log", || async {
         let path = store_file(node, "values");
         let (bytes, file) = (
             fs::read(&path).unwrap(),
             fs::File::options().write(true).open(&path).unwrap(),
         );
-        let copies = bytes
-            .windows(needle.len())
-            .zip(0..)
-            .filter(|(window, _)| *window == needle.as_bytes());
-        let flipped = copies
-            .map(|(window, at)| file.write_all_at(&[window[0] ^ 1], at).unwrap())
-            .count();
-        (flipped > 0).then_some(()).ok_or("it is not".to_owned())
+        let mut changed = bytes.clone();
+        let copies: Vec<usize> = (0..bytes.len())
+            .filter(|at| bytes[*at..].starts_with(needle.as_bytes()))
+            .collect();
+        for at in &copies {
+            change(&mut changed, *at);
+            for at in at.saturating_sub(DAMAGE_REACH)..bytes.len().min(at + DAMAGE_REACH) {
+                if changed[at] != bytes[at] {
+                    file.write_all_at(&changed[at..=at], at as u64).unwrap();
+                }
+            }
+        }
+        (!copies.is_empty()).then_some(()).ok_or("it is not".to_owned())
     })
     .await;
 }
 
 fn rebuilds(node: &Node) -> usize {
-    fs::read_to_string(node.log_path()).unwrap().matches(REBUILT).count()
+    logged(node, REBUILT) + logged(node, REPAIRED)
+}
+
+fn logged(node: &Node, text: &str) -> usize {
+    fs::read_to_string(node.log_path()).unwrap().matches(text).count()
 }
 
 async fn wait_for_rebuild(node: &Node, before: usize) {
@@ -124,7 +142,7 @@ async fn has_corrupt_alarm(node: &Node) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_reads_a_damaged_value_ends_its_watches_and_rebuilds_itself() {
+async fn a_leader_that_reads_a_damaged_value_repairs_it_and_keeps_its_watches() {
     let nodes = cluster(3, &[]).await;
     let victim = leader(&all(&nodes)).await;
     let id = victim.status().await.member_id;
@@ -135,10 +153,13 @@ async fn a_leader_that_reads_a_damaged_value_ends_its_watches_and_rebuilds_itsel
     flip_large_value(victim).await;
 
     if let Ok(value) = victim.get(LARGE_KEY).await {
-        assert_eq!(value, Some(large_value()), "only another replica can have responded");
+        assert_eq!(value, Some(large_value()), "a damaged value is never served");
     }
     wait_for_rebuild(victim, 0).await;
-    assert!(watch.message().await.is_err());
+    assert_eq!(victim.get(LARGE_KEY).await.unwrap(), Some(large_value()));
+    victim.fill("quiet", "no more").await;
+    assert_eq!(next(&mut watch).await.events.len(), 1);
+    assert_eq!(logged(victim, REBUILT), 0);
     assert_eq!(victim.status().await.member_id, id);
     assert!(metric(victim, "althing_store_damage_timestamp_seconds").await > 0);
     assert!(!has_corrupt_alarm(victim).await);
@@ -146,7 +167,7 @@ async fn a_leader_that_reads_a_damaged_value_ends_its_watches_and_rebuilds_itsel
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_meets_damage_while_it_applies_an_entry_rebuilds_itself() {
+async fn a_member_that_meets_damage_while_it_applies_an_entry_repairs_it() {
     let nodes = cluster(3, &[]).await;
     crate::support::balanced(&all(&nodes)).await;
     flip_large_value(&nodes[1]).await;
@@ -169,14 +190,17 @@ async fn a_member_that_meets_damage_while_it_applies_an_entry_rebuilds_itself() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_peer_it_raises_corrupt_keeps_its_files_and_says_what_to_restore() {
+async fn without_a_peer_a_damaged_store_raises_corrupt_keeps_its_files_and_says_what_to_restore() {
     let mut node = cluster(1, &FREQUENT_CHECKS).await.remove(0);
     flip_large_value(&node).await;
-    for _ in ["the scrub finds it", "a restart does not forget it"] {
+    node.kill();
+    fs::write(store_file(&node, "values"), "").unwrap();
+    node.run();
+    for _ in ["the start finds it", "a restart does not forget it"] {
         eventually("it gives up", || async {
             let reason = node.status().await.not_ready_reason;
             let says_all = reason.starts_with("CORRUPT: ")
-                && reason.contains("wrong checksum")
+                && reason.contains("before values in use")
                 && reason.contains("restore a backup");
             says_all.then_some(()).ok_or(reason)
         })
@@ -203,7 +227,7 @@ async fn without_a_peer_it_raises_corrupt_keeps_its_files_and_says_what_to_resto
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_with_damage_in_different_shards_rebuild_each_other() {
+async fn members_with_damage_in_different_shards_repair_each_other() {
     let mut nodes = cluster(2, &FREQUENT_CHECKS).await;
     let other_value = "in the other shard".to_owned() + &"y".repeat(20_000);
     // Values from before the split lie in a slot that both shards read.
@@ -221,13 +245,30 @@ async fn members_with_damage_in_different_shards_rebuild_each_other() {
         wait_for_rebuild(node, 0).await;
     }
     assert_equal_hashes(&all(&nodes)).await;
-    assert!(nodes[1].get("z").await.unwrap() == Some(other_value));
+    values::assert_serves(&nodes[1], &[("z".to_owned(), other_value)]).await;
 }
 
 /// No log is cut yet, so nothing shows the loss before the merge is applied again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_state_that_is_lost_after_a_merge_is_rebuilt() {
+    lose_state_after_merge(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_from_before_a_merge_is_brought_up_to_date() {
+    lose_state_after_merge(true).await;
+}
+
+async fn lose_state_after_merge(has_old_copy: bool) {
     let mut nodes = cluster(3, &[]).await;
+    let (state, old) = (nodes[0].data_dir().join("state"), tempfile::tempdir().unwrap());
+    let old = old.path().join("state");
+    if has_old_copy {
+        assert!(nodes[0].terminate().success());
+        copy_all(&state, &old);
+        nodes[0].run();
+        nodes[0].ready().await;
+    }
     nodes[0].fill("z", "of the right shard").await;
     let merged = KeyspaceRequest {
         shards: 1,
@@ -243,7 +284,10 @@ async fn a_state_that_is_lost_after_a_merge_is_rebuilt() {
     assert_equal_hashes(&all(&nodes)).await;
 
     nodes[0].kill();
-    fs::remove_dir_all(nodes[0].data_dir().join("state")).unwrap();
+    fs::remove_dir_all(&state).unwrap();
+    if has_old_copy {
+        copy_all(&old, &state);
+    }
     nodes[0].run();
     wait_for_rebuild(&nodes[0], 0).await;
     assert_equal_hashes(&all(&nodes)).await;

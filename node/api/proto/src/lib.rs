@@ -12,6 +12,8 @@ pub mod metadata {
     pub const KEYSPACE: &str = "althing-keyspace";
     /// In the answer to `Maintenance.Status`: the id of the keyspace, a decimal number. An etcd sends none.
     pub const KEYSPACE_ID: &str = "althing-keyspace-id";
+    /// In an error: the key whose value is lost.
+    pub const LOST_KEY: &str = "althing-lost-key-bin";
     /// The part of a snapshot that the client asks for. The answer names it if it has that part alone; an etcd sends
     /// everything.
     pub const PART: &str = "althing-part";

@@ -1,7 +1,7 @@
 //! The answer of `KV.RangeStream`: a range in chunks, so that no side needs memory for all of it.
 
+use super::lost_values::status_with_key;
 use super::stream::Answers;
-use crate::errors::status_of;
 use crate::keyspace::{Consistency, Header, Keyspace, KeyspaceError};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
@@ -93,7 +93,10 @@ impl Chunks {
                     let chunk = pb::RangeStreamResponse { range_response };
                     Some((Ok(chunk), (!last).then_some(chunks)))
                 }
-                Err(error) => Some((Err(status_of(&error)), None)),
+                Err(error) => {
+                    let asked = (chunks.range.keys, chunks.range.revision);
+                    Some((Err(status_with_key(&*chunks.keyspace, &error, asked).await), None))
+                }
             }
         })
         .boxed()

@@ -1,6 +1,7 @@
 //! `etcdserverpb.KV`: reads and writes of keys.
 
 use super::chunks::Chunks;
+use super::lost_values::status_with_key;
 use super::stream::Answers;
 use crate::access::{Gate, asks_for_retained};
 use crate::errors::{RequestError, mismatched, status_of};
@@ -56,10 +57,11 @@ impl pb::kv_server::Kv for KvService {
         let (keyspace, request) = self.gate.admit(request)?;
         let (mut range, consistency) = parse::range(request)?;
         range.retained = retained;
-        let (header, result) = keyspace
-            .range(range, consistency)
-            .await
-            .map_err(|error| status_of(&error))?;
+        let asked = (range.keys.clone(), range.revision);
+        let (header, result) = match keyspace.range(range, consistency).await {
+            Ok(found) => found,
+            Err(error) => return Err(Box::pin(status_with_key(&*keyspace, &error, asked)).await),
+        };
         if let Some(copies) = copies {
             let bytes = result.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
             copies.reserve(result.kvs.len(), bytes).await?;

@@ -150,7 +150,8 @@ impl Failure {
             | OpError::LeaseExists
             | OpError::NoSpace
             | OpError::Loading
-            | OpError::NotLoading => Self::Refused(error),
+            | OpError::NotLoading
+            | OpError::ValueLost { .. } => Self::Refused(error),
         }
     }
 }

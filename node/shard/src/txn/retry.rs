@@ -98,7 +98,8 @@ impl RetryPolicy {
                 | OpError::NoSpace
                 | OpError::Stale
                 | OpError::Loading
-                | OpError::NotLoading,
+                | OpError::NotLoading
+                | OpError::ValueLost { .. },
             ) => return Next::Refuse,
             AttemptFailure::Refused(OpError::WrongShard | OpError::Sealed) => look = true,
             AttemptFailure::Refused(OpError::Locked { .. }) => {

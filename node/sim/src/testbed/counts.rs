@@ -129,7 +129,8 @@ impl Counts {
             | OpError::NoSpace
             | OpError::Stale
             | OpError::Loading
-            | OpError::NotLoading => {}
+            | OpError::NotLoading
+            | OpError::ValueLost { .. } => {}
         }
     }
 

@@ -18,7 +18,7 @@ use althing_shard::meta::KeyspaceSpec;
 use althing_shard::route::ReadConsistency;
 use althing_shard::scheduler::Limits;
 use althing_store::KeyspaceError;
-use althing_store::load::BATCH_BYTES;
+use althing_store::load::{BATCH_BYTES, revision_after};
 use althing_store::ops::{KeyRange, OpError, Range, Revision};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -162,7 +162,17 @@ async fn load(node: &Node, router: &KeyspaceRouter<Member>, scheduler: &Schedule
             loaded.await?;
         }
     }
-    let (revision, compacted) = (Revision(data.offer.revision), Revision(data.compacted));
+    let (mut revision, mut compacted) = (Revision(data.offer.revision), Revision(data.compacted));
+    let members = node
+        .member
+        .stores
+        .get(GroupId::META)
+        .map_or(0, |meta| meta.members().len());
+    // `--force-new-cluster`: the members that are left out may have had later revisions.
+    if members < data.members.len() {
+        revision = revision_after(revision, crate::clock::wall_time());
+        compacted = revision;
+    }
     persist(|| async { Ok(router.end_load(scheduler, revision, compacted).await?) }).await;
     Ok(())
 }

@@ -589,7 +589,7 @@ impl Facts<'_> {
             return verdict(
                 Action::Rebuild,
                 format!(
-                    "the state is damaged ({reason}); a start moves it to quarantine and rebuilds it from {replayed} log entries"
+                    "the state is damaged ({reason}); a start repairs single values, or else moves it to quarantine and rebuilds it from {replayed} log entries"
                 ),
                 "start the node; if damage comes back, suspect the disk",
             );

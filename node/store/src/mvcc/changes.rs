@@ -79,7 +79,7 @@ pub struct Changes {
 /// Why a shard has no more changes for a reader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ChangesEnd {
-    /// The next revision is compacted; history begins at this one.
+    /// The next revision is compacted, or its value is lost; history begins at this one.
     Compacted(Revision),
     /// The shard does not own all of the keys, or was merged into another one, or has left this member, or is being
     /// loaded. Look the route up again.
@@ -123,6 +123,8 @@ struct Reading<'q> {
     /// Memory of the events of `revision`, and the most that those of one revision may take.
     revision_bytes: usize,
     revision_bytes_max: usize,
+    /// The answer ends before a revision whose value is lost.
+    meets_loss: bool,
 }
 
 fn bytes_of(kv: &KeyValue) -> usize {
@@ -165,6 +167,11 @@ impl Reading<'_> {
         if self.query.keys.as_ref().is_some_and(|keys| !keys.contains(&row.key)) {
             return true;
         }
+        if row.is_lost() {
+            self.meets_loss = true;
+            self.end_before(self.earlier, revision);
+            return false;
+        }
         self.revision_bytes += event_memory(&row);
         let event = event(row, revision);
         self.bytes += bytes_of(&event.kv);
@@ -192,6 +199,9 @@ impl Reading<'_> {
     }
 
     fn answer(self) -> Answer {
+        if self.meets_loss && self.events.is_empty() {
+            return Err(ChangesEnd::Compacted(Revision(self.revision + 1)));
+        }
         if self.full && self.events.is_empty() {
             return Err(ChangesEnd::TooLarge(Revision(self.upto + 1)));
         }
@@ -251,6 +261,7 @@ impl State {
             full: false,
             revision_bytes: 0,
             revision_bytes_max: usize::MAX,
+            meets_loss: false,
         })
     }
 
@@ -540,7 +551,8 @@ impl<S: StateStore> Mvcc<S> {
             for (at, place, found) in rows {
                 let row = found.fetch(&self.store)?;
                 if row.is_some() {
-                    reading.events[at].prev_kv = Some(parse_row(self.group, place, row)?);
+                    let (kv, loss) = parse_row(self.group, place, row, true)?;
+                    reading.events[at].prev_kv = loss.is_none().then_some(kv);
                 } else if !self.read().is_that_of(reading) {
                     return Ok(false);
                 }

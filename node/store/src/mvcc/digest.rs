@@ -40,7 +40,10 @@ impl<S: StateStore> Mvcc<S> {
                 places.len() - before
             });
             for place in places {
-                decode_row(self.group, place, state.find(place).fetch(&self.store)?)?;
+                match state.find(place).fetch(&self.store) {
+                    Err(error) if error.awaits_repair() => {}
+                    row => drop(decode_row(self.group, place, row?)?),
+                }
             }
         }
         Ok(())

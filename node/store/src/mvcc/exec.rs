@@ -1,19 +1,21 @@
 //! Runs commands one after another on top of a state, before anything is written.
 
+use crate::error::StoreError;
 use crate::mvcc::State;
 use crate::mvcc::index::{Change, Head};
 use crate::mvcc::large_deletion::{LargeDeletion, PlannedOp};
 use crate::mvcc::layout::{Live, Row, RowId, RowLocation};
 use crate::mvcc::leases::{LeaseChanges, lease_id};
 use crate::mvcc::load_exec::attaches;
+use crate::mvcc::parse_row;
 use crate::mvcc::shard::Shard;
 use crate::mvcc::split::Reshape;
 use crate::mvcc::txns::{Transactions, TxnChanges};
 use crate::mvcc::unflushed::Written;
 use crate::mvcc::view::{Collector, Delta, Fail, View, compare_holds, read_revision};
 use crate::ops::{
-    Command, Compare, Delete, KeyRange, KeyValue, LeaseId, Op, OpError, OpResult, Put, Range, RangeResult, Revision,
-    RevisionSource, ShardRange, Txn, Verdict,
+    Command, Compare, CompareTarget, Delete, KeyRange, KeyValue, LeaseId, Op, OpError, OpResult, Put, Range,
+    RangeResult, Revision, RevisionSource, ShardRange, ShardResult, Txn, Verdict,
 };
 use crate::state::StateStore;
 use althing_raft::entry::SnapshotMeta;
@@ -21,6 +23,7 @@ use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::mutant::Mutant;
 use bytes::Bytes;
 use std::borrow::Cow;
+use std::cell::Cell;
 
 /// The branch that a transaction takes, and those of its nested transactions. Chosen before anything is written.
 #[derive(Debug)]
@@ -54,6 +57,15 @@ impl Path {
     }
 }
 
+/// The response to a command that has taken effect. A cross-shard transaction must not look refused: it has no result then.
+pub(super) fn response(result: OpResult, unshown: Option<OpError>) -> Result<OpResult, OpError> {
+    match (result, unshown) {
+        (OpResult::Shard(ShardResult::Finished(_)), Some(_)) => Ok(OpResult::Shard(ShardResult::Finished(None))),
+        (_, Some(loss)) => Err(loss),
+        (result, None) => Ok(result),
+    }
+}
+
 /// A state with the changes of the commands run so far.
 pub(crate) struct Exec<'a, S> {
     store: &'a S,
@@ -79,6 +91,8 @@ pub(crate) struct Exec<'a, S> {
     /// Whether a client waits for the running command's answer. If none does, keys that would only be shown to it are not
     /// read, and the result is [`OpResult::without_keys`]. No state may depend on this.
     pub(crate) awaited: bool,
+    /// A lost value that was to be shown. Only one member notices that, so it changes nothing but the response.
+    pub(super) unshown: Cell<Option<OpError>>,
     pub(crate) delta: Delta,
     /// Encoded rows, in order.
     pub(super) written: Written,
@@ -109,6 +123,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
             late: false,
             newest: None,
             awaited: true,
+            unshown: Cell::new(None),
             delta: Delta::new(),
             written: Written::default(),
             changed: Vec::new(),
@@ -148,10 +163,11 @@ impl<'a, S: StateStore> Exec<'a, S> {
                 .and_then(|()| self.compact(*revision).map_err(Fail::Op)),
             Command::Shard(command) => self.shard_command(command).map(OpResult::Shard),
         };
+        let unshown = self.unshown.take();
         let result = match result {
             Ok(result) => {
                 self.keep_changes();
-                Ok(result)
+                response(result, unshown)
             }
             Err(Fail::Op(error)) => {
                 self.take_back();
@@ -279,7 +295,8 @@ impl<'a, S: StateStore> Exec<'a, S> {
     pub(super) fn verdict(&self, compare: &Compare) -> Result<Verdict, Fail> {
         let mut verdict = Ok(Verdict::Empty(compare_holds(compare, None)));
         self.view().each_while(&compare.keys, self.current, |_, change| {
-            let holds = self.fetch(change.place()).map(|kv| compare_holds(compare, Some(&kv)));
+            let kv = self.fetch(change.place(), matches!(compare.target, CompareTarget::Value(_)));
+            let holds = kv.map(|kv| compare_holds(compare, Some(&kv)));
             verdict = holds.map(|holds| if holds { Verdict::Holds } else { Verdict::Fails });
             matches!(verdict, Ok(Verdict::Holds))
         });
@@ -328,6 +345,11 @@ impl<'a, S: StateStore> Exec<'a, S> {
         if (put.value.is_none() || put.lease.is_none()) && self.head(&put.key).version == 0 {
             return Err(OpError::KeyNotFound.into());
         }
+        if put.value.is_none()
+            && let Some(place) = self.newest_row(&put.key)
+        {
+            self.fetch(place, true)?;
+        }
         Ok(())
     }
 
@@ -375,22 +397,29 @@ impl<'a, S: StateStore> Exec<'a, S> {
         let listing = self.view().rows_of(range, revision);
         let mut kvs = Collector::new(range, listing.rows.len());
         for place in listing.rows {
-            kvs.push(self.fetch(place)?);
+            kvs.push_row(self.group(), place, self.stored(place)?)?;
         }
-        Ok(kvs.finish(listing.count, listing.more))
+        Ok(kvs.finish_intact(listing.count, listing.more).unwrap_or_else(|loss| {
+            self.unshown.set(Some(loss));
+            RangeResult::default()
+        }))
+    }
+
+    fn newest_row(&self, key: &Bytes) -> Option<RowLocation> {
+        let listing = self.view().list(&KeyRange::Single(key.clone()), self.revision_now(), 1);
+        listing.rows.first().copied()
     }
 
     pub(super) fn put(&mut self, put: &Put) -> Result<OpResult, Fail> {
         let shows = put.prev_kv && self.awaited;
-        let before = if shows || put.value.is_none() || put.lease.is_none() {
-            let rows = self
-                .view()
-                .list(&KeyRange::Single(put.key.clone()), self.revision_now(), 1)
-                .rows;
-            rows.first().map(|id| self.fetch(*id)).transpose()?
-        } else {
-            None
-        };
+        let reads = shows || put.value.is_none() || put.lease.is_none();
+        let place = reads.then(|| self.newest_row(&put.key)).flatten();
+        let before = place.map(|place| self.parse(place, true)).transpose()?;
+        let loss = before.as_ref().and_then(|(_, loss)| *loss);
+        if shows && loss.is_some() {
+            self.unshown.set(loss);
+        }
+        let before = before.map(|(before, _)| before);
         let (value, lease) = match (&put.value, put.lease, &before) {
             (Some(value), Some(lease), _) => (value.clone(), lease),
             (value, lease, Some(before)) => (
@@ -421,6 +450,8 @@ impl<'a, S: StateStore> Exec<'a, S> {
                 version: head.version,
                 lease,
                 value,
+                // The value was lost after a cross-shard transaction that keeps it was prepared.
+                is_lost: put.value.is_none() && loss.is_some(),
             }),
         );
         Ok(OpResult::Put {
@@ -436,7 +467,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
             rows.push(change.place());
         });
         let prev = if delete.prev_kv && self.awaited {
-            rows.into_iter().map(|id| self.fetch(id)).collect::<Result<_, _>>()?
+            rows.into_iter().map(|id| self.show(id)).collect::<Result<_, _>>()?
         } else {
             Vec::new()
         };
@@ -520,12 +551,28 @@ impl<'a, S: StateStore> Exec<'a, S> {
         }
     }
 
-    pub(super) fn fetch(&self, place: RowLocation) -> Result<KeyValue, Fail> {
+    fn stored(&self, place: RowLocation) -> Result<Option<Bytes>, StoreError> {
         let here = (place.source == self.state.own).then(|| self.written.get(place));
-        let row = match here.flatten().or_else(|| self.state.waiting(place)) {
-            Some(row) => Some(row.clone()),
-            None => self.store.get(&self.state.key_of(place))?,
-        };
-        Ok(self.state.key_value(place, row)?)
+        match here.flatten().or_else(|| self.state.waiting(place)) {
+            Some(row) => Ok(Some(row.clone())),
+            None => self.store.get(&self.state.key_of(place)),
+        }
+    }
+
+    fn parse(&self, place: RowLocation, needs_value: bool) -> Result<(KeyValue, Option<OpError>), StoreError> {
+        parse_row(self.group(), place, self.stored(place)?, needs_value)
+    }
+
+    /// A row that the state depends on.
+    fn fetch(&self, place: RowLocation, needs_value: bool) -> Result<KeyValue, Fail> {
+        let (kv, loss) = self.parse(place, needs_value)?;
+        loss.map_or(Ok(kv), |loss| Err(loss.into()))
+    }
+
+    /// A row that only the response depends on.
+    pub(super) fn show(&self, place: RowLocation) -> Result<KeyValue, Fail> {
+        let (kv, loss) = self.parse(place, true)?;
+        self.unshown.set(self.unshown.get().or(loss));
+        Ok(kv)
     }
 }

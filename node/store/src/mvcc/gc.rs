@@ -216,9 +216,16 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// If the engine fails.
     pub fn compact_step_with(&self, saving: IndexSaving, length: StepLength) -> Result<Sweep, StoreError> {
+        match self.compact_some(saving, length) {
+            Err(error) if error.awaits_repair() => Ok(Sweep::Paused),
+            swept => swept,
+        }
+    }
+
+    fn compact_some(&self, saving: IndexSaving, length: StepLength) -> Result<Sweep, StoreError> {
         let mut writer = self.writer();
         // After a large deletion has failed half-way, the index must not be saved.
-        if writer.is_pinned() || self.read().is_deleting {
+        if writer.is_pinned() || self.read().is_deleting || self.is_suspended() {
             return Ok(Sweep::Paused);
         }
         if let Some(slot) = writer.stale_slots.last().copied() {

@@ -114,6 +114,9 @@ impl<S: StateStore> Mvcc<S> {
                     return Ok(Err(OpError::WrongShard));
                 }
                 let row = decode_row(self.group, location, row)?;
+                if let Some(loss) = row.loss(location.id.main, true) {
+                    return Ok(Err(loss));
+                }
                 sum = sum.wrapping_add(number_of(location.id.main, &row));
                 if !go_on() {
                     return Ok(Err(OpError::Stale));

@@ -21,6 +21,10 @@ impl<S: StateStore> Mvcc<S> {
         let writer = self.writer();
         self.write_pending(&writer)?;
         let state = self.read();
+        if state.has_gaps {
+            let (group, what) = (self.group, "a damaged value awaits its repair".to_owned());
+            return Err(StoreError::Snapshot { group, what });
+        }
         Export::new(self.store.clone(), &state, Arc::clone(&writer.exports))
     }
 
@@ -117,7 +121,7 @@ impl<S: StateStore> Mvcc<S> {
         }
         let meta = import.state.record.meta.clone();
         let applied = self.applied().position;
-        if meta.position.index <= applied.index {
+        if meta.position.index <= applied.index && !self.is_suspended() {
             return Err(refuse(format!(
                 "it covers {} and {} is applied",
                 meta.position.index, applied.index

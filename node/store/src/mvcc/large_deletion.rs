@@ -12,14 +12,14 @@
 use crate::codec::Reader;
 use crate::error::StoreError;
 use crate::mvcc::apply::News;
-use crate::mvcc::exec::{Exec, Path};
+use crate::mvcc::exec::{Exec, Path, response};
 use crate::mvcc::index::{Head, IndexCursor, LOOKS_MAX, bounds};
 use crate::mvcc::layout::RowLocation;
 use crate::mvcc::view::Fail;
 use crate::mvcc::weigh::deleted_key_bytes;
 use crate::mvcc::{CommandResult, Mvcc, State, Writer, successor};
 use crate::ops::{
-    Command, Delete, KeyRange, KeyValue, LeaseId, LeaseOp, Op, OpResult, Put, Range, Revision, ShardCommand,
+    Command, Delete, KeyRange, KeyValue, LeaseId, LeaseOp, Op, OpError, OpResult, Put, Range, Revision, ShardCommand,
     ShardResult, Txn,
 };
 use crate::state::{Batch, KeySpan, StateStore};
@@ -139,7 +139,7 @@ impl<S: StateStore> Exec<'_, S> {
             });
         for (key, place) in &found {
             if delete.prev_kv && self.awaited {
-                prev.push(self.fetch(*place)?);
+                prev.push(self.show(*place)?);
             }
             self.remove(key);
         }
@@ -170,6 +170,8 @@ struct DeletionSteps<'d, S> {
     applied: &'d SnapshotMeta,
     /// Rows so far.
     changed: usize,
+    /// See [`Exec::unshown`].
+    unshown: Option<OpError>,
 }
 
 impl<S: StateStore> DeletionSteps<'_, S> {
@@ -219,6 +221,7 @@ impl<S: StateStore> DeletionSteps<'_, S> {
             Fail::Store(error) => error,
             Fail::Op(error) => unreachable!("invariant: a planned operation does not meet {error}"),
         })?;
+        self.unshown = self.unshown.or(exec.unshown.get());
         let Exec {
             delta,
             mut written,
@@ -331,14 +334,16 @@ impl<S: StateStore> Mvcc<S> {
             deletion,
             applied: &news.record.meta,
             changed: 0,
+            unshown: None,
         };
         let (_, result) = steps.run(&deletion.op)?;
         answer.revision = answer.revision.max(Revision(steps.revision()));
-        answer.result = Ok(if matches!(answer.result, Ok(OpResult::Shard(_))) {
+        let result = if matches!(answer.result, Ok(OpResult::Shard(_))) {
             OpResult::Shard(ShardResult::Finished(Some(Box::new(result))))
         } else {
             result
-        });
+        };
+        answer.result = response(result, steps.unshown);
         news.record.current = answer.revision.0;
         {
             let mut state = self.write();

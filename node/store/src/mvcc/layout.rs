@@ -14,6 +14,7 @@
 //! group u64 | 'D' | slot u32 | 'H' | lease -> record of a lease that is newer, or has changed since
 //! group u64 | 'D' | slot u32 | 'U'         -> main i64 | late u8: an unfinished deletion, see `large_deletion.rs`
 //! group u64 | 'D' | slot u32 | 'I' | ...   -> the saved key index, see `saved_index.rs`
+//! group u64 | 'D' | slot u32 | 'X' | 'R' or 'L' | main u64 | sub u32 -> the key of a row whose value is lost
 //! ```
 //!
 //! Big-endian in keys, so that byte order is number order; little-endian in values. Rows are sorted by revision first:
@@ -25,7 +26,7 @@ use crate::codec::{
 };
 use crate::mvcc::shard::Shard;
 use crate::mvcc::txns::Table;
-use crate::ops::{KeyValue, LeaseId, Revision, TxnId};
+use crate::ops::{KeyValue, LeaseId, OpError, Revision, TxnId, key_checksum};
 use crate::state::KeySpan;
 use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, Index, MemberId};
@@ -34,6 +35,8 @@ use bytes::{BufMut, Bytes};
 
 /// Version of rows and of the applied record. N-1 must stay readable.
 const ROW_VERSION: u8 = 1;
+/// Version of a row whose value is lost. It is otherwise as a row of version 1 with an empty value.
+const LOST_ROW_VERSION: u8 = 2;
 
 /// A revision, and the number of a change inside it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -57,6 +60,36 @@ pub(crate) struct RowLocation {
 
 /// Bytes of a revision row's key, for size estimates.
 pub(crate) const ROW_KEY_BYTES: u64 = 8 + 1 + 4 + 1 + 8 + 4;
+
+/// Bytes that all keys of one table of a slot begin with.
+const TABLE_PREFIX_BYTES: usize = 8 + 1 + 4 + 1;
+
+/// The slot and the kind of the table that a key is in, and the rest of the key.
+fn split_table(key: &[u8]) -> Option<(Slot, u8, &[u8])> {
+    let (group, rest) = key.split_first_chunk()?;
+    let (number, rest) = rest.strip_prefix(b"D")?.split_first_chunk()?;
+    let (kind, rest) = rest.split_first()?;
+    let (group, number) = (GroupId(u64::from_be_bytes(*group)), u32::from_be_bytes(*number));
+    Some((Slot { group, number }, *kind, rest))
+}
+
+/// The slot and id of a revision row, and whether it is late; `None` for any other key.
+pub(crate) fn parse_revision_key(key: &[u8]) -> Option<(Slot, RowId, bool)> {
+    match split_table(key)? {
+        (slot, kind @ (b'R' | b'L'), _) => Some((slot, slot.parse_id(kind, key)?, kind == b'L')),
+        _ => None,
+    }
+}
+
+/// The slot, if the key is that of a part of its saved index.
+pub(crate) fn parse_saved_index_key(key: &[u8]) -> Option<Slot> {
+    split_table(key).and_then(|(slot, kind, _)| (kind == b'I').then_some(slot))
+}
+
+/// The table of a key, if a damaged value in it can be repaired: that of revision rows, late rows or the saved index.
+pub(crate) fn repairable_table(key: &[u8]) -> Option<&[u8]> {
+    (parse_revision_key(key).is_some() || parse_saved_index_key(key).is_some()).then(|| &key[..TABLE_PREFIX_BYTES])
+}
 
 /// A group's slot: it gives the prefix of its keys.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -133,6 +166,21 @@ impl Slot {
     /// The key of the saved index's header. The keys of its other rows begin with it.
     pub(crate) fn saved_index_key(self) -> Vec<u8> {
         self.kind(b'I')
+    }
+
+    /// The key of the mark that goes with a row whose value is lost.
+    pub(crate) fn lost_key(self, id: RowId, late: bool) -> Vec<u8> {
+        let row = self.key_of(RowLocation { id, source: 0, late });
+        [&self.kind(b'X')[..], &row[TABLE_PREFIX_BYTES - 1..]].concat()
+    }
+
+    pub(crate) fn lost_span(self) -> KeySpan {
+        KeySpan::prefix(&self.kind(b'X'))
+    }
+
+    /// The revision in the key of such a mark.
+    pub(crate) fn parse_lost_key(key: &[u8]) -> Option<i64> {
+        Some(i64::from_be_bytes(*key.get(TABLE_PREFIX_BYTES + 1..)?.first_chunk()?))
     }
 
     pub(crate) fn member_key(self, member: MemberId) -> Vec<u8> {
@@ -264,7 +312,7 @@ impl Slot {
 }
 
 /// Bytes in front of a late row.
-const LATE_HEADER_BYTES: usize = 8;
+pub(crate) const LATE_HEADER_BYTES: usize = 8;
 
 /// One change of one key, as stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -281,13 +329,15 @@ pub(crate) struct Live {
     pub(crate) version: i64,
     pub(crate) lease: i64,
     pub(crate) value: Bytes,
+    /// The value is lost, and empty here. With `version` 0, the other fields are lost too.
+    pub(crate) is_lost: bool,
 }
 
 impl Row {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let value_len = self.live.as_ref().map_or(0, |live| 24 + live.value.len());
         let mut out = Vec::with_capacity(6 + self.key.len() + value_len);
-        out.push(ROW_VERSION);
+        out.push(if self.is_lost() { LOST_ROW_VERSION } else { ROW_VERSION });
         out.push(u8::from(self.live.is_some()));
         put_bytes(&self.key, &mut out);
         if let Some(live) = &self.live {
@@ -301,15 +351,16 @@ impl Row {
 
     pub(crate) fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader(bytes);
-        match reader.u8("row version")? {
-            ROW_VERSION => {}
+        let is_lost = match reader.u8("row version")? {
+            ROW_VERSION => false,
+            LOST_ROW_VERSION => true,
             tag => {
                 return Err(CodecError::Tag {
                     what: "row version",
                     tag,
                 });
             }
-        }
+        };
         let live = reader.u8("row kind")?;
         let key = reader.bytes("row key")?;
         let live = match live {
@@ -322,12 +373,26 @@ impl Row {
                 version: reader.i64("version")?,
                 lease: reader.i64("lease")?,
                 value: reader.0,
+                is_lost,
             }),
             tag => {
                 return Err(CodecError::Tag { what: "row kind", tag });
             }
         };
         Ok(Self { key, live })
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.live.as_ref().is_some_and(|live| live.is_lost)
+    }
+
+    /// The client's error if it needs what is lost of this row: the value, or else only the other fields.
+    pub(crate) fn loss(&self, main: i64, needs_value: bool) -> Option<OpError> {
+        let live = self.live.as_ref()?;
+        (live.is_lost && (needs_value || live.version == 0)).then(|| OpError::ValueLost {
+            revision: Revision(main),
+            key_checksum: key_checksum(&self.key),
+        })
     }
 
     /// A late row's value: `index u64 | row`, with the index of the last entry in its batch.

@@ -132,6 +132,7 @@ impl<S: StateStore> Exec<'_, S> {
                     version: head.version,
                     lease: kv.lease,
                     value: kv.value.clone(),
+                    is_lost: false,
                 };
                 (head, Some(live))
             }

@@ -23,6 +23,7 @@ mod lending;
 mod load_exec;
 mod open;
 mod read;
+pub(crate) mod repair;
 mod response_size;
 mod retained;
 pub(crate) mod row_sources;
@@ -215,6 +216,10 @@ pub(crate) struct State {
     last_large: i64,
     /// Whether the index and the keys of leases have a part of a large deletion.
     is_deleting: bool,
+    /// See [`Mvcc::is_suspended`].
+    is_suspended: bool,
+    /// Whether the index lacks the rows of a damaged value.
+    has_gaps: bool,
 }
 
 impl State {
@@ -233,6 +238,8 @@ impl State {
             saved: SavedIndex::default(),
             last_large: 0,
             is_deleting: false,
+            is_suspended: false,
+            has_gaps: false,
         }
     }
 
@@ -285,11 +292,6 @@ impl State {
             RevisionSource::Sequenced => i64::MAX,
         }
     }
-
-    /// Decodes a row that the index names.
-    fn key_value(&self, place: RowLocation, row: Option<Bytes>) -> Result<crate::ops::KeyValue, StoreError> {
-        parse_row(self.group, place, row)
-    }
 }
 
 /// Decodes a row that must be there.
@@ -315,14 +317,20 @@ fn decode_stored(group: GroupId, late: bool, stored: Bytes) -> Result<(Row, usiz
     Ok((row, bytes))
 }
 
-/// As `decode_row`, for a row that is no removal.
-fn parse_row(group: GroupId, place: RowLocation, row: Option<Bytes>) -> Result<crate::ops::KeyValue, StoreError> {
-    let id = place.id;
-    let found = decode_row(group, place, row)?.into_key_value(id.main);
-    found.ok_or_else(|| StoreError::Corrupt {
+/// As `decode_row`, for a row that is no removal. Also returns its [`Row::loss`].
+fn parse_row(
+    group: GroupId,
+    place: RowLocation,
+    row: Option<Bytes>,
+    needs_value: bool,
+) -> Result<(crate::ops::KeyValue, Option<OpError>), StoreError> {
+    let (id, row) = (place.id, decode_row(group, place, row)?);
+    let loss = row.loss(id.main, needs_value);
+    let found = row.into_key_value(id.main).ok_or_else(|| StoreError::Corrupt {
         group,
         what: format!("the row of revision {}.{} is a removal", id.main, id.sub),
-    })
+    })?;
+    Ok((found, loss))
 }
 
 /// State that only the writing thread needs.

@@ -11,7 +11,7 @@ use crate::mvcc::row_sources::Source;
 use crate::mvcc::saved_index::{Loaded, scan_cost};
 use crate::mvcc::slot_refs::{SlotRecord, clear_unused, put_sources, referred_to};
 use crate::mvcc::txns::Table;
-use crate::mvcc::walk::walk;
+use crate::mvcc::walk::{walk, walk_intact};
 use crate::mvcc::{Mvcc, State, Writer, decode_stored};
 use crate::ops::LeaseId;
 use crate::state::{Batch, StateStore};
@@ -61,7 +61,10 @@ impl<S: StateStore> Mvcc<S> {
         let last_slot = referred_to(&store, group)?.last().copied();
         let mut writer = Writer::new(last_slot.map_or(number, |last| last.max(number)));
         writer.searches = Search::all(&store, &state)?;
-        if let Some(unused) = state.let_unused_go() {
+        // A source may have rows that the index lacks.
+        if !state.has_gaps
+            && let Some(unused) = state.let_unused_go()
+        {
             let mut batch = Batch::default();
             put_sources(&mut batch, group, (&unused, slot), (&state.sources, slot));
             store.apply(batch)?;
@@ -123,7 +126,17 @@ impl State {
         let mut leased = BTreeMap::new();
         let saved = self.load_saved_index(store, |key, place, lease| {
             leased.insert(key.to_vec(), (place, lease));
-        })?;
+        });
+        let saved = match saved {
+            Err(error) if error.awaits_repair() => {
+                let mut batch = Batch::default();
+                batch.delete(self.slot().saved_index_key());
+                store.apply(batch)?;
+                leased.clear();
+                None
+            }
+            saved => saved?,
+        };
         let (saved_cost, from, index) = match saved {
             Some(Loaded { index, revision }) => (scan_cost(&index), revision + 1, Loader::after(index)),
             None => (0, 0, Loader::new(self.record.shard.shard_range.partitioning)),
@@ -131,9 +144,10 @@ impl State {
         let mut scanned = Scanned { index, leased };
         for source in 0..=self.own {
             for late in [false, true] {
-                self.load_rows(store, (source, late), from, &mut scanned)?;
+                self.has_gaps |= self.load_rows(store, (source, late), from, &mut scanned)?;
             }
         }
+        self.is_suspended = self.has_gaps;
         self.index = scanned.index.finish();
         self.saved.add_rows(scan_cost(&self.index) - saved_cost, from);
         for (key, (place, lease)) in scanned.leased {
@@ -145,18 +159,18 @@ impl State {
         Ok(())
     }
 
-    /// Loads the late rows of one source or its other rows, from a revision on.
+    /// Loads the late rows of one source or its other rows, from a revision on. Returns whether a damaged value was left out.
     fn load_rows<S: StateStore>(
         &self,
         store: &S,
         (number, late): (u8, bool),
         from: i64,
         scanned: &mut Scanned,
-    ) -> Result<(), StoreError> {
+    ) -> Result<bool, StoreError> {
         let (group, current) = (self.group, self.record.current);
         let partitioning = self.record.shard.shard_range.partitioning;
         let source = &self.sources[usize::from(number)];
-        walk(store, source.slot.rows_from(from, late), |key, value| {
+        let gaps = walk_intact(store, source.slot.rows_from(from, late), |key, value| {
             let id = if late {
                 source.slot.parse_late_key(&key)
             } else {
@@ -187,7 +201,8 @@ impl State {
                 }
             }
             Ok(())
-        })
+        })?;
+        Ok(!gaps.is_empty())
     }
 
     /// Drops the spans of sources that have no row of the group any more. If there are any, returns the sources as they

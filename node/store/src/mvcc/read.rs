@@ -7,7 +7,7 @@ use crate::mvcc::exec::{Exec, Path};
 use crate::mvcc::layout::RowLocation;
 use crate::mvcc::shard::Access;
 use crate::mvcc::view::{Collector, Fail, View};
-use crate::mvcc::{Locks, Mvcc, RangeAnswer, State, parse_row};
+use crate::mvcc::{Locks, Mvcc, RangeAnswer, State};
 use crate::ops::{Op, OpError, OpResult, Range, RangeResult, Revision, Txn};
 use crate::state::StateStore;
 use althing_raft::ids::GroupId;
@@ -122,33 +122,33 @@ impl State {
 
 impl Listed<'_> {
     /// `None` if a row was deleted since: the caller lists again.
-    fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<RangeResult>, StoreError> {
+    fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<Result<RangeResult, OpError>>, StoreError> {
         let mut kvs = Collector::new(self.range, self.rows.len());
         for (place, found) in self.rows {
             let row = found.fetch(from.store)?;
             if row.is_none() && !from.locked {
                 return Ok(None);
             }
-            kvs.push(parse_row(from.group, place, row)?);
+            kvs.push_row(from.group, place, row)?;
         }
-        Ok(Some(kvs.finish(self.count, self.more)))
+        Ok(Some(kvs.finish_intact(self.count, self.more)))
     }
 }
 
 impl Answer<'_> {
     /// As `Listed::fetch`.
-    fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<OpResult>, StoreError> {
+    fn fetch<S: StateStore>(self, from: &Shelf<'_, S>) -> Result<Option<Result<OpResult, OpError>>, StoreError> {
         match self {
-            Self::Range(listed) => Ok(listed.fetch(from)?.map(OpResult::Range)),
+            Self::Range(listed) => Ok(listed.fetch(from)?.map(|found| found.map(OpResult::Range))),
             Self::Txn { succeeded, parts } => {
                 let mut results = Vec::with_capacity(parts.len());
                 for (revision, part) in parts {
-                    let Some(result) = part.fetch(from)? else {
-                        return Ok(None);
-                    };
-                    results.push((revision, result));
+                    match part.fetch(from)? {
+                        Some(Ok(result)) => results.push((revision, result)),
+                        unfinished => return Ok(unfinished),
+                    }
                 }
-                Ok(Some(OpResult::Txn { succeeded, results }))
+                Ok(Some(Ok(OpResult::Txn { succeeded, results })))
             }
         }
     }
@@ -327,7 +327,7 @@ impl<S: StateStore> Mvcc<S> {
         }
         let listed = state.list(range, revision);
         let (shelf, _held) = self.fetching(store, state, hold);
-        Ok(listed.fetch(&shelf)?.map(|result| Ok((Revision(current), result))))
+        Ok(listed.fetch(&shelf)?.map(|result| Ok((Revision(current), result?))))
     }
 
     /// As `look`, for a transaction. The rows of its comparisons are fetched under the lock, because they decide what
@@ -364,6 +364,6 @@ impl<S: StateStore> Mvcc<S> {
             Locks::Heed | Locks::Absent => state.record.current,
         };
         let (shelf, _held) = self.fetching(&self.store, state, hold);
-        Ok(listed.fetch(&shelf)?.map(|result| Ok((Revision(current), result))))
+        Ok(listed.fetch(&shelf)?.map(|result| Ok((Revision(current), result?))))
     }
 }

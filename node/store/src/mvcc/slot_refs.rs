@@ -128,6 +128,22 @@ impl Slot {
         key
     }
 
+    /// The groups that have rows in it.
+    pub(crate) fn users<S: StateStore>(self, store: &S) -> Result<BTreeSet<GroupId>, StoreError> {
+        let mut users = BTreeSet::new();
+        let record = SlotRecord::load(store, self.group)?.unwrap_or(SlotRecord::FIRST);
+        if matches!(record, SlotRecord::Here { own, .. } if own == self.number) {
+            users.insert(self.group);
+        }
+        let mut prefix = refs_prefix(self.group);
+        prefix.put_u32(self.number);
+        walk(store, KeySpan::prefix(&prefix), |key, _| {
+            users.extend(key.last_chunk().map(|by| GroupId(u64::from_be_bytes(*by))));
+            Ok(())
+        })?;
+        Ok(users)
+    }
+
     /// Whether any group refers to it.
     pub(crate) fn is_referred_to<S: StateStore>(self, store: &S) -> Result<bool, StoreError> {
         let mut prefix = refs_prefix(self.group);

@@ -235,7 +235,8 @@ impl<S: StateStore> Mvcc<S> {
         {
             let state = neighbour.read();
             let shard = &state.record.shard;
-            if shard.sealed != Some(operation) || shard.merged || state.record.meta.position.index < position.index {
+            let is_behind = state.is_suspended || state.record.meta.position.index < position.index;
+            if shard.sealed != Some(operation) || shard.merged || is_behind {
                 return Err(StoreError::Neighbour {
                     group: self.group,
                     from: neighbour.group,

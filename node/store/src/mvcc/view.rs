@@ -3,10 +3,12 @@
 use crate::error::StoreError;
 use crate::mvcc::index::{Change, History, Index, bounds};
 use crate::mvcc::layout::RowLocation;
+use crate::mvcc::parse_row;
 use crate::ops::{
     Compare, CompareOp, CompareTarget, KeyRange, KeyValue, OpError, Range, RangeResult, Revision, RevisionSource,
     SortOrder, SortTarget,
 };
+use althing_raft::ids::GroupId;
 use bytes::Bytes;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -218,6 +220,8 @@ pub(crate) struct Collector<'r> {
     kvs: Vec<KeyValue>,
     /// One more than the limit, which shows whether there are more.
     needed: usize,
+    /// Rows whose values are lost. They fail the range only if they are in its result.
+    lost: Vec<(Bytes, OpError)>,
 }
 
 impl<'r> Collector<'r> {
@@ -225,7 +229,41 @@ impl<'r> Collector<'r> {
     pub(crate) fn new(range: &'r Range, rows: usize) -> Self {
         let needed = limit_of(range).saturating_add(1);
         let kvs = Vec::with_capacity(rows.min(needed));
-        Self { range, kvs, needed }
+        Self {
+            range,
+            kvs,
+            needed,
+            lost: Vec::new(),
+        }
+    }
+
+    /// Adds a row as the engine has it.
+    pub(super) fn push_row(
+        &mut self,
+        group: GroupId,
+        place: RowLocation,
+        row: Option<Bytes>,
+    ) -> Result<(), StoreError> {
+        let needs_value = !self.range.keys_only || matches!(self.range.sort, Some((SortTarget::Value, _)));
+        let (kv, loss) = parse_row(group, place, row, needs_value)?;
+        self.lost.extend(loss.map(|loss| (kv.key.clone(), loss)));
+        self.push(kv);
+        Ok(())
+    }
+
+    /// As [`Self::finish`], unless the result needs a lost value.
+    pub(super) fn finish_intact(mut self, count: i64, more: bool) -> Result<RangeResult, OpError> {
+        let (lost, chooses) = (
+            std::mem::take(&mut self.lost),
+            sorts(self.range) || self.range.filters(),
+        );
+        let result = self.finish(count, more);
+        // What is lost may have decided which rows are left out.
+        let is_needed = |key: &Bytes| chooses || result.kvs.iter().any(|kv| kv.key == *key);
+        match lost.into_iter().find(|(key, _)| is_needed(key)) {
+            Some((_, loss)) => Err(loss),
+            None => Ok(result),
+        }
     }
 
     pub(crate) fn push(&mut self, mut kv: KeyValue) {

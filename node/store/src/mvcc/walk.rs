@@ -56,6 +56,32 @@ pub(crate) fn walk<S: StateStore>(
     visit_all(pages, &mut visit)
 }
 
+/// As [`walk`], around damaged values that can be repaired. Returns the keys that those are stored under.
+pub(crate) fn walk_intact<S: StateStore>(
+    store: &S,
+    span: KeySpan,
+    mut visit: impl FnMut(Bytes, Bytes) -> Result<(), StoreError>,
+) -> Result<Vec<Bytes>, StoreError> {
+    let (mut left, mut damaged) = (vec![span], Vec::new());
+    while let Some(span) = left.pop() {
+        let mut last = None;
+        let walked = walk(store, span.clone(), |key, value| visit(last.insert(key).clone(), value));
+        let Err(StoreError::DamagedValue { span: gap, .. }) = walked else {
+            walked?;
+            continue;
+        };
+        left.extend(gap.end.map(|start| KeySpan { start, end: span.end }));
+        // The page that failed may have had intact rows.
+        let start = last.map_or(span.start, |last| successor(&last));
+        left.push(KeySpan {
+            start,
+            end: Some(gap.start.clone()),
+        });
+        damaged.push(gap.start);
+    }
+    Ok(damaged)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@ use super::rows::{Content, DATA, Kind, Stored, chunk_key, data_key, decode};
 use super::value_log::Wait;
 use crate::error::StoreError;
 use crate::mem::fill_page;
+use crate::mvcc::layout::repairable_table;
 use crate::pack;
 use crate::state::{KeySpan, Order, Page, PageLimit};
 use bytes::Bytes;
@@ -35,7 +36,12 @@ impl Database {
             return Ok(Some((at.into(), own)));
         }
         let before = self.call("read", |db| db.get_lt(at))?;
-        Ok(before.filter(|(at, row)| at.first() == Some(&DATA) && matches!(decode(row), Some((Kind::Pack, _)))))
+        let may_hold = |(first, row): &(IVec, IVec)| {
+            let is_pack = first.first() == Some(&DATA) && matches!(decode(row), Some((Kind::Pack, _)));
+            // The last pack of a table is not read for the tables after it, so its damage does not concern them.
+            is_pack && repairable_table(&first[1..]).is_none_or(|table| at[1..].starts_with(table))
+        };
+        Ok(before.filter(may_hold))
     }
 
     /// The caller is the writer, or has called [`Self::pin`] before it read the row.
@@ -43,7 +49,10 @@ impl Database {
         let (kind, stored) = self.decode(at, row)?;
         let bytes = match stored {
             Stored::Inline(bytes) => Bytes::from_owner(row.clone()).slice(row.len() - bytes.len()..),
-            Stored::Logged(pointer) => self.values.read(pointer, wait)?,
+            Stored::Logged(pointer) => self
+                .values
+                .read(pointer, wait)
+                .map_err(|error| self.locate(at, kind, error))?,
             Stored::Chunked(chunks, len) => {
                 let mut value = Vec::new();
                 for number in 0..chunks {

@@ -95,6 +95,16 @@ impl ValueLog {
         Err(self.damaged(format!("the value at byte {} {what}", extent.offset)))
     }
 
+    /// The bytes at a value's place, whatever their checksum; none if they cannot be read.
+    pub(super) fn read_unchecked(&self, extent: Extent) -> Bytes {
+        if !self.len().is_ok_and(|len| extent.end() <= len) {
+            return Bytes::new();
+        }
+        let mut value = vec![0; extent.len as usize];
+        let read = self.file.read_exact_at(&mut value, extent.offset);
+        read.map_or_else(|_| Bytes::new(), |()| value.into())
+    }
+
     /// Writes values into whole pages. Those that lie next to each other take one system call.
     pub(super) fn write(&self, values: &[(Extent, &Bytes)]) -> Result<(), StoreError> {
         for run in values.chunk_by(|(one, _), (next, _)| one.end() == next.offset) {

@@ -56,7 +56,12 @@ impl Database {
                 Ok(page) => bytes += page.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>(),
                 // The writer has removed the row and its chunks meanwhile.
                 Err(_) if self.row(&at)?.as_ref() != Some(&row) => {}
-                Err(error) => return Err(error),
+                Err(error) => {
+                    if error.awaits_repair() {
+                        cursor.0 = [&at[1..], &[0]].concat();
+                    }
+                    return Err(error);
+                }
             }
             cursor.0 = [&at[1..], &[0]].concat();
         }
@@ -66,7 +71,7 @@ impl Database {
 
 impl SledStore {
     /// Reads the next rows with their values, and compares their checksums. Returns their bytes; `None` at the end. Runs
-    /// beside readers and the writer.
+    /// beside readers and the writer. After an error that [awaits a repair](StoreError::awaits_repair), it can go on.
     ///
     /// # Errors
     /// If a row is damaged, or the disk fails.
@@ -80,11 +85,19 @@ impl SledStore {
         self.0.damage.get().map(String::as_str)
     }
 
-    /// Reads all rows, and compares their checksums. For a store that no thread writes to.
+    /// Reads all rows, and compares their checksums. For a store that no thread writes to. Values that can be repaired are
+    /// only [listed](Self::damaged_values).
     ///
     /// # Errors
     /// If a row is damaged, or the disk fails.
     pub fn verify(&self) -> Result<(), StoreError> {
-        self.call(&self.current(), "scan", Database::verify)
+        let mut cursor = ScrubCursor::default();
+        loop {
+            match self.scrub_some(&mut cursor) {
+                Ok(None) => return Ok(()),
+                Err(error) if !error.awaits_repair() => return Err(error),
+                Ok(Some(_)) | Err(_) => {}
+            }
+        }
     }
 }

@@ -137,6 +137,7 @@ mod tests {
             version: main,
             lease: 0,
             value: Bytes::new(),
+            is_lost: false,
         });
         (
             RowLocation {
