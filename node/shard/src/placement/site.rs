@@ -55,6 +55,8 @@ pub struct Placement {
     nodes: usize,
     /// Replicas of a shard whose keyspace names no number; `None`: as many as possible.
     default_replicas: Option<u32>,
+    /// Number of members that are about to become active: learners, and those that the map does not list yet.
+    joining: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,6 +124,7 @@ impl Placement {
             places: sites.iter().map(place).collect(),
             sites,
             default_replicas: None,
+            joining: 0,
         }
     }
 
@@ -132,9 +135,24 @@ impl Placement {
         self
     }
 
+    /// Sets the number of members that are about to become active. No replica is given up that one of them could take.
+    pub(crate) fn with_joining(mut self, joining: usize) -> Self {
+        self.joining = joining;
+        self
+    }
+
+    /// The fewest voters that a shard with so many may be left with.
+    pub(crate) fn voters_min(&self, voters: usize, want: Option<u32>) -> usize {
+        wanted(want.or(self.default_replicas))
+            .min(self.active + self.joining)
+            .min(voters)
+    }
+
     /// The same rules on other sites.
     pub(crate) fn with_sites(&self, sites: BTreeMap<MemberId, Site>) -> Self {
-        Self::new(sites).with_default_replicas(self.default_replicas)
+        Self::new(sites)
+            .with_default_replicas(self.default_replicas)
+            .with_joining(self.joining)
     }
 
     /// The members and their state.
@@ -244,7 +262,7 @@ impl Placement {
                 .max(1)
                 - kept.len()
         } else {
-            0
+            self.voters_min(current.len(), want).saturating_sub(kept.len())
         };
         kept.extend(spare.into_iter().filter(|member| !well(&member)).take(missing));
         self.spread(group, kept)

@@ -150,6 +150,9 @@ impl<'a> PlanBuilder<'a> {
                 format!("shard {group} goes elsewhere: member {member} leaves or does not answer"),
             );
         }
+        if self.lowers_durability(operation, *group, &target) {
+            return self.end(id, format!("shard {group} goes elsewhere: it can keep more voters"));
+        }
         if self.has_better_target(operation, *group, &target) {
             return self.end(
                 id,
@@ -170,6 +173,20 @@ impl<'a> PlanBuilder<'a> {
                 self.end(id, format!("the replicas of shard {group} are where they should be"));
             }
         }
+    }
+
+    /// Whether these voters are fewer than the group has, although it wants more and there are members for them.
+    fn lowers_durability(&self, operation: &Operation, group: GroupId, target: &BTreeSet<MemberId>) -> bool {
+        let wanted = self
+            .state
+            .keyspaces
+            .get(&operation.keyspace)
+            .and_then(|keyspace| keyspace.replicas);
+        let voters = self
+            .view
+            .leader(group)
+            .map_or(0, |leader| leader.seen.config.voters.len());
+        target.len() < self.placement.voters_min(voters, wanted)
     }
 
     /// Whether the voters after a move would have no quorum, and the shard would now be placed otherwise.
@@ -273,6 +290,12 @@ impl<'a> PlanBuilder<'a> {
             return self.end(merge.id, format!("{merge} is given up: {why}"));
         }
         let target: BTreeSet<MemberId> = merge.left_record.replicas.iter().copied().collect();
+        if [merge.left, merge.right]
+            .iter()
+            .any(|group| self.lowers_durability(merge.operation, *group, &target))
+        {
+            return self.give_up(merge, &format!("shard {} has too few replicas", merge.left));
+        }
         if let Some(member) = self.without_replica(merge.right, &target, merge.operation) {
             let why = format!("member {member} takes no replica of shard {}", merge.right);
             return self.give_up(merge, &why);

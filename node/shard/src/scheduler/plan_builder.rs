@@ -5,7 +5,7 @@ use crate::meta::{Counters, LARGE_CLUSTER_REPLICAS, MetaChange, MetaState};
 use crate::placement::{Placement, Site};
 use crate::scheduler::capacity::CopySize;
 use crate::scheduler::view::View;
-use crate::scheduler::{Action, Limits, Observed, Pending, Plan, Step, Subject};
+use crate::scheduler::{Action, Limits, MemberView, Observed, Pending, Plan, Step, Subject};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,6 +50,13 @@ impl<'a> PlanBuilder<'a> {
             site.dead = view.dead(*member);
             sites.insert(*member, site);
         }
+        let joins = |(member, report): &(&MemberId, &MemberView)| {
+            let record = state.members.get(member);
+            let is_new =
+                record.is_none_or(|record| record.state == crate::map::MemberState::Active && report.is_learner);
+            is_new && !view.dead(**member)
+        };
+        let joining = seen.members.iter().filter(joins).count();
         for shard in state.shards.values() {
             for member in &shard.replicas {
                 if let Some(site) = sites.get_mut(member) {
@@ -70,6 +77,7 @@ impl<'a> PlanBuilder<'a> {
             view,
             limits,
             placement: Placement::new(sites)
+                .with_joining(joining)
                 .with_default_replicas(seen.has_non_voters().then_some(LARGE_CLUSTER_REPLICAS)),
             targets: BTreeMap::new(),
             plan: Plan::default(),

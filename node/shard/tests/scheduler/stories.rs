@@ -97,6 +97,28 @@ fn members_come_and_are_drained() {
     assert_eq!(world.meta.members.len(), 3, "members that have left are forgotten");
 }
 
+/// The map does not list the new member yet, or its report is from before its promotion.
+#[test]
+fn a_drain_right_after_a_member_has_joined_leaves_no_shard_with_fewer_voters() {
+    for is_learner in [false, true] {
+        let mut world = World::new(3, 3);
+        wish(&mut world, "default", &spec(4, Some(3)));
+        world.settle(ROUNDS_MAX);
+        world.join(4, &[]);
+        let drain = world.meta.set_member_state(MemberId(1), MemberState::Draining).unwrap();
+        world.wish(drain);
+        for round in 0..ROUNDS_MAX {
+            world.members.get_mut(&MemberId(4)).unwrap().is_learner = is_learner && round < 10;
+            drop(world.step());
+            assert!(
+                world.meta.shards.values().all(|shard| shard.replicas.len() >= 3),
+                "round {round}"
+            );
+        }
+        assert!(world.meta.placed_on(MemberId(1)).is_empty());
+    }
+}
+
 #[test]
 fn keyspaces_are_made_and_dropped() {
     let mut world = World::new(4, 4);

@@ -15,6 +15,7 @@ impl World {
         if self.scenario.tenants > 0 {
             self.check_first_voters(plan, state);
         }
+        self.check_kept_voters(plan, state);
         let is_other = |keyspace: KeyspaceId| keyspace != KeyspaceId::DEFAULT;
         let shards = state.shards.iter();
         let others = shards.filter(|(_, shard)| shard.sequencer || is_other(shard.keyspace));

@@ -13,6 +13,7 @@ mod convergence;
 pub mod cross_shard;
 #[cfg(test)]
 mod directed_tests;
+mod durability;
 pub(crate) mod errand;
 mod layout;
 mod lease_client;

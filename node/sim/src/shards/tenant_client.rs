@@ -1,17 +1,15 @@
 //! Clients of many keyspaces, which create, use and drop them under faults. Each value carries its keyspace's name.
 
+use super::Simulation;
 use super::client::serve_at;
 use super::member::Shell;
-use super::{Simulation, World};
 use crate::rng::Rng;
 use crate::testbed::conditions::MS;
-use althing_raft::ids::MemberId;
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::platform::Replicas as _;
-use althing_shard::map::{KeyspaceId, KeyspaceState, MemberState};
-use althing_shard::meta::{KeyspaceSpec, MetaState};
+use althing_shard::map::{KeyspaceId, KeyspaceState};
+use althing_shard::meta::KeyspaceSpec;
 use althing_shard::route::ReadConsistency;
-use althing_shard::scheduler::{Action, Plan};
 use althing_store::ops::{Command, KeyRange, Put, Range, Revision};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -35,33 +33,6 @@ impl Shell {
         drop(self.layer.shard_maps.current());
         let local = |group| self.node.soft(group).map_or(0, |soft| soft.term.0);
         self.router(id).term(local)
-    }
-}
-
-impl World {
-    /// No keyspace or sequencer begins to serve with less than a majority of its wanted replicas.
-    pub(super) fn check_first_voters(&mut self, plan: &Plan, state: &MetaState) {
-        let Some(Action::Change(change)) = plan.steps.first().map(|step| &step.action) else {
-            return;
-        };
-        let members = state.members.values();
-        let active = members.filter(|member| member.state == MemberState::Active).count();
-        for (group, shard) in &change.shards {
-            let Some(shard) = shard else { continue };
-            let before = state.keyspaces.get(&shard.keyspace);
-            let (Some(before), Some(Some(after))) = (before, change.keyspaces.get(&shard.keyspace)) else {
-                continue;
-            };
-            let begins = (before.state == KeyspaceState::Creating && after.state == KeyspaceState::Active)
-                || (before.sequencer.is_none() && after.sequencer == Some(*group));
-            let wanted = after.replicas.map_or(active, |replicas| active.min(replicas as usize));
-            if begins && 2 * shard.replicas.len() <= wanted {
-                let voters: &[MemberId] = &shard.replicas;
-                self.violation(format!(
-                    "group {group} serves with the voters {voters:?}, and {wanted} are wanted"
-                ));
-            }
-        }
     }
 }
 
