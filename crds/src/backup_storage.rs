@@ -212,6 +212,12 @@ pub struct BackupRunStatus {
     /// The ids of the keyspaces that were saved.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub keyspace_ids: Vec<i64>,
+    /// The id of the cluster whose backups were restored, or that was saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
+    /// Says which other cluster writes the same backups to the storage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conflict: Option<String>,
 }
 
 /// The times that can be restored. Between full backups, that needs a continuous one.

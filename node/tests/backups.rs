@@ -145,7 +145,7 @@ async fn a_restored_keyspace_has_its_keys_and_later_revisions_than_ever_before()
     };
     let restored = restore.run(Point::Latest, None, &target(&new)).await.unwrap();
     serves(&new).await;
-    assert_eq!(restored.revision.0, last + REVISION_JUMP);
+    assert!(restored.revision.0 > last + REVISION_JUMP);
     assert_eq!(new.get("changed").await.unwrap().as_deref(), Some("4"));
     assert_eq!(new.get("deleted").await.unwrap(), None);
     let rows = source(&new).page(restored.revision, None).await.unwrap().rows;

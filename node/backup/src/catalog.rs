@@ -2,9 +2,9 @@
 //! caller.
 //!
 //! Backups of several clusters may lie together: a keyspace that was restored into a new cluster goes on under its
-//! name. Revisions of one cluster say nothing about those of another, so each cluster has a history of its own. Of
-//! those that have a point, the one with the newest backup counts. The writer sees to it that each new cluster is a
-//! successor of those before it, and so is a keyspace that is made anew in the same cluster.
+//! name. Revisions of one cluster say nothing about those of another, so each cluster has a history of its own. A restore
+//! chooses one first ([`crate::history`]), and retention looks only at the writer's own. Given several, the functions here take
+//! the one with the newest backup among those that have a point.
 
 mod merge;
 
@@ -452,7 +452,7 @@ fn no_backup(backups: &[Manifest], histories: &[History<'_>], point: Point) -> B
     }
 }
 
-fn date(seconds: u64) -> String {
+pub(crate) fn date(seconds: u64) -> String {
     if seconds >= DATES_END {
         return format!("{seconds} seconds after 1970");
     }

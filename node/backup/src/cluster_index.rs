@@ -1,13 +1,13 @@
 //! Which keyspaces a cluster had, with their layouts. A restore of all keyspaces reads this instead of listing directories,
 //! so it does not bring back tenants that were dropped.
 //!
-//! An index is written whenever it differs from the one before, and after the backups that it names. None is deleted.
+//! An index is written whenever it differs from the one before, and after the backups that it names. It goes only with its history.
 
 use crate::BackupError;
 use crate::storage::Storage;
 use althing_admin::KeyspaceRequest;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// No keyspace has an underscore in its name.
 const DIRECTORY: &str = "_cluster";
@@ -36,6 +36,15 @@ pub struct IndexedKeyspace {
 
 fn path(time: u64) -> String {
     format!("{DIRECTORY}/{time:020}.json")
+}
+
+/// When indexes were written.
+async fn times(storage: &Storage) -> Result<BTreeSet<u64>, BackupError> {
+    let names = storage.names(DIRECTORY).await?;
+    Ok(names
+        .iter()
+        .filter_map(|name| name.strip_suffix(".json")?.parse().ok())
+        .collect())
 }
 
 impl ClusterIndex {
@@ -76,17 +85,43 @@ impl ClusterIndex {
     /// # Errors
     /// If it cannot be read. An older one would lack keyspaces unnoticed.
     pub async fn read(storage: &Storage, until: u64) -> Result<Option<(u64, Self)>, BackupError> {
-        let names = storage.names(DIRECTORY).await?;
-        let times = names.iter().filter_map(|name| name.strip_suffix(".json")?.parse().ok());
-        let Some(time) = times.filter(|time: &u64| *time <= until).max() else {
-            return Ok(None);
-        };
+        Self::read_of(storage, None, until).await
+    }
+
+    /// As [`Self::read`], among those that a cluster has written; `None`: any.
+    pub(crate) async fn read_of(
+        storage: &Storage,
+        cluster: Option<&str>,
+        until: u64,
+    ) -> Result<Option<(u64, Self)>, BackupError> {
+        for time in times(storage).await?.into_iter().rev().filter(|time| *time <= until) {
+            let index = Self::read_at(storage, time).await?;
+            if cluster.is_none_or(|cluster| cluster == index.cluster) {
+                return Ok(Some((time, index)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read_at(storage: &Storage, time: u64) -> Result<Self, BackupError> {
         let object = path(time);
-        let json = storage.read(&object).await?;
-        Ok(Some((
-            time,
-            crate::manifest::decode_json(&object, &json, INDEX_FORMAT)?,
-        )))
+        crate::manifest::decode_json(&object, &storage.read(&object).await?, INDEX_FORMAT)
+    }
+
+    /// Deletes those that a cluster has written.
+    pub(crate) async fn delete_of(storage: &Storage, cluster: &str) -> Result<(), BackupError> {
+        for time in times(storage).await? {
+            if Self::read_at(storage, time).await?.cluster == cluster {
+                storage.remove(&path(time)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Id of the cluster that has written it.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        &self.cluster
     }
 
     /// Writes it as the index from this time on.

@@ -13,6 +13,7 @@
 //! KEYSPACE/changes/AT-AT-TIME/RANDOM.users              users that have changed since then
 //! KEYSPACE/changes/AT-AT-TIME/manifest.json
 //! _cluster/TIME.json                                    the keyspaces of a whole cluster from then on, with their layouts
+//! _cluster/writers/CLUSTER-KEYSPACE.json                when a cluster has written here
 //! ```
 //!
 //! Revisions have twenty digits, so that names are in their order. The manifest is written last and names the objects: a
@@ -37,6 +38,7 @@ mod error;
 pub mod format;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod history;
 pub mod manifest;
 pub mod source;
 pub mod storage;
@@ -44,6 +46,7 @@ pub mod target;
 pub mod tls;
 mod users;
 pub mod work;
+pub mod writers;
 
 pub use althing_kv::load::{BATCH_BYTES, Change, LeaseRow, LoadBatch};
 pub use althing_kv::ops::{KeyValue as Row, LeaseId, Revision};

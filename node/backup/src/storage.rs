@@ -210,6 +210,24 @@ impl Storage {
         Ok(names.map(str::to_owned).collect())
     }
 
+    /// The names of the keyspaces that have a folder here.
+    ///
+    /// # Errors
+    /// If the storage cannot be listed.
+    pub async fn keyspaces(&self) -> Result<Vec<String>, BackupError> {
+        let listed = self.store.list_with_delimiter(Some(&self.root)).await;
+        let folders = listed
+            .map_err(|error| failed(self.root.as_ref(), &error))?
+            .common_prefixes;
+        let names = folders.iter().filter_map(Path::filename);
+        Ok(names.filter(|name| !name.starts_with('_')).map(str::to_owned).collect())
+    }
+
+    /// Deletes one object.
+    pub(crate) async fn remove(&self, path: &str) -> Result<(), BackupError> {
+        self.delete_all(path, vec![self.at(path)]).await
+    }
+
     /// Whether a folder has a manifest, and so a whole backup.
     ///
     /// # Errors
@@ -321,7 +339,7 @@ impl Storage {
     }
 
     /// Reads an object if it is there.
-    async fn find(&self, path: &str) -> Result<Option<Bytes>, BackupError> {
+    pub(crate) async fn find(&self, path: &str) -> Result<Option<Bytes>, BackupError> {
         let found = match self.store.get_opts(&self.at(path), GetOptions::default()).await {
             Err(Error::NotFound { .. }) => return Ok(None),
             found => found.map_err(|error| failed(path, &error))?,

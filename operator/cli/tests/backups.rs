@@ -114,11 +114,34 @@ fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displ
     std::fs::write(&rows, "damaged").unwrap();
     refuses(&new, "backup all --all-keyspaces --check", "is damaged");
     let restore = "restore all --all-keyspaces --time 2999-01-01T00:00:00Z";
+    refuses(&new, restore, "1 of 3 keyspaces are not restored");
+    assert!(run(&new, "kv get a").unwrap().contains('1'));
     refuses(&new, restore, "is damaged");
-    refuses(&new, "backup all --all-keyspaces", "is being restored");
     std::fs::write(&rows, intact).unwrap();
     run(&new, restore).unwrap();
     run(&new, "backup all --all-keyspaces").unwrap();
     let checked = run(&new, "backup all --all-keyspaces --check").unwrap();
     assert_eq!(checked.matches(": 1 keys").count(), 3, "{checked}");
+
+    // The source goes on. Backups have their times in seconds.
+    #[expect(clippy::disallowed_methods, reason = "the programs read the real clock")]
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    run(&old, "kv put b 2").unwrap();
+    let report = |harness| {
+        let report = run(harness, "backup all --all-keyspaces --keep 1 --output json").unwrap();
+        serde_json::from_str::<serde_json::Value>(&report).unwrap()
+    };
+    let (of_old, of_new) = (report(&old), report(&new));
+    let source = of_old["history"].as_str().unwrap();
+    assert!(of_old["conflict"].is_string() && of_new["conflict"].as_str().unwrap().contains(source));
+    refuses(&new, "backup all --all-keyspaces --check", source);
+    let checked = run(&new, &format!("backup all --all-keyspaces --check --history {source}")).unwrap();
+    assert_eq!(checked.matches(": 2 keys").count(), 1, "{checked}");
+    refuses(
+        &new,
+        &format!("backup all --delete-history {source}"),
+        "stop its backups first",
+    );
+    let own = run(&old, "restore all --name default --keyspace own").unwrap();
+    assert!(own.contains(source), "{own}");
 }

@@ -444,7 +444,7 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
             kind,
             False,
             reason,
-            "clients are refused until spec.restoreFrom is restored".to_owned(),
+            "clients are refused until the keyspace default is loaded".to_owned(),
         )
     } else if observed.consensus.is_some() && all_refuse {
         state(

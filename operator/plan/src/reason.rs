@@ -44,7 +44,7 @@ reasons! {
     PortTaken, PartitioningDiffers, ClientCARefused, PortNotServed,
     // Backups and restores
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
-    NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed,
+    NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,
 }
 
 impl Reason {

@@ -1,6 +1,9 @@
 //! `spec.restoreFrom`: a cluster or keyspace is created closed, and has a `RaftRestore` for as long as it is.
 //!
 //! The shard map alone says whether a restore is due. So the field changes nothing that serves, and may stay in the manifest.
+//!
+//! A layout that was declared before its cluster's restore ended never gets an empty keyspace. If that restore has not filled it, it has
+//! a restore of its own from the same backups, which succeeds or says why not.
 
 use std::time::Duration;
 
@@ -22,6 +25,10 @@ use crate::ownership::has_owner;
 
 /// A keyspace that is closed so long after its restore was complete is a new one, and not an old observation.
 const COMPLETE_GRACE: Duration = Duration::from_secs(60);
+
+const CORRECT_SOURCE: &str = "correct spec.restoreFrom";
+const NOT_RESTORED: &str = "the cluster's restore has not filled this keyspace. Name a backup in spec.restoreFrom; for an empty keyspace, \
+                            delete this layout with deletionPolicy Delete and apply it again";
 
 fn restoring(message: String) -> Obstacle {
     Obstacle {
@@ -50,6 +57,7 @@ fn spec(source: &RestoreSource, cluster: &RaftCluster, keyspace: &str) -> RaftRe
         saved_keyspace: source.saved_keyspace.clone(),
         revision: None,
         time: source.time.clone(),
+        history: source.history.clone(),
         prefix: None,
         test: false,
         pod_template: source.pod_template.clone(),
@@ -74,6 +82,7 @@ async fn keep<K: Resource<DynamicType = ()>>(
     owner: &K,
     cluster: &RaftCluster,
     mut wanted: RaftRestore,
+    remedy: &str,
 ) -> Obstacle {
     let name = wanted.name_any();
     let restores: Api<RaftRestore> = Api::namespaced(context.client.clone(), &namespace_of(cluster));
@@ -96,7 +105,7 @@ async fn keep<K: Resource<DynamicType = ()>>(
         Ok(Some(found)) => match last_trouble(&found) {
             Some(trouble) => {
                 return failed(format!(
-                    "correct spec.restoreFrom, or delete RaftRestore {name} to try again: {trouble}"
+                    "{remedy}, or delete RaftRestore {name} to try again: {trouble}"
                 ));
             }
             None => Ok(()),
@@ -109,30 +118,64 @@ async fn keep<K: Resource<DynamicType = ()>>(
     }
 }
 
-/// Whether the cluster waits for its restore. While the leader does not say whether `default` is `loading`, the status does.
+/// Whether `default` waits for its keys. While the leader does not say whether it is `loading`, the status does.
 pub(crate) fn is_due(cluster: &RaftCluster, loading: Option<bool>) -> bool {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let was_due = || conditions.any(|old| Reason::includes(&[Reason::Restoring, Reason::RestoreFailed], &old.reason));
-    cluster.spec.restore_from.is_some()
-        && cluster.metadata.deletion_timestamp.is_none()
-        && loading.unwrap_or_else(was_due)
+    cluster.metadata.deletion_timestamp.is_none() && loading.unwrap_or_else(was_due)
+}
+
+fn cluster_restore_name(cluster: &RaftCluster) -> String {
+    format!("{}-cluster", cluster.name_any())
 }
 
 /// Keeps the cluster's restore while that is due. Returns why the cluster is not ready.
 pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, loading: Option<bool>) -> Option<Held> {
-    let source = cluster
-        .spec
-        .restore_from
-        .as_ref()
-        .filter(|_| is_due(cluster, loading))?;
-    let name = format!("{}-cluster", cluster.name_any());
-    let wanted = RaftRestore::new(&name, spec(source, cluster, DEFAULT_KEYSPACE));
-    let Obstacle { reason, message, stuck } = keep(context, cluster, cluster, wanted).await;
+    if !is_due(cluster, loading) {
+        return None;
+    }
+    let Obstacle { reason, message, stuck } = match &cluster.spec.restore_from {
+        Some(source) => {
+            let wanted = RaftRestore::new(&cluster_restore_name(cluster), spec(source, cluster, DEFAULT_KEYSPACE));
+            keep(context, cluster, cluster, wanted, CORRECT_SOURCE).await
+        }
+        None => restoring(
+            "keyspace default refuses clients until a restore or an import has loaded it; if none runs, set spec.restoreFrom".to_owned(),
+        ),
+    };
     Some(Held {
         reason,
         message,
         passes: !stuck,
     })
+}
+
+/// The restore of all keyspaces that the cluster was created with, unless it had ended before the layout was declared.
+async fn cluster_restore(
+    context: &Context,
+    cluster: &RaftCluster,
+    layout: &ShardLayout,
+) -> Result<Option<RaftRestore>, Error> {
+    let name = cluster_restore_name(cluster);
+    let restores: Api<RaftRestore> = Api::namespaced(context.client.clone(), &namespace_of(cluster));
+    let found = restores
+        .get_opt(&name)
+        .await
+        .map_err(Error::kube(format!("read RaftRestore {name}")))?;
+    Ok(found.filter(|found| {
+        let ended = found.status.as_ref().and_then(|status| status.ended_at.as_ref());
+        let is_own = has_owner(found.owner_references(), cluster.uid().as_deref());
+        is_own
+            && found.spec.all_keyspaces
+            && ended.is_none_or(|ended| layout.creation_timestamp().as_ref() <= Some(ended))
+    }))
+}
+
+fn held(message: String) -> LayoutPlan {
+    LayoutPlan {
+        steps: Vec::new(),
+        obstacle: Some(restoring(message)),
+    }
 }
 
 /// Changes a layout's plan so that its keyspace is never created empty and open while a backup is due for it.
@@ -148,31 +191,54 @@ pub(crate) async fn restore_layout(
     else {
         return plan;
     };
-    if cluster.spec.restore_from.is_some() && is_loading(&map.keyspaces, DEFAULT_KEYSPACE) {
-        let message = format!(
+    let keyspace = &layout.spec.keyspace;
+    let present = map.keyspaces.iter().find(|present| present.name == *keyspace);
+    if present.is_some_and(|present| !present.loading) {
+        return plan;
+    }
+    let (is_declared, is_waiting) = (
+        cluster.spec.restore_from.is_some(),
+        is_loading(&map.keyspaces, DEFAULT_KEYSPACE),
+    );
+    let of_cluster = if is_declared || is_waiting || present.is_some() {
+        match cluster_restore(context, cluster, layout).await {
+            Ok(found) => found,
+            Err(error) => return held(error.to_string()),
+        }
+    } else {
+        None
+    };
+    if is_waiting && (is_declared || of_cluster.is_some()) {
+        return held(format!(
             "RaftCluster {} is being restored: see its conditions",
             cluster.name_any()
-        );
-        return LayoutPlan {
-            steps: Vec::new(),
-            obstacle: Some(restoring(message)),
-        };
+        ));
     }
-    let Some(source) = &layout.spec.restore_from else {
-        return plan;
+    let (source, remedy) = match (&layout.spec.restore_from, of_cluster) {
+        (Some(source), _) => (source.clone(), CORRECT_SOURCE),
+        (None, Some(RaftRestore { spec, status, .. })) => {
+            let source = RestoreSource {
+                storage: spec.storage,
+                saved_keyspace: None,
+                time: spec.time,
+                history: status.and_then(|status| status.history),
+                pod_template: spec.pod_template,
+            };
+            (source, NOT_RESTORED)
+        }
+        (None, None) => return plan,
     };
-    let keyspace = &layout.spec.keyspace;
     for (step, _) in &mut plan.steps {
         if let LayoutStep::Put(request) = step {
-            request.loading = !map.keyspaces.iter().any(|present| present.name == *keyspace);
+            request.loading = present.is_none();
         }
     }
-    if is_loading(&map.keyspaces, keyspace) {
+    if present.is_some() {
         let wanted = RaftRestore::new(
             &format!("{}-keyspace", layout.name_any()),
-            spec(source, cluster, keyspace),
+            spec(&source, cluster, keyspace),
         );
-        plan.obstacle = Some(keep(context, layout, cluster, wanted).await);
+        plan.obstacle = Some(keep(context, layout, cluster, wanted, remedy).await);
     }
     plan
 }

@@ -156,6 +156,7 @@ impl Run for RaftRestore {
             ("revision", &revision),
             ("time", &spec.time),
             ("prefix", &spec.prefix),
+            ("history", &spec.history),
         ];
         let flags = flags.into_iter();
         Details {
@@ -487,6 +488,9 @@ fn status(
                 until,
             })
             .or_else(|| old.restorable.clone()),
+        // Kubernetes deletes the pod of a Job that has failed.
+        history: written.history.clone().or_else(|| old.history.clone()),
+        conflict: written.conflict.clone(),
         keyspace_ids: written.keyspace_ids.clone(),
         changes: report.and_then(|report| report.changes),
         bytes: report.and_then(|report| report.bytes),

@@ -62,7 +62,9 @@ pub(super) struct Written {
     /// The restorable window, in seconds since 1970.
     pub(super) from: Option<i64>,
     pub(super) until: Option<i64>,
-    /// Why a follower of all keyspaces does not save one of them.
+    pub(super) history: Option<String>,
+    pub(super) conflict: Option<String>,
+    /// Why one of all keyspaces is not saved, or not restored.
     failure: Option<String>,
 }
 
@@ -177,7 +179,8 @@ async fn job<K: Run>(
         return Ok((JobSeen::Running { trouble }, written));
     }
     let said = last_words(&pods);
-    let written = parse(said.as_deref());
+    let mut written = parse(said.as_deref());
+    let said = written.failure.take().or(said);
     let seen = match end {
         // Kubernetes completes the Job a moment later. The last words are the report, and no trouble.
         None if has_succeeded(&pods) => JobSeen::Running { trouble: None },

@@ -99,6 +99,12 @@ async fn reconcile_schedule(
             &format!("{why}; until it is corrected, spec.everySeconds applies"),
         );
     }
+    let conflict =
+        conflict(made(&backups, raw).filter(|run| !is_elsewhere(*run, raw) && !is_of_earlier_cluster(*run, uid)));
+    let is_shared = conflict.is_some();
+    if let Some(conflict) = conflict.filter(|_| !Work::ALL.iter().any(|work| is_failing(&schedule, &runs, *work))) {
+        planned = planned.degraded(Reason::SharedLocation, conflict);
+    }
     let restorable = coverage::window(made(&backups, raw).filter(|run| !is_elsewhere(*run, raw)));
     backups.retain(|backup| backup.spec.cluster_ref.name == *name && !is_of_earlier_cluster(backup, uid));
     let tested = tested_keyspace(raw, &layout, &backups, &tests);
@@ -112,7 +118,8 @@ async fn reconcile_schedule(
         }
     }
     let is_refused = |work: Work| refused.as_ref().is_some_and(|(step, _)| *step == work);
-    let failing = Work::ALL.map(|work| (work, is_failing(&schedule, &runs, work) || is_refused(work)));
+    let is_troubled = |work: Work| is_refused(work) || is_shared && work == Work::Backup;
+    let failing = Work::ALL.map(|work| (work, is_failing(&schedule, &runs, work) || is_troubled(work)));
     let newest = [planned.last_backup, planned.last_test];
     context
         .metrics
@@ -139,6 +146,14 @@ async fn reconcile_schedule(
     } else {
         SOON
     }))
+}
+
+/// What the newest look at the storage has found of other writers: that of a continuous backup, else of the last full one.
+fn conflict<'a>(backups: impl Iterator<Item = &'a RaftBackup>) -> Option<&'a str> {
+    let reports = backups.filter_map(|backup| Some((backup.spec.continuous, backup.status.as_ref()?)));
+    let reports = reports.filter(|(_, status)| !status.keyspace_ids.is_empty());
+    let (_, newest) = reports.max_by_key(|(continuous, status)| (*continuous, &status.ended_at))?;
+    newest.conflict.as_deref()
 }
 
 fn schedule(raw: &RaftBackupSchedule) -> Schedule {
@@ -345,6 +360,7 @@ fn test(raw: &RaftBackupSchedule, keyspace: &str, now: Duration) -> RaftRestore 
             saved_keyspace: Some(keyspace.to_owned()),
             revision: None,
             time: None,
+            history: None,
             prefix: None,
             test: true,
             all_keyspaces: false,

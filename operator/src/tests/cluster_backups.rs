@@ -229,3 +229,87 @@ async fn restore_from_acts_only_on_what_is_closed_and_an_edit_replaces_a_failed_
     }
     assert_eq!(harness.names("raftrestores"), ["blue-keyspace", "orders-cluster"]);
 }
+
+#[tokio::test]
+async fn a_tenant_that_the_restore_of_its_cluster_has_not_filled_stays_closed_also_without_restore_from() {
+    let mut harness = settled(216).await;
+    let restore_from = |harness: &Harness, source: Value| {
+        harness.edit("raftclusters", "orders", |cluster| {
+            cluster["spec"]["restoreFrom"] = source
+        });
+    };
+    restore_from(&harness, json!({"storage": {"s3": {"bucket": "backups"}}}));
+    change(&harness, "default", |request| request.loading = true);
+    harness.declare("blue", 0, json!({"keyspace": "blue"}));
+    harness.reconcile_times(2).await;
+    reconcile_restore(&mut harness, "orders-cluster", 1).await;
+
+    restore_from(&harness, Value::Null);
+    harness.reconcile_times(2).await;
+    harness.reconcile_layout("blue").await.unwrap();
+    assert_eq!(harness.condition("Ready"), ("False".into(), "Restoring".into()));
+    assert_eq!(keyspaces(&harness), ["default"]);
+
+    restore_from(&harness, json!({"storage": {"s3": {"bucket": "backups"}}}));
+    let report = r#"{"history": "00000000000000a1", "failure": "keyspace red: damaged"}"#;
+    end(&harness, "orders-cluster-restore", "Failed", report);
+    change(&harness, "default", |request| request.loading = false);
+    reconcile_restore(&mut harness, "orders-cluster", 1).await;
+    assert_eq!(
+        degraded(&harness, "raftrestores", "orders-cluster"),
+        r#""Failed": "keyspace red: damaged""#
+    );
+    harness.settle().await;
+    for _ in 0..2 {
+        harness.reconcile_layout("blue").await.unwrap();
+        change(&harness, "blue", |request| assert!(request.loading));
+    }
+    assert_eq!(
+        harness.object("raftrestores", "blue-keyspace")["spec"]["history"],
+        "00000000000000a1"
+    );
+    reconcile_restore(&mut harness, "blue-keyspace", 1).await;
+    end(&harness, "blue-keyspace-restore", "Failed", "there is no full backup");
+    reconcile_restore(&mut harness, "blue-keyspace", 1).await;
+    harness.reconcile_layout("blue").await.unwrap();
+    let reason = degraded(&harness, "shardlayouts", "blue");
+    assert!(
+        reason.contains("has not filled") && reason.contains("no full backup"),
+        "{reason}"
+    );
+
+    harness.declare("later", 0, json!({"keyspace": "later"}));
+    harness.edit("shardlayouts", "later", |later| {
+        later["metadata"]["creationTimestamp"] = json!("2999-01-01T00:00:00Z")
+    });
+    harness.settle_layout("later").await;
+    change(&harness, "later", |request| assert!(!request.loading));
+}
+
+#[tokio::test]
+async fn a_schedule_is_degraded_while_another_cluster_writes_to_its_storage() {
+    let mut harness = settled(217).await;
+    declare(
+        &harness,
+        "raftbackupschedules",
+        "RaftBackupSchedule",
+        "daily",
+        json!({}),
+    );
+    harness.reconcile_schedule("daily").await.unwrap();
+    let full = harness.names("raftbackups").remove(0);
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    end(
+        &harness,
+        &format!("{full}-backup"),
+        "Complete",
+        r#"{"keyspaceIds": [1], "conflict": "cluster b writes too"}"#,
+    );
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    harness.reconcile_schedule("daily").await.unwrap();
+    assert_eq!(phase(&harness, "raftbackups", &full), "Complete");
+    assert_eq!(
+        degraded(&harness, "raftbackupschedules", "daily"),
+        r#""SharedLocation": "cluster b writes too""#
+    );
+}

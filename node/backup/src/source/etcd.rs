@@ -14,14 +14,15 @@ use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_proto::etcdserverpb::{
     AuthUserListRequest, LeaseLeasesRequest, RangeRequest, RangeResponse, SnapshotRequest, StatusRequest,
 };
-use althing_proto::metadata::{KEYSPACE_ID, PART, USERS};
+use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, PART, USERS};
 use althing_proto::mvccpb::KeyValue;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeSet;
 use std::io::Write;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -42,6 +43,8 @@ pub struct EtcdSource {
     lacks_streams: Arc<AtomicBool>,
     /// Whether the server has shown that it sends no parts of snapshots.
     lacks_parts: Arc<AtomicBool>,
+    /// The keys that were left out; `None`: a lost value fails the read.
+    lost_keys: Option<Arc<Mutex<BTreeSet<Bytes>>>>,
 }
 
 impl EtcdSource {
@@ -57,6 +60,16 @@ impl EtcdSource {
             },
             lacks_streams: Arc::default(),
             lacks_parts: Arc::default(),
+            lost_keys: None,
+        }
+    }
+
+    /// Leaves out keys whose values the server has lost, and lists them in [`Source::lost_keys`].
+    #[must_use]
+    pub fn without_lost_values(self) -> Self {
+        Self {
+            lost_keys: Some(Arc::default()),
+            ..self
         }
     }
 
@@ -108,6 +121,27 @@ impl EtcdSource {
             Ok::<_, Status>(answer.into_inner())
         };
         self.calls.patiently(call).await
+    }
+
+    async fn first_rows(&self, request: RangeRequest) -> Result<Page, Status> {
+        if !self.lacks_streams.load(Ordering::Relaxed) {
+            match self.chunks(&request).await {
+                Err(status) if status.code() == Code::Unimplemented => {
+                    self.lacks_streams.store(true, Ordering::Relaxed)
+                }
+                page => return page,
+            }
+        }
+        let answer = self
+            .range(&RangeRequest {
+                limit: PAGE_KEYS,
+                ..request
+            })
+            .await?;
+        Ok(Page {
+            rows: answer.kvs.into_iter().map(row).collect(),
+            more: answer.more,
+        })
     }
 
     /// The first chunks of a range, which a member sends without holding all of it in memory.
@@ -266,30 +300,48 @@ impl Source for EtcdSource {
     }
 
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError> {
-        let request = RangeRequest {
-            key: after.map_or(ZERO, |key| [&key[..], b"\0"].concat().into()),
+        let next = |key: &Bytes| Bytes::from([&key[..], b"\0"].concat());
+        let mut request = RangeRequest {
+            key: after.map_or(ZERO, next),
             range_end: ZERO,
             revision: at.0,
             ..RangeRequest::default()
         };
-        if !self.lacks_streams.load(Ordering::Relaxed) {
-            match self.chunks(&request).await {
-                Err(status) if status.code() == Code::Unimplemented => {
-                    self.lacks_streams.store(true, Ordering::Relaxed)
+        // The request ends before this key.
+        let mut lost: Option<Bytes> = None;
+        loop {
+            let page = if lost.as_ref() == Some(&request.key) {
+                Ok(Page::default())
+            } else {
+                self.first_rows(request.clone()).await
+            };
+            match (page, lost.take(), &self.lost_keys) {
+                (Ok(page), Some(key), Some(keys)) if page.rows.is_empty() => {
+                    (request.key, request.range_end) = (next(&key), ZERO);
+                    keys.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
                 }
-                answer => return answer.map_err(|status| refusal(&self.calls, &status, at)),
+                (Ok(page), key, _) => {
+                    return Ok(Page {
+                        more: page.more || key.is_some(),
+                        ..page
+                    });
+                }
+                (Err(status), _, keys) => {
+                    let key = status.metadata().get_bin(LOST_KEY).and_then(|key| key.to_bytes().ok());
+                    let is_inside =
+                        |key: &Bytes| request.key <= *key && (request.range_end == ZERO || *key < request.range_end);
+                    let key = key.filter(|key| keys.is_some() && is_inside(key));
+                    request.range_end = key.ok_or_else(|| refusal(&self.calls, &status, at))?;
+                    lost = Some(request.range_end.clone());
+                }
             }
         }
-        let request = RangeRequest {
-            limit: PAGE_KEYS,
-            ..request
-        };
-        let answer = self.range(&request).await;
-        let answer = answer.map_err(|status| refusal(&self.calls, &status, at))?;
-        Ok(Page {
-            rows: answer.kvs.into_iter().map(row).collect(),
-            more: answer.more,
-        })
+    }
+
+    fn lost_keys(&self) -> Vec<Bytes> {
+        let keys = self.lost_keys.iter();
+        keys.flat_map(|keys| keys.lock().unwrap_or_else(PoisonError::into_inner).clone())
+            .collect()
     }
 
     async fn changes(&self, after: Revision) -> Result<Box<dyn ChangeStream>, BackupError> {

@@ -30,6 +30,11 @@ pub trait Source: Send + Sync {
     /// [`BATCH_BYTES`](crate::BATCH_BYTES).
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError>;
 
+    /// The keys that pages have left out, because their values are lost.
+    fn lost_keys(&self) -> Vec<Bytes> {
+        Vec::new()
+    }
+
     /// Every change after a revision. `Compacted` if they are not there any more.
     async fn changes(&self, after: Revision) -> Result<Box<dyn ChangeStream>, BackupError>;
 

@@ -11,6 +11,7 @@ use crate::manifest::{Content, Encryption, FORMAT, MANIFEST, Manifest, Mark};
 use crate::source::{ChangeStream, Head};
 use crate::storage::{Storage, UnreadableBackup};
 use crate::{BackupError, LoadBatch, OBJECT_BYTES, Revision, Source, Users};
+use althing_kv::load::CLOCK_REVISION_MIN;
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,9 +25,8 @@ const TRIES_MAX: u32 = 3;
 const INTERRUPTED_SECONDS: u64 = 86_400;
 /// Seconds between two marks of a segment: how exactly a time can be restored.
 const MARK_SECONDS: u64 = 5;
-/// Revisions that a successor is ahead of all backups of earlier keyspaces, at least. A restore jumps from the newest
-/// backup, whichever point it loads. The other half of the jump is for a survivor that was behind, and for a cluster
-/// that was still saved after the restore.
+/// Revisions that a successor is ahead of all backups of earlier keyspaces, at least, unless their revisions come from the clock
+/// already: no keyspace gets there by writes.
 const SUCCESSOR_LEAD: i64 = REVISION_JUMP / 2;
 
 /// Writes the backups of one keyspace.
@@ -72,10 +72,9 @@ impl Stored {
     /// The oldest and the newest point that can be restored once retention has done its work.
     #[must_use]
     pub fn window(&self, retention: Option<Retention>, now: u64) -> Option<[Mark; 2]> {
-        let all = [&self.own[..], &self.others[..]].concat();
-        let expired = retention.map(|retention| catalog::expired(&all, retention, now));
+        let expired = retention.map(|retention| catalog::expired(&self.own, retention, now));
         let gone: BTreeSet<String> = expired.into_iter().flatten().map(Manifest::folder).collect();
-        catalog::window(all.iter().filter(|manifest| !gone.contains(&manifest.folder())))
+        catalog::window(self.own.iter().filter(|manifest| !gone.contains(&manifest.folder())))
     }
 
     /// Notes a backup that was written. It replaces one with another key in the same folder.
@@ -260,13 +259,22 @@ impl Backups<'_> {
     }
 
     /// Deletes what is not kept any more, and merges small segments of what is kept. Returns the folders that are not kept.
+    /// Backups of other clusters stay: those may be alive.
     ///
     /// # Errors
     /// If the storage refuses.
     pub async fn expire(&self, stored: Stored, retention: Retention) -> Result<Vec<String>, BackupError> {
+        if let Some(key) = self.source.lost_keys().first() {
+            return Err(BackupError::Read {
+                from: "this address".to_owned(),
+                why: format!(
+                    "the value of key \"{}\" is lost, and an older backup may have it",
+                    key.escape_ascii()
+                ),
+            });
+        }
         let unjudged = stored.unjudged();
         let mut manifests = stored.own;
-        manifests.extend(stored.others);
         let mut expired = catalog::expired(&manifests, retention, (self.now)());
         expired.retain(|backup| {
             matches!(backup.content, Content::Full { .. })
@@ -567,14 +575,17 @@ fn is_saved_last<'a>(backups: impl IntoIterator<Item = &'a Manifest>, head: &Hea
 }
 
 /// Refuses the first backup of a keyspace that was neither restored from the backups that are there nor recovered from
-/// their cluster. A restore would take its keys for the newest ones, and its retention would delete the other backups.
+/// their cluster. A restore would take its keys for the newest ones.
 fn check_successor(stored: &Stored, head: &Head) -> Result<(), BackupError> {
     let all = || stored.own.iter().chain(&stored.others);
     if is_saved_last(all(), head) {
         return Ok(());
     }
     let newest = all().max_by_key(|backup| backup.content.through());
-    let is_near = |newest: &&Manifest| head.revision.0 < newest.content.through().0.saturating_add(SUCCESSOR_LEAD);
+    let is_near = |newest: &&Manifest| {
+        let Revision(newest) = newest.content.through();
+        head.revision.0 < newest.saturating_add(if newest < CLOCK_REVISION_MIN { SUCCESSOR_LEAD } else { 1 })
+    };
     match newest.filter(is_near) {
         None => Ok(()),
         Some(newest) if newest.cluster == head.cluster => Err(of_earlier_keyspace(newest)),

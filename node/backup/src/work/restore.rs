@@ -3,16 +3,18 @@
 use super::{Clients, Progress, Report, load, load_users};
 use crate::catalog::{Point, check_no_gap, plan_restore, plan_with_key};
 use crate::format::{Key, decode_object, decode_users};
+use crate::history::Histories;
 use crate::manifest::{Content, Manifest, ObjectRecord};
 use crate::source::ENDED_TTL;
 use crate::storage::Storage;
 use crate::{BackupError, LeaseId, LeaseRow, Revision, Target, Users};
+use althing_kv::load::revision_after;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 
-/// How far the revision of a restored keyspace is ahead of all that its backups know.
-pub use althing_kv::load::REVISION_JUMP;
+pub use althing_kv::load::{CLOCK_REVISION_MIN, REVISION_JUMP};
 
 /// Reads the backups of one keyspace.
 pub struct Restore<'a> {
@@ -59,23 +61,99 @@ pub struct Restored {
     pub clients: Clients,
 }
 
+/// What a restore knows beside the point.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions<'a> {
+    /// Id of the cluster whose backups are to be taken.
+    pub history: Option<&'a str>,
+    /// Id of the cluster that is restored into. Unless a history is named, its own backups come first.
+    pub own_cluster: Option<&'a str>,
+    /// The time since 1970, for the revision to go on from; `None`: the system's, when the keys are loaded.
+    pub now: Option<Duration>,
+}
+
+/// The backups that a restore may use.
+struct ChosenBackups {
+    /// Those of one cluster.
+    manifests: Vec<Manifest>,
+    /// The newest revision of any cluster.
+    newest: Option<Revision>,
+}
+
 impl Restore<'_> {
-    /// Restores a point, or goes on where a restore was interrupted.
+    /// As [`Self::run_with`], without options.
     ///
     /// # Errors
-    /// If no backup has the point, it needs another key, changes before the newest backup are missing, the interrupted
-    /// restore was of another point, an object is damaged, or the keyspace cannot be loaded.
+    /// As [`Self::run_with`].
     pub async fn run(&self, point: Point, place: Option<Place>, target: &dyn Target) -> Result<Restored, BackupError> {
-        let needed = place
-            .as_ref()
-            .map_or(point, |place| Point::Revision(Revision(place.through)));
-        let mut manifests = self.storage.manifests_for(self.keyspace, needed).await?;
-        if point == Point::Latest && place.is_none() && check_no_gap(&manifests).is_err() {
-            // A listing takes time, so it may have a segment and lack the backup that was finished just before that.
-            manifests = self.storage.manifests_for(self.keyspace, needed).await?;
-            check_no_gap(&manifests)?;
+        Ok(self.run_with(point, place, target, RestoreOptions::default()).await?.0)
+    }
+
+    async fn choose(
+        &self,
+        point: Point,
+        place: Option<&Place>,
+        options: RestoreOptions<'_>,
+    ) -> Result<ChosenBackups, BackupError> {
+        let point = place.map_or(point, |place| Point::Revision(Revision(place.through)));
+        let (listing, mut unreadable) = self.storage.list_readable(self.keyspace).await?;
+        let all = listing.manifests;
+        let of = |cluster: &str| Vec::from_iter(all.iter().filter(|backup| backup.cluster == cluster).cloned());
+        let resumed = place.and_then(|place| all.iter().find(|backup| backup.folder() == place.full));
+        let mut histories = Histories::of(&all);
+        let cluster = match (options.history.filter(|_| !all.is_empty()), resumed) {
+            (Some(named), _) => Some(histories.named(named)?),
+            (None, Some(resumed)) => Some(resumed.cluster.clone()),
+            (None, None) => {
+                histories.add_writers(self.storage).await?;
+                histories.narrow(|cluster, first| match point {
+                    Point::Latest => true,
+                    Point::Revision(_) => plan_restore(&of(cluster), point).is_ok(),
+                    Point::Time(time) => first <= time,
+                });
+                histories.choose(options.own_cluster)?
+            }
+        };
+        let manifests = cluster.map(|cluster| of(&cluster)).unwrap_or_default();
+        if let Ok(plan) = plan_restore(&manifests, point) {
+            // A later history begins far ahead.
+            let end = manifests.last().map(|last| last.content.through());
+            let next = all
+                .iter()
+                .map(|backup| backup.content.through())
+                .find(|through| Some(*through) > end);
+            unreadable.retain(|backup| {
+                !backup.is_before(plan.full.content.through())
+                    && next.is_none_or(|next| backup.is_before(next) || backup.content.is_none())
+            });
         }
-        let newest = manifests.iter().map(|manifest| manifest.content.through()).max();
+        let newest = all.last().map(|last| last.content.through());
+        unreadable
+            .pop()
+            .map_or(Ok(ChosenBackups { manifests, newest }), |backup| Err(backup.error))
+    }
+
+    /// Restores a point, or goes on where a restore was interrupted. Also returns the id of the cluster whose backups it has taken.
+    ///
+    /// # Errors
+    /// If a person has to [choose a history](crate::history), no backup has the point, it needs another key, changes before
+    /// the newest backup are missing, the interrupted restore was of another point, an object is damaged, or the keyspace cannot
+    /// be loaded.
+    pub async fn run_with(
+        &self,
+        point: Point,
+        place: Option<Place>,
+        target: &dyn Target,
+        options: RestoreOptions<'_>,
+    ) -> Result<(Restored, String), BackupError> {
+        let mut chosen = self.choose(point, place.as_ref(), options).await?;
+        if point == Point::Latest && place.is_none() && check_no_gap(&chosen.manifests).is_err() {
+            // A listing takes time, so it may have a segment and lack the backup that was finished just before that.
+            chosen = self.choose(point, None, options).await?;
+            check_no_gap(&chosen.manifests)?;
+        }
+        let ChosenBackups { mut manifests, newest } = chosen;
         let point = match &place {
             None => point,
             Some(place) => {
@@ -163,15 +241,17 @@ impl Restore<'_> {
             (self.report)(progress);
             note(path);
         }
-        let revision = Revision(newest.unwrap_or(plan.through).0.saturating_add(REVISION_JUMP));
+        let now = options.now.or_else(|| SystemTime::UNIX_EPOCH.elapsed().ok());
+        let revision = revision_after(newest.unwrap_or(plan.through), now.unwrap_or_default());
         // Everything older counts as compacted, so that each watch and each cache notices that time has jumped.
         target.finish(revision, revision).await?;
-        Ok(Restored {
+        let restored = Restored {
             through: plan.through,
             revision,
             progress,
             clients,
-        })
+        };
+        Ok((restored, plan.full.cluster.clone()))
     }
 }
 

@@ -28,6 +28,7 @@ use std::time::Duration;
 mod changed_keys;
 mod damaged_backups;
 mod ended_leases;
+mod histories;
 mod merged_segments;
 mod saved_users;
 mod successors;
@@ -453,7 +454,7 @@ async fn a_backup_and_the_changes_after_it_restore_each_revision() {
         };
         let restored = restore.run(point, None, &target).await.unwrap();
         assert_eq!(restored.through, Revision(through));
-        assert_eq!(restored.revision, Revision(13 + REVISION_JUMP));
+        assert!(restored.revision > Revision(13 + REVISION_JUMP));
         let mut expected = etcd.at(restored.through);
         expected.retain(|key, _| key.starts_with(prefix.as_bytes()));
         assert_eq!(target.rows(), expected);

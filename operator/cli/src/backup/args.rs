@@ -119,6 +119,12 @@ pub(crate) struct Backup {
     /// Verify the newest backup: read all of it, and load nothing
     #[arg(long, conflicts_with_all = ["changes", "follow", "keep", "list"])]
     pub(crate) check: bool,
+    /// With --check: the cluster whose backups to verify, if several have written to the location
+    #[arg(long, value_name = "CLUSTER_ID", requires = "check")]
+    pub(crate) history: Option<String>,
+    /// Delete all backups that this cluster has written to the location, of all keyspaces
+    #[arg(long, value_name = "CLUSTER_ID", conflicts_with_all = ["changes", "follow", "keep", "list", "check", "name", "keyspace"])]
+    pub(crate) delete_history: Option<String>,
     /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
@@ -148,6 +154,9 @@ pub(crate) struct Restore {
     /// Restore to this point in time, such as 2026-01-31T12:00:00Z
     #[arg(long, value_name = "TIME", conflicts_with = "revision")]
     pub(crate) time: Option<String>,
+    /// The cluster whose backups to take, if several have written to the location at the same time
+    #[arg(long, value_name = "CLUSTER_ID")]
+    pub(crate) history: Option<String>,
     /// Restore only keys with this prefix
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,

@@ -19,6 +19,8 @@ pub(super) struct FollowerState {
     pub(super) saved: BTreeMap<u32, Mark>,
     /// Why one keeps failing.
     pub(super) failures: BTreeMap<u32, String>,
+    /// Another cluster writes to the location too.
+    pub(super) conflict: Option<String>,
 }
 
 /// Clones share it.
@@ -41,7 +43,7 @@ impl FollowerStatus {
             .max_by_key(|mark| mark.time)
             .filter(|_| failure.is_none());
         json!({
-            "keyspaceIds": ids, "failure": failure, "until": newest.map(|mark| mark.time),
+            "keyspaceIds": ids, "failure": failure, "conflict": state.conflict, "until": newest.map(|mark| mark.time),
             "revision": newest.filter(|_| !all_keyspaces).map(|mark| mark.revision),
         })
     }

@@ -31,7 +31,7 @@ const LONGEST: Duration = Duration::from_secs(26 * 60 * 60);
 pub(super) fn may_concern(data: &Data) -> bool {
     let has_address = |members: &Members| !members.endpoint.is_empty() || !members.admin.is_empty();
     match data {
-        Data::Backup(args) => !args.list && !args.check && !has_address(&args.members),
+        Data::Backup(args) => !args.list && !args.check && args.delete_history.is_none() && !has_address(&args.members),
         Data::Restore(args) => !has_address(&args.members),
         Data::Import(_) | Data::Export(_) => false,
     }
@@ -45,9 +45,9 @@ pub(super) fn check_place(data: &Data) -> Result<(), Error> {
     let is_elsewhere = !url.starts_with("s3://")
         && !Path::new(url).exists()
         && place(url, &InKubernetes::default(), Server::default()).is_ok();
-    if is_elsewhere && (args.list || args.check) {
+    if is_elsewhere && (args.list || args.check || args.delete_history.is_some()) {
         return Err(Error::Data(format!(
-            "--list and --check read the backups from this machine, and only pods reach {url}\n  \
+            "--list, --check and --delete-history read the backups from this machine, and only pods reach {url}\n  \
              for backups in S3 write s3://BUCKET/FOLDER; `kubectl get raftbackups` lists what was saved"
         )));
     }
@@ -226,6 +226,7 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
         saved_keyspace: saved,
         revision: args.revision,
         time: args.time.clone(),
+        history: args.history.clone(),
         prefix: Some(args.prefix.clone()).filter(|prefix| !prefix.is_empty()),
         test: false,
     };

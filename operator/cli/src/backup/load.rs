@@ -10,7 +10,7 @@ use althing_backup::storage::Storage;
 use althing_backup::work::Clients;
 use althing_backup::work::compare::compare;
 use althing_backup::work::import::{self as work, Import as Work};
-use althing_backup::work::restore::{self, Restore as Restoration};
+use althing_backup::work::restore::{self, Restore as Restoration, RestoreOptions};
 use althing_backup::{BackupError, Revision, Source};
 use indicatif::HumanCount;
 use k8s_openapi::jiff::Timestamp;
@@ -55,7 +55,8 @@ pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> 
     if args.all_keyspaces {
         return super::load_all::restore(&args, &storage, key.as_ref(), &reach, point).await;
     }
-    let (sentence, fields) = restore_keyspace(&args, &storage, key.as_ref(), &reach, point).await?;
+    let (sentence, fields) =
+        restore_keyspace(&args, &storage, key.as_ref(), &reach, (point, args.history.as_deref())).await?;
     tell(args.output, &sentence, &fields)
 }
 
@@ -65,7 +66,7 @@ pub(super) async fn restore_keyspace(
     storage: &Storage,
     key: Option<&Key>,
     reach: &Reach,
-    point: Point,
+    (point, history): (Point, Option<&str>),
 ) -> Result<(String, Value), Error> {
     let name = args.place.name.as_ref().unwrap_or(&reach.keyspace);
     let mut target = reach.target()?;
@@ -86,11 +87,13 @@ pub(super) async fn restore_keyspace(
         report: &|progress| meter.show(progress),
         note: &|place| notes.write(place),
     };
-    let restored = restoration.run(point, place, &target).await?;
+    let (own, mut options) = (target.cluster().await?, RestoreOptions::default());
+    (options.history, options.own_cluster) = (history, Some(own.as_str()));
+    let (restored, history) = restoration.run_with(point, place, &target, options).await?;
     notes.end()?;
     drop(meter);
     let sentence = format!(
-        "{} has the keys of {name} at revision {}, and goes on from revision {}{}",
+        "{} has the keys of {name} at revision {} of cluster {history}, and goes on from revision {}{}",
         reach.keyspace,
         restored.through,
         restored.revision,
@@ -99,7 +102,7 @@ pub(super) async fn restore_keyspace(
     let fields = json!({
         "keyspace": reach.keyspace, "name": name, "restored": restored.through.0, "revision": restored.revision.0,
         "changes": restored.progress.changes, "bytes": restored.progress.bytes,
-        "usersMissing": restored.clients == Clients::Unchecked,
+        "usersMissing": restored.clients == Clients::Unchecked, "history": history,
     });
     Ok((sentence, fields))
 }

@@ -1,26 +1,37 @@
-//! `restore --all-keyspaces`. The keyspace `default` is closed first and opened last: while it is being loaded, the restore has
-//! not ended, and the same command resumes it.
+//! `restore --all-keyspaces`. The keyspace `default` is closed first and opened last. A keyspace that cannot be restored stays
+//! closed, and holds up no other. While any is closed, the same command resumes the restore.
 
-use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning};
+use std::collections::BTreeSet;
+
+use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, Partitioning};
 use althing_backup::catalog::{Point, plan_with_key, saved_by};
-use althing_backup::cluster_index::ClusterIndex;
 use althing_backup::format::Key;
+use althing_backup::history::ClusterHistory;
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::settings;
-use althing_backup::work::restore::REVISION_JUMP;
-use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_backup::work::restore::{CLOCK_REVISION_MIN, REVISION_JUMP};
+use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 use althing_plan::backup::run::cluster_in_use;
+use serde_json::json;
 
 use super::args::Restore;
 use super::load::restore_keyspace;
 use super::reach::Reach;
-use super::{sum, tell};
+use super::{sum, tell, write_report};
 use crate::error::Error;
 
-/// The newest index up to a time.
-pub(super) async fn index(storage: &Storage, url: &str, until: Option<u64>) -> Result<ClusterIndex, Error> {
-    let found = ClusterIndex::read(storage, until.unwrap_or(u64::MAX)).await?;
-    found.map(|(_, index)| index).ok_or_else(|| {
+/// Characters of the failures in a report. Kubernetes keeps 4,096 bytes of a pod's last words.
+const REPORTED_CHARS_MAX: usize = 2_000;
+
+/// The history to restore, as of a time. `clusters` are the one that a person has named, and the one that is restored.
+pub(super) async fn history(
+    storage: &Storage,
+    url: &str,
+    clusters: (Option<&str>, Option<&str>),
+    until: Option<u64>,
+) -> Result<ClusterHistory, Error> {
+    let found = ClusterHistory::find(storage, clusters.0, clusters.1, until.unwrap_or(u64::MAX)).await?;
+    found.ok_or_else(|| {
         let when = if until.is_some() { " up to that time" } else { "" };
         Error::Data(format!(
             "{url} has no backup of all keyspaces{when}\n  check the location, or name the keyspace that was saved"
@@ -40,7 +51,7 @@ fn declared(keyspace: &KeyspaceStatus) -> Option<KeyspaceRequest> {
 
 /// Whether an interrupted restore has finished this keyspace: only a load makes revisions jump so far.
 fn is_restored(keyspace: &KeyspaceStatus, through: i64) -> bool {
-    let jumped = through.saturating_add(REVISION_JUMP / 2);
+    let jumped = through.saturating_add(REVISION_JUMP / 2).min(CLOCK_REVISION_MIN);
     !keyspace.loading && keyspace.shards.iter().any(|shard| shard.revision >= jumped)
 }
 
@@ -48,39 +59,72 @@ fn is_restored(keyspace: &KeyspaceStatus, through: i64) -> bool {
 struct PendingLoad {
     reach: Reach,
     layout: KeyspaceRequest,
-    point: Point,
+    /// What to restore, or why there is nothing.
+    point: Result<Point, String>,
 }
 
-/// What is left to restore, with `default` last. A missing backup or key is found here, before anything changes.
+/// What is left to restore, with `default` last: the keyspaces of the index, and those that are declared here. If none has a backup
+/// that the key opens, that is found before anything changes.
 async fn pending_loads(
-    index: &ClusterIndex,
+    history: &ClusterHistory,
     storage: &Storage,
     key: Option<&Key>,
     reach: &Reach,
     point: Point,
 ) -> Result<Vec<PendingLoad>, Error> {
-    let present = reach.target()?.members.keyspaces().await?;
-    if let Some(refusal) = cluster_in_use(&present) {
-        return Err(Error::Data(refusal));
+    let mut present = reach.target()?.members.keyspaces().await?;
+    present.retain(|keyspace| keyspace.state != KeyspaceState::Dropping && !keyspace.name.starts_with(TEST_KEYSPACE));
+    let find = |name: &str| present.iter().find(|keyspace| keyspace.name == name);
+    let closed = present
+        .iter()
+        .filter(|keyspace| keyspace.loading)
+        .map(|keyspace| &keyspace.name);
+    let mut names: BTreeSet<&String> = closed.collect();
+    let has_left_some = !names.is_empty() && find(DEFAULT_KEYSPACE).is_some_and(|default| is_restored(default, 0));
+    if !has_left_some {
+        if let Some(refusal) = cluster_in_use(&present) {
+            return Err(Error::Data(refusal));
+        }
+        let unused = present
+            .iter()
+            .filter(|keyspace| keyspace.shards.iter().all(|shard| shard.revision <= 1));
+        names.extend(
+            unused
+                .map(|keyspace| &keyspace.name)
+                .chain(history.index.keyspaces.keys()),
+        );
     }
     let mut loads = Vec::new();
-    for (name, saved) in &index.keyspaces {
-        let manifests = storage.list_readable(name).await?.0.manifests;
+    for name in names {
+        let mut manifests = storage.list_readable(name).await?.0.manifests;
+        manifests.retain(|manifest| manifest.cluster == history.cluster);
         let point = time_of(point).map_or(point, |time| saved_by(&manifests, time));
         let plan = plan_with_key(&manifests, point, key.map(Key::encryption).as_ref());
-        let plan = plan.map_err(|error| Error::Data(format!("keyspace {name}: {error}")))?;
-        let found = present.iter().find(|keyspace| keyspace.name == *name);
-        if found.is_some_and(|found| is_restored(found, plan.through.0)) {
+        let through = plan.as_ref().map_or(0, |plan| plan.through.0);
+        if find(name).is_some_and(|found| is_restored(found, through)) {
             eprintln!("{name} is restored already");
-        } else {
-            loads.push(PendingLoad {
-                reach: reach.of_keyspace(name),
-                layout: found.and_then(declared).unwrap_or_else(|| saved.layout.clone()),
-                point,
-            });
+            continue;
         }
+        let saved = history.index.keyspaces.get(name).map(|saved| saved.layout.clone());
+        let layout = find(name)
+            .and_then(declared)
+            .or(saved)
+            .or_else(|| find(name).cloned().map(settings));
+        loads.push(PendingLoad {
+            reach: reach.of_keyspace(name),
+            layout: layout.unwrap_or_default(),
+            point: plan.map(|_| point).map_err(|error| error.to_string()),
+        });
     }
     loads.sort_by_key(|load| load.reach.keyspace == DEFAULT_KEYSPACE);
+    let is_hopeless =
+        loads.len() == present.len().max(history.index.keyspaces.len()) && loads.iter().all(|load| load.point.is_err());
+    if let Some(PendingLoad {
+        reach, point: Err(why), ..
+    }) = loads.last().filter(|_| is_hopeless)
+    {
+        return Err(Error::Data(format!("keyspace {}: {why}", reach.keyspace)));
+    }
     Ok(loads)
 }
 
@@ -122,20 +166,60 @@ pub(super) async fn restore(
     reach: &Reach,
     point: Point,
 ) -> Result<(), Error> {
-    let index = index(storage, &args.place.url, time_of(point)).await?;
-    let list = async || pending_loads(&index, storage, key, reach, point).await;
+    let (url, own) = (&args.place.url, reach.target()?.cluster().await?);
+    let history = history(storage, url, (args.history.as_deref(), Some(&own)), time_of(point)).await?;
+    let cluster = history.cluster.as_str();
+    let list = async || pending_loads(&history, storage, key, reach, point).await;
     let close = async |load: &PendingLoad| {
         load.reach.target()?.close(load.layout.clone()).await?;
         Ok(())
     };
-    let mut reports = Vec::new();
-    for load in close_pending(list, close).await? {
-        let (sentence, fields) = restore_keyspace(args, storage, key, &load.reach, load.point).await?;
-        eprintln!("{sentence}");
-        reports.push(fields);
+    let loads = close_pending(list, close).await?;
+    let (mut reports, mut failures) = (Vec::new(), Vec::new());
+    for load in &loads {
+        let restored = match &load.point {
+            Ok(point) => restore_keyspace(args, storage, key, &load.reach, (*point, Some(cluster))).await,
+            Err(why) => Err(Error::Data(why.clone())),
+        };
+        match restored {
+            Ok((sentence, fields)) => {
+                eprintln!("{sentence}");
+                reports.push(fields);
+            }
+            Err(error) => failures.push(format!("keyspace {}: {error}", load.reach.keyspace)),
+        }
     }
-    let sentence = format!("{} keyspaces are restored, with their layouts", index.keyspaces.len());
-    tell(args.output, &sentence, &sum(reports.iter()))
+    let mut names: BTreeSet<&String> = history.index.keyspaces.keys().collect();
+    names.extend(loads.iter().map(|load| &load.reach.keyspace));
+    for name in storage
+        .keyspaces()
+        .await
+        .unwrap_or_default()
+        .iter()
+        .filter(|name| !names.contains(name))
+    {
+        eprintln!(
+            "{name} has backups too, and was dropped or is another cluster's: to restore it, add --keyspace {name} in place of --all-keyspaces"
+        );
+    }
+    if !failures.is_empty() {
+        let failure = format!(
+            "{} of {} keyspaces are not restored from cluster {cluster}, and stay closed\n{}",
+            failures.len(),
+            names.len(),
+            failures.join("\n")
+        );
+        let reported: String = failure.chars().take(REPORTED_CHARS_MAX).collect();
+        write_report(&json!({"history": cluster, "failure": reported}))?;
+        return Err(Error::Data(failure));
+    }
+    let mut fields = sum(reports.iter());
+    fields["history"] = cluster.into();
+    let sentence = format!(
+        "{} keyspaces are restored from cluster {cluster}, with their layouts",
+        names.len()
+    );
+    tell(args.output, &sentence, &fields)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod notes;
 mod reach;
 mod save;
 mod save_all;
+mod writer;
 
 use std::path::Path;
 
@@ -47,11 +48,16 @@ pub(crate) async fn run(data: Data, place: &common::Place, plugin: bool) -> Resu
 /// Names a file that gets the result as JSON too. The operator reads it there: a pod's last words.
 const REPORT: &str = "ALTHING_REPORT";
 
+fn write_report(fields: &Value) -> Result<(), Error> {
+    let Some(path) = std::env::var_os(REPORT) else {
+        return Ok(());
+    };
+    std::fs::write(&path, fields.to_string()).map_err(Error::file("write", path))
+}
+
 /// Prints the result: a sentence for a person, or fields for a program.
 fn tell(output: Output, sentence: &str, fields: &Value) -> Result<(), Error> {
-    if let Some(path) = std::env::var_os(REPORT) {
-        std::fs::write(&path, fields.to_string()).map_err(Error::file("write", path))?;
-    }
+    write_report(fields)?;
     match output {
         Output::Table | Output::Wide => print(&format!("{sentence}\n")),
         Output::Json | Output::Yaml => print(&rendered(output, fields).map_err(Error::Supervisor)?),

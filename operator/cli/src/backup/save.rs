@@ -8,13 +8,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use althing_backup::Source;
 use althing_backup::catalog::{Point, Retention};
 use althing_backup::format::Key;
+use althing_backup::history;
 use althing_backup::manifest::{Content, Manifest};
 use althing_backup::source::snapshot::Snapshot;
 use althing_backup::storage::Storage;
 use althing_backup::target::Nowhere;
 use althing_backup::work::backup::{Backups, Rhythm};
-use althing_backup::work::restore::Restore;
+use althing_backup::work::restore::{Restore, RestoreOptions};
 use althing_backup::work::{Clients, Report};
+use althing_backup::writers::BackupWriter;
 use indicatif::{HumanBytes, HumanCount};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
@@ -23,6 +25,7 @@ use super::args::{Backup, Export};
 use super::follower_status::FollowerStatus;
 use super::meter::Meter;
 use super::reach::{Here, Purpose, Reach};
+use super::writer::{announce, announce_regularly};
 use super::{key, load_all, save_all, sum, tell};
 use crate::args::Output;
 use crate::error::Error;
@@ -58,6 +61,14 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
     let storage = Storage::connect(&args.place.url).await?;
     let named = args.place.name.clone().or_else(|| args.members.keyspace.clone());
     let name = named.unwrap_or_else(|| althing_crds::names::DEFAULT_KEYSPACE.to_owned());
+    if let Some(cluster) = &args.delete_history {
+        let deleted = history::delete(&storage, cluster, now()).await?;
+        let sentence = format!(
+            "{deleted} backups of cluster {cluster} are deleted from {}",
+            args.place.url
+        );
+        return tell(args.output, &sentence, &json!({"history": cluster, "deleted": deleted}));
+    }
     if args.list {
         let (listing, unreadable) = storage.list_readable(&name).await?;
         if let Some(backup) = unreadable.first().filter(|_| listing.manifests.is_empty()) {
@@ -79,11 +90,21 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
         storage: &storage,
         key: key.as_ref(),
     };
+    let writer = async || {
+        if args.all_keyspaces {
+            return save_all::writer(&reach).await;
+        }
+        Ok(BackupWriter::of_keyspace(
+            reach.source().await?.head().await?.cluster,
+            &name,
+        ))
+    };
     if args.follow {
         let status = FollowerStatus::start(args.status_port, args.all_keyspaces).await?;
         return tokio::select! {
             ended = save_all::follow(&run, &reach, &status), if args.all_keyspaces => ended,
             ended = run.follow(&reach, &name, &status), if !args.all_keyspaces => ended,
+            ended = announce_regularly(&storage, &status, writer) => ended,
             // What was not written yet is read again by the next run.
             changed = key_change(args.place.key_file.as_deref(), key.as_ref(), KEY_POLL) => Err(changed),
             _ = tokio::signal::ctrl_c() => Ok(()),
@@ -92,7 +113,11 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
     if args.all_keyspaces {
         return save_all::save(&run, &reach).await;
     }
-    let (sentence, fields) = run.save(&reach, &name).await?;
+    let (sentence, mut fields) = run.save(&reach, &name).await?;
+    let cluster = fields["history"].as_str().unwrap_or_default().to_owned();
+    fields["conflict"] = announce(&storage, &BackupWriter::of_keyspace(cluster, &name))
+        .await
+        .into();
     tell(args.output, &sentence, &fields)
 }
 
@@ -110,6 +135,15 @@ async fn lacks_users(source: &dyn Source, meter: &Meter) -> Result<bool, Error> 
         meter.say(WITHOUT_USERS);
     }
     Ok(lacks)
+}
+
+fn warn_of_lost_keys(source: &dyn Source, meter: &Meter) {
+    for key in source.lost_keys() {
+        meter.say(&format!(
+            "warning: the backup lacks key \"{}\": its value is lost",
+            key.escape_ascii()
+        ));
+    }
 }
 
 impl BackupRun<'_> {
@@ -134,7 +168,7 @@ impl BackupRun<'_> {
     /// Saves the changes of one keyspace until that fails.
     pub(super) async fn follow(&self, reach: &Reach, name: &str, status: &FollowerStatus) -> Result<(), Error> {
         let args = self.args;
-        let source = reach.source().await?;
+        let source = reach.source().await?.without_lost_values();
         let meter = Meter::new("backing up");
         lacks_users(&source, &meter).await?;
         meter.say(&format!(
@@ -150,7 +184,9 @@ impl BackupRun<'_> {
         let report = |progress| meter.show(progress);
         let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
         let saved = |mark| {
-            status.state().saved.insert(id, mark);
+            if status.state().saved.insert(id, mark).is_none() {
+                warn_of_lost_keys(&source, &meter);
+            }
         };
         Ok(self
             .backups(&source, name, &report)
@@ -161,13 +197,14 @@ impl BackupRun<'_> {
     /// Saves one keyspace once. Returns the result for a person and for a program.
     pub(super) async fn save(&self, reach: &Reach, name: &str) -> Result<(String, Value), Error> {
         let (args, url, retention) = (self.args, &self.args.place.url, self.retention());
-        let source = reach.source().await?;
+        let source = reach.source().await?.without_lost_values();
         let meter = Meter::new("backing up");
         let lacks_users = lacks_users(&source, &meter).await?;
         let report = |progress| meter.show(progress);
         let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
         let backups = self.backups(&source, name, &report);
         let mut stored = backups.stored().await?;
+        let cluster = source.head().await?.cluster;
         stored.unreadable().iter().for_each(|backup| warn(&backup.to_string()));
         let mut fields = if args.changes {
             json!({"revision": backups.changes(&mut stored).await?.0})
@@ -176,6 +213,8 @@ impl BackupRun<'_> {
             let (changes, bytes) = size(&written);
             json!({"revision": written.content.through().0, "changes": changes, "bytes": bytes, "keyspaceIds": written.keyspace_id.as_slice()})
         };
+        warn_of_lost_keys(&source, &meter);
+        fields["lostKeys"] = source.lost_keys().len().into();
         if let Some([oldest, newest]) = stored.window(retention, now()) {
             fields["from"] = oldest.time.into();
             fields["until"] = newest.time.into();
@@ -194,6 +233,7 @@ impl BackupRun<'_> {
             sentence += &format!("; deleted {} older backups", deleted.len());
         }
         fields["name"] = name.into();
+        fields["history"] = cluster.into();
         fields["place"] = url.as_str().into();
         fields["deleted"] = deleted.into();
         fields["usersMissing"] = lacks_users.into();
@@ -230,20 +270,38 @@ fn size(manifest: &Manifest) -> (u64, u64) {
 }
 
 async fn check(args: &Backup, name: &str, storage: &Storage, key: Option<&Key>) -> Result<(), Error> {
+    let named = args.history.as_deref();
     if !args.all_keyspaces {
-        let (sentence, fields) = check_keyspace(name, storage, key).await?;
+        let (sentence, fields) = check_keyspace(name, storage, key, named).await?;
         return tell(args.output, &sentence, &fields);
     }
-    let (mut sentences, mut reports) = (Vec::new(), Vec::new());
-    for name in load_all::index(storage, &args.place.url, None).await?.keyspaces.keys() {
-        let (sentence, fields) = check_keyspace(name, storage, key).await?;
-        sentences.push(sentence);
-        reports.push(fields);
+    let history = load_all::history(storage, &args.place.url, (named, None), None).await?;
+    let (mut sentences, mut reports, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    for name in history.index.keyspaces.keys() {
+        match check_keyspace(name, storage, key, Some(&history.cluster)).await {
+            Ok((sentence, fields)) => {
+                sentences.push(sentence);
+                reports.push(fields);
+            }
+            Err(error) => failures.push(format!("keyspace {name}: {error}")),
+        }
+    }
+    if !failures.is_empty() {
+        return Err(Error::Data(format!(
+            "{}\n  {} other keyspaces can be restored",
+            failures.join("\n"),
+            reports.len()
+        )));
     }
     tell(args.output, &sentences.join("\n"), &sum(reports.iter()))
 }
 
-async fn check_keyspace(name: &str, storage: &Storage, key: Option<&Key>) -> Result<(String, Value), Error> {
+async fn check_keyspace(
+    name: &str,
+    storage: &Storage,
+    key: Option<&Key>,
+    history: Option<&str>,
+) -> Result<(String, Value), Error> {
     let meter = Meter::new("reading");
     let restore = Restore {
         storage,
@@ -253,7 +311,9 @@ async fn check_keyspace(name: &str, storage: &Storage, key: Option<&Key>) -> Res
         report: &|progress| meter.show(progress),
         note: &|_| {},
     };
-    let found = restore.run(Point::Latest, None, &Nowhere).await?;
+    let mut options = RestoreOptions::default();
+    options.history = history;
+    let (found, history) = restore.run_with(Point::Latest, None, &Nowhere, options).await?;
     drop(meter);
     let (changes, bytes) = (found.progress.changes, found.progress.bytes);
     let lacks_users = found.clients == Clients::Unchecked;
@@ -266,6 +326,7 @@ async fn check_keyspace(name: &str, storage: &Storage, key: Option<&Key>) -> Res
     );
     let fields = json!({
         "name": name, "revision": found.through.0, "changes": changes, "bytes": bytes, "usersMissing": lacks_users,
+        "history": history,
     });
     Ok((sentence, fields))
 }
@@ -295,11 +356,12 @@ fn listed(paint: Paint, output: Output, manifests: &[Manifest]) -> Result<String
             changes,
             bytes,
             manifest.encryption.is_some(),
+            &manifest.cluster,
         )
     });
     match output {
         Output::Table | Output::Wide => {
-            let rows = rows.map(|(kind, after, through, made, changes, bytes, encrypted)| {
+            let rows = rows.map(|(kind, after, through, made, changes, bytes, encrypted, history)| {
                 vec![
                     cell(if after.is_none() { Tone::Strong } else { Tone::Plain }, kind),
                     plain(match after {
@@ -310,15 +372,17 @@ fn listed(paint: Paint, output: Output, manifests: &[Manifest]) -> Result<String
                     plain(changes),
                     plain(HumanBytes(bytes)),
                     plain(if encrypted { "yes" } else { "no" }),
+                    plain(history),
                 ]
             });
-            let heading = ["CONTENT", "REVISION", "TIME", "KEYS", "SIZE", "ENCRYPTED"];
+            let heading = ["CONTENT", "REVISION", "TIME", "KEYS", "SIZE", "ENCRYPTED", "HISTORY"];
             Ok(paint.table(&heading, rows.collect()))
         }
         Output::Json | Output::Yaml => {
-            let rows = rows.map(|(_, after, through, made, changes, bytes, encrypted)| {
+            let rows = rows.map(|(_, after, through, made, changes, bytes, encrypted, history)| {
                 json!({
-                    "after": after, "through": through, "time": made, "changes": changes, "bytes": bytes, "encrypted": encrypted
+                    "after": after, "through": through, "time": made, "changes": changes, "bytes": bytes, "encrypted": encrypted,
+                    "history": history
                 })
             });
             rendered(output, &Value::Array(rows.collect())).map_err(Error::Supervisor)
@@ -418,10 +482,10 @@ mod tests {
             },
         ];
         expect![[r#"
-            CONTENT    REVISION   TIME                   KEYS   SIZE       ENCRYPTED
-            all keys   13         2027-01-15T08:00:00Z   12     2.00 KiB   no
-            changes    14-25      2027-01-15T08:00:00Z   12     2.00 KiB   no
-            users      25         2027-01-15T08:00:00Z   0      0 B        no
+            CONTENT    REVISION   TIME                   KEYS   SIZE       ENCRYPTED   HISTORY
+            all keys   13         2027-01-15T08:00:00Z   12     2.00 KiB   no          00000000000000a1
+            changes    14-25      2027-01-15T08:00:00Z   12     2.00 KiB   no          00000000000000a1
+            users      25         2027-01-15T08:00:00Z   0      0 B        no          00000000000000a1
         "#]]
         .assert_eq(&listed(Paint::Mono, Output::Table, &all).unwrap());
         let json: Value = serde_json::from_str(&listed(Paint::Mono, Output::Json, &all).unwrap()).unwrap();

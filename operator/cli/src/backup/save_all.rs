@@ -8,6 +8,7 @@ use althing_admin::{KeyspaceState, KeyspaceStatus};
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::{AdminTarget, settings};
+use althing_backup::writers::BackupWriter;
 use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use super::follower_status::FollowerStatus;
 use super::reach::Reach;
 use super::save::{BackupRun, now};
+use super::writer::announce;
 use super::{sum, tell};
 use crate::error::Error;
 
@@ -75,6 +77,13 @@ async fn write_index(
     Ok(Some((since, index)))
 }
 
+/// This cluster, as a writer of all its keyspaces.
+pub(super) async fn writer(reach: &Reach) -> Result<BackupWriter, Error> {
+    let cluster = reach.target()?;
+    let names = present(&cluster).await?.into_iter().map(|keyspace| keyspace.name);
+    Ok(BackupWriter::of_all(cluster.cluster().await?, names))
+}
+
 /// Saves each keyspace once.
 pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Error> {
     let cluster = reach.target()?;
@@ -93,6 +102,11 @@ pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Error
         }
     }
     let index = write_index(run.storage, &cluster, |id| saved.contains_key(&id)).await?;
+    let conflict = if saved.is_empty() {
+        None
+    } else {
+        announce(run.storage, &writer(reach).await?).await
+    };
     let Some((written, index)) = index.filter(|_| failures.is_empty()) else {
         return Err(Error::Data(format!(
             "{}\n  {} other keyspaces are backed up",
@@ -102,6 +116,8 @@ pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Error
     };
     let url = &run.args.place.url;
     let mut fields = sum(saved.values());
+    fields["history"] = index.cluster().into();
+    fields["conflict"] = conflict.into();
     fields["place"] = url.as_str().into();
     fields["keyspaceIds"] = json!(saved.keys().collect::<Vec<_>>());
     fields["from"] = index.restorable_from(|id| saved.get(&id)?["from"].as_u64()).into();

@@ -128,7 +128,7 @@ async fn a_cluster_that_is_declared_again_after_a_disaster_is_saved_only_after_i
     let mut stored = waiting.stored().await.unwrap();
     restore_into(&empty, &storage, Point::Latest).await;
     let saved = waiting.full(&mut stored).await.unwrap();
-    assert_eq!(saved.content.through(), Revision(10 + REVISION_JUMP));
+    assert_eq!(saved.content.through(), empty.head().await.unwrap().revision);
 }
 
 #[tokio::test]
@@ -182,7 +182,8 @@ async fn a_keyspace_that_was_dropped_and_restored_goes_on_with_all_keys_and_then
     }
     let manifests = storage.manifests("orders").await.unwrap();
     let contents: Vec<Content> = manifests.iter().map(|manifest| manifest.content).collect();
-    let (after, through) = (11 + REVISION_JUMP, 12 + REVISION_JUMP);
+    let through = restored.head().await.unwrap().revision.0;
+    let after = through - 1;
     let expected = [
         Content::Full { revision: 10 },
         Content::Full { revision: after },

@@ -1,0 +1,219 @@
+//! Which cluster's backups a restore takes.
+//!
+//! The backups of one cluster are its history. A location has several after a restore or a recovery, and after a rehearsal that
+//! has kept its source's schedule. The one that began last counts if all others had ended by then. Otherwise nothing here says which is
+//! the original, and a person chooses.
+
+use crate::catalog::date;
+use crate::cluster_index::ClusterIndex;
+use crate::manifest::Manifest;
+use crate::storage::Storage;
+use crate::writers::{self, CONTINUOUS_ALIVE_SECONDS};
+use crate::{BackupError, Revision};
+use althing_kv::load::CLOCK_REVISION_MIN;
+use std::collections::BTreeMap;
+
+/// The keyspace that every backup of a whole cluster has.
+const DEFAULT_KEYSPACE: &str = "default";
+
+/// When a cluster has written, in seconds since 1970.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct WritingPeriod {
+    /// When it was restored, if its revisions say so; else `first`.
+    began: u64,
+    /// Decides between histories that began in the same second.
+    newest: Revision,
+    first: u64,
+    last: u64,
+}
+
+/// The histories in a location, by their clusters.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Histories(BTreeMap<String, WritingPeriod>);
+
+impl Histories {
+    pub(crate) fn of(backups: &[Manifest]) -> Self {
+        let mut histories = Self::default();
+        backups.iter().for_each(|backup| histories.add_backup(backup));
+        histories
+    }
+
+    fn add_backup(&mut self, backup: &Manifest) {
+        let revision = backup.content.through();
+        for mark in &backup.marks {
+            self.add(&backup.cluster, mark.time, revision);
+        }
+    }
+
+    fn add(&mut self, cluster: &str, time: u64, revision: Revision) {
+        let restored = u64::try_from(revision.0 / 1_000_000)
+            .ok()
+            .filter(|_| revision.0 >= CLOCK_REVISION_MIN);
+        let began = restored.map_or(time, |restored| restored.min(time));
+        let new = WritingPeriod {
+            began,
+            newest: revision,
+            first: time,
+            last: time,
+        };
+        let period = self.0.entry(cluster.to_owned()).or_insert(new);
+        *period = WritingPeriod {
+            began: period.began.min(began),
+            newest: period.newest.max(revision),
+            first: period.first.min(time),
+            last: period.last.max(time),
+        };
+    }
+
+    /// Adds when the clusters that are known were alive.
+    pub(crate) async fn add_writers(&mut self, storage: &Storage) -> Result<(), BackupError> {
+        if self.0.len() > 1 {
+            for (_, writer) in writers::read(storage, |_, _| true).await? {
+                if self.0.contains_key(&writer.cluster) {
+                    self.add(&writer.cluster, writer.first, Revision(0));
+                    self.add(&writer.cluster, writer.last, Revision(0));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves out those that do not fit, unless none does: the restore then has a better error.
+    pub(crate) fn narrow(&mut self, fits: impl Fn(&str, u64) -> bool) {
+        if self.0.iter().any(|(cluster, period)| fits(cluster, period.first)) {
+            self.0.retain(|cluster, period| fits(cluster, period.first));
+        }
+    }
+
+    /// `own` is the cluster that is restored into. It is alive, so its history comes first. `None` if there is no history.
+    pub(crate) fn choose(&self, own: Option<&str>) -> Result<Option<String>, BackupError> {
+        if let Some(own) = own.filter(|own| self.0.contains_key(*own)) {
+            return Ok(Some(own.to_owned()));
+        }
+        let Some((latest, period)) = self.0.iter().max_by_key(|(_, period)| **period) else {
+            return Ok(None);
+        };
+        if self
+            .0
+            .iter()
+            .any(|(cluster, other)| cluster != latest && other.last > period.began)
+        {
+            return Err(self.refusal("several clusters have written here at the same time"));
+        }
+        Ok(Some(latest.clone()))
+    }
+
+    /// Checks that a history that a person has named is here.
+    pub(crate) fn named(&self, cluster: &str) -> Result<String, BackupError> {
+        let found = self.0.keys().find(|known| known.eq_ignore_ascii_case(cluster));
+        found
+            .cloned()
+            .ok_or_else(|| self.refusal(&format!("there is no backup of cluster {cluster} here")))
+    }
+
+    fn refusal(&self, why: &str) -> BackupError {
+        let mut histories: Vec<_> = self.0.iter().collect();
+        histories.sort_by_key(|(_, period)| **period);
+        let line = |(cluster, period): (&String, &WritingPeriod)| {
+            format!("{cluster} ({} to {})", date(period.first), date(period.last))
+        };
+        let listed = histories.into_iter().map(line).collect::<Vec<_>>().join(", ");
+        let what = if listed.is_empty() {
+            format!("{why}, nor of any other")
+        } else {
+            format!("{why}; name one of these with --history, or in the field `history`. The oldest is first: {listed}")
+        };
+        BackupError::NoBackup { what }
+    }
+}
+
+/// What a restore of all keyspaces takes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ClusterHistory {
+    /// Id of the cluster whose backups count.
+    pub cluster: String,
+    /// Its keyspaces.
+    pub index: ClusterIndex,
+}
+
+impl ClusterHistory {
+    /// Finds it as of a time. `named` is a person's choice, and `target` the cluster that is restored: it is no source, although it
+    /// may have begun to write while some of its keyspaces are still missing. `None` if there is no backup of all keyspaces.
+    ///
+    /// # Errors
+    /// `NoBackup` lists the histories if a person has to choose, or has named one that is not here.
+    pub async fn find(
+        storage: &Storage,
+        named: Option<&str>,
+        target: Option<&str>,
+        until: u64,
+    ) -> Result<Option<Self>, BackupError> {
+        let Some((written, newest)) = ClusterIndex::read(storage, until).await? else {
+            return Ok(None);
+        };
+        let mut histories = Histories::of(&storage.list_readable(DEFAULT_KEYSPACE).await?.0.manifests);
+        histories.add(newest.cluster(), written, Revision(0));
+        histories.narrow(|cluster, _| Some(cluster) != target);
+        let cluster = if let Some(named) = named {
+            histories.named(named)?
+        } else {
+            // A cluster may have gone on in any keyspace, and earlier releases write no records of that.
+            let keyspaces = if histories.0.len() > 1 {
+                storage.keyspaces().await?
+            } else {
+                Vec::new()
+            };
+            for keyspace in keyspaces {
+                for backup in storage.list_readable(&keyspace).await?.0.manifests {
+                    if histories.0.contains_key(&backup.cluster) {
+                        histories.add_backup(&backup);
+                    }
+                }
+            }
+            histories.add_writers(storage).await?;
+            histories.narrow(|_, first| first <= until);
+            histories.choose(None)?.unwrap_or_default()
+        };
+        // A cluster that was lost during its first backup has only its predecessor's.
+        let own = ClusterIndex::read_of(storage, Some(&cluster), until).await?;
+        let index = own.map_or(newest, |(_, index)| index);
+        Ok(Some(Self { cluster, index }))
+    }
+}
+
+/// Deletes all backups of a cluster in a location. Returns their number.
+///
+/// # Errors
+/// If it has none, has written a moment ago, or no other cluster has any; or if the storage refuses.
+pub async fn delete(storage: &Storage, cluster: &str, now: u64) -> Result<usize, BackupError> {
+    let (mut histories, mut folders) = (Histories::default(), Vec::new());
+    for keyspace in storage.keyspaces().await? {
+        // The newest first: whatever an interruption leaves can be restored.
+        for backup in storage.list_readable(&keyspace).await?.0.manifests.iter().rev() {
+            histories.add_backup(backup);
+            folders.extend(backup.cluster.eq_ignore_ascii_case(cluster).then(|| backup.folder()));
+        }
+    }
+    histories.add_writers(storage).await?;
+    let cluster = histories.named(cluster)?;
+    let refuse = |why: &str| {
+        Err(BackupError::NoBackup {
+            what: format!("cluster {cluster} {why}; nothing was deleted"),
+        })
+    };
+    if histories.0.len() == 1 {
+        return refuse("is the only one with backups here");
+    }
+    if histories.0[&cluster].last + CONTINUOUS_ALIVE_SECONDS > now {
+        return refuse("has written within the last three minutes: stop its backups first");
+    }
+    ClusterIndex::delete_of(storage, &cluster).await?;
+    for folder in &folders {
+        storage.delete(folder).await?;
+    }
+    for (path, _) in writers::read(storage, |writer, _| writer == cluster).await? {
+        storage.remove(&path).await?;
+    }
+    Ok(folders.len())
+}

@@ -1,0 +1,41 @@
+//! Tells the location that this cluster is alive, and the user that another one is.
+
+use std::time::Duration;
+
+use althing_backup::storage::Storage;
+use althing_backup::writers::{ANNOUNCE_SECONDS, BackupWriter};
+
+use super::follower_status::FollowerStatus;
+use super::save::now;
+use crate::error::Error;
+
+/// How soon a continuous backup announces itself after its first save, or after a failure.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns the conflict with another cluster, if there is one. The backup is there even if this fails.
+pub(super) async fn announce(storage: &Storage, writer: &BackupWriter) -> Option<String> {
+    let announced = writer.announce(storage, now()).await;
+    let conflict = announced
+        .map_err(|error| eprintln!("warning: other writers are not looked for: {error}"))
+        .ok()??;
+    eprintln!("warning: {conflict}");
+    Some(conflict)
+}
+
+/// Never ends. A cluster whose backups are refused announces nothing.
+pub(super) async fn announce_regularly(
+    storage: &Storage,
+    status: &FollowerStatus,
+    writer: impl AsyncFn() -> Result<BackupWriter, Error>,
+) -> Result<(), Error> {
+    loop {
+        let mut pause = RETRY_INTERVAL;
+        let has_saved = !status.state().saved.is_empty();
+        if has_saved && let Ok(writer) = writer().await {
+            let conflict = announce(storage, &writer.continuous()).await;
+            status.state().conflict = conflict;
+            pause = Duration::from_secs(ANNOUNCE_SECONDS);
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
