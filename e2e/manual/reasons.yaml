@@ -98,7 +98,8 @@ sections:
       Stopping: A deleted restore test waits for its Job to end.
       BackedUp NoBackup: The schedule has a complete full backup, or none yet. In `KeyspacesCovered`, the same of every keyspace.
       Idle: The schedule has no run in progress.
-      Restoring RestoreFailed: The restore of `spec.restoreFrom` is under way, or fails. Clients are refused.
+      Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.
+      SharedLocation: Another cluster writes to the schedule's storage too. Give the copy another folder.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
   - title: Steps and Events
     names:

@@ -537,7 +537,15 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
     ),
     (
         "integrity",
-        &["config", "platform", "runtime", "service", "storage", "transport"],
+        &[
+            "clock",
+            "config",
+            "platform",
+            "runtime",
+            "service",
+            "storage",
+            "transport",
+        ],
     ),
     ("peer_service", &["diagnostics", "integrity", "platform", "transport"]),
     ("join", &["node_info", "platform", "replica", "storage", "transport"]),
@@ -586,6 +594,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
     (
         "etcd",
         &[
+            "clock",
             "config",
             "diagnostics",
             "formation",

@@ -33,6 +33,7 @@ mod one;
 mod otlp;
 mod peers;
 mod power_cut;
+mod recovery_manual;
 mod remote_shards;
 mod retention;
 mod returned_members;

@@ -18,9 +18,13 @@ struct Package {
     name: &'static str,
 }
 
-/// kubelet, kube-proxy, CNI and the bed call most of them. `lua5.4` evaluates the health check for Argo CD, and `curl` is a
-/// client that tests use. A package with a service belongs in [`prebuilt`].
-const PACKAGES: [Package; 7] = [
+/// kubelet, kube-proxy, CNI and the bed call most of them. `lua5.4` evaluates the health check for Argo CD, and tests
+/// use `curl` and `jq`. A package with a service belongs in [`prebuilt`].
+const PACKAGES: [Package; 8] = [
+    Package {
+        proof: "/usr/bin/jq",
+        name: "jq",
+    },
     Package {
         proof: "/usr/bin/curl",
         name: "curl",

@@ -15,8 +15,7 @@ pub(crate) const ANY_HOST: &str = "--insecure-skip-tls-verify";
 pub(crate) const ALL: [&str; 5] = ["get", "", "--prefix", "--write-out=json", ANY_HOST];
 /// Fewer than a transaction may have.
 const KEYS: usize = 100;
-/// How far revisions go ahead after a restore and after a recovery, as docs/operate/kubernetes-backup.md and docs/operate/disaster-recovery.md
-/// promise.
+/// Revisions are beyond this after a restore and after a recovery.
 pub(crate) const JUMP: i64 = 1_000_000_000;
 /// The namespace of the clusters that are saved and restored.
 const SAVED: &str = "e2e-saved";
@@ -128,7 +127,7 @@ fn a_new_cluster_gets_the_keys_of_an_earlier_backup_and_a_damaged_backup_is_refu
     restored.files = Some(restored.client_files());
     let after = Keyspace::read(&restored);
     after.assert_same_keys(&before);
-    assert!(after.revision >= newest + JUMP, "{} after {newest}", after.revision);
+    assert!(after.revision > newest.max(JUMP), "{} after {newest}", after.revision);
     let old = format!("--rev={newest}");
     let refused = run(restored.client().args(ALL).arg(old)).unwrap_err().to_string();
     assert!(refused.contains("required revision has been compacted"), "{refused}");
@@ -183,21 +182,7 @@ fn after_a_lost_quorum_the_last_member_goes_on_with_consent_and_a_healthy_cluste
     });
     Keyspace::of(&answer).assert_same_keys(&before);
 
-    // Otherwise the operator may replace the first of the two before the second one is gone.
-    cluster.edit(&json!({"paused": true}));
-    cluster.wait_condition("Progressing", "False", "Paused", CHANGE_LIMIT);
-    cluster.kubectl(&["delete", "pvc", "data-orders-1", "data-orders-2", "--wait=false"]);
-    cluster.kubectl(&[
-        "delete",
-        "pod",
-        "orders-1",
-        "orders-2",
-        "--grace-period=1",
-        "--timeout=120s",
-    ]);
-    cluster.edit(&json!({"paused": false}));
-    let message = cluster.wait_condition("QuorumHealthy", "False", "QuorumLost", CHANGE_LIMIT);
-    println!("two of three lost: {message}");
+    lose_two(&cluster);
     run(cluster.client().args(ALL).arg("--command-timeout=3s")).unwrap_err();
 
     cluster.apply(&sample("recovery.yaml"));
@@ -222,5 +207,105 @@ fn after_a_lost_quorum_the_last_member_goes_on_with_consent_and_a_healthy_cluste
     println!("a healthy cluster: {}", refused["message"]);
     write(&cluster, "later");
     println!("lost quorum: all of it took {:.1} s", begun.elapsed().as_secs_f64());
+    cluster.delete();
+}
+
+fn lose_two(cluster: &Cluster<'_>) {
+    // Otherwise the operator may replace the first of the two before the second one is gone.
+    cluster.edit(&json!({"paused": true}));
+    cluster.wait_condition("Progressing", "False", "Paused", CHANGE_LIMIT);
+    cluster.kubectl(&["delete", "pvc", "data-orders-1", "data-orders-2", "--wait=false"]);
+    cluster.kubectl(&[
+        "delete",
+        "pod",
+        "orders-1",
+        "orders-2",
+        "--grace-period=1",
+        "--timeout=120s",
+    ]);
+    cluster.edit(&json!({"paused": false}));
+    let message = cluster.wait_condition("QuorumHealthy", "False", "QuorumLost", CHANGE_LIMIT);
+    println!("two of three lost: {message}");
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn the_recovery_in_kubernetes_works_as_the_manual_has_it() {
+    let page = include_str!("../../../docs/operate/disaster-recovery.md");
+    let blocks = |section: &str| -> Vec<&str> {
+        let text = page
+            .split_once(&format!("## {section}\n"))
+            .unwrap()
+            .1
+            .split("\n## ")
+            .next()
+            .unwrap();
+        text.split("```sh\n")
+            .skip(1)
+            .map(|rest| rest.split_once("```").unwrap().0)
+            .collect()
+    };
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "orders", 3);
+    write(&cluster, "acknowledged");
+    let before = Keyspace::read(&cluster);
+    let survivor = cluster.kubectl(&["get", "pod", "orders-0", "-o=jsonpath={.status.podIP}"]);
+    insist("the survivor has all keys", || {
+        run(testbed.etcdctl(&format!("http://{survivor}:2379"))?.args(ALL))
+    });
+    lose_two(&cluster);
+
+    let home = tempfile::tempdir().unwrap();
+    let program = althing_harness::paths::target().join("debug/althing");
+    std::os::unix::fs::symlink(program, home.path().join("kubectl-althing")).unwrap();
+    fs::copy(testbed.kubeconfig(), home.path().join("config")).unwrap();
+    let prelude = format!(
+        "set -e\nexport PATH=\"$PWD:$PATH\" KUBECONFIG=\"$PWD/config\"\n\
+         kubectl config set-context --current --namespace {} >/dev/null\n",
+        cluster.namespace
+    );
+    // `script` gives the commands a terminal, at which the reader types.
+    let type_in = |commands: &str, typed: &str| {
+        fs::write(home.path().join("step"), format!("{prelude}{commands}")).unwrap();
+        let mut terminal = testbed.command("script").unwrap();
+        terminal.args(["--quiet", "--command", "bash step; echo \"exit code $?\"", "/dev/null"]);
+        let printed = run_with_input(terminal.current_dir(home.path()), typed).unwrap();
+        println!("{printed}");
+        printed
+    };
+    let assert_prints = |commands: &str, typed: &str, expected: &[&str]| {
+        let printed = type_in(commands, typed);
+        assert!(
+            expected.iter().all(|text| printed.contains(text)),
+            "{commands}: {expected:?}"
+        );
+    };
+    let [list, recover, check] = blocks("Recover in Kubernetes")[..] else {
+        panic!("the page has other steps")
+    };
+    assert_prints(list, "", &["these do not serve now:", "orders-1", "exit code 1"]);
+    let ends = [
+        "this may be lost:",
+        "orders-0 goes on without",
+        "the survivor serves, and empty members join it",
+        "exit code 0",
+    ];
+    assert_prints(recover, "yes\n", &ends);
+    assert_prints(check, "", &["condition met", "Recovered", "exit code 0"]);
+    Keyspace::read(&cluster).assert_same_keys(&before);
+
+    // A key whose lease lives is not listed.
+    let lease = cluster.etcdctl(&["lease", "grant", "600"]);
+    cluster.etcdctl(&["put", "/lock", "held", "--lease", lease.split(' ').nth(1).unwrap()]);
+    let address = format!("export ETCDCTL_ENDPOINTS={}:2379\n", cluster.address());
+    let printed = type_in(
+        &(address + &blocks("With several shards, check the keys afterwards").concat()),
+        "",
+    );
+    assert_eq!(
+        printed.split_whitespace().collect::<Vec<_>>(),
+        ["0", "exit", "code", "0"]
+    );
     cluster.delete();
 }

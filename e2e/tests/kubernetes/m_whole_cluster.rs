@@ -218,6 +218,124 @@ fn ten_tenants_come_back_from_s3_by_one_apply_after_their_namespace_was_deleted(
     cluster.delete();
 }
 
+fn put(cluster: &Cluster<'_>, tenant: u32, value: &str) -> i64 {
+    cluster.wait_layout(&format!("t{tenant}"), shards(tenant));
+    let args = ["put", "/k", value, "--write-out=json"];
+    let response = insist("a put", || run(client(cluster, &cluster.address(), tenant).args(args)));
+    serde_json::from_str::<Value>(&response).unwrap()["header"]["revision"]
+        .as_i64()
+        .unwrap()
+}
+
+fn wait_degraded(cluster: &Cluster<'_>, object: &str, reason: &str) -> String {
+    cluster.wait_object(object, reason, |found| {
+        let degraded = condition_of(found, "Degraded").filter(|(status, its, _)| status == "True" && its == reason);
+        degraded
+            .map(|(.., message)| message)
+            .ok_or_else(|| found["status"].to_string())
+    })
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn long_a_rehearsal_in_the_same_folder_is_never_restored_unasked() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let s3 = testbed.s3_server().unwrap();
+    let declare = |cluster: &Cluster<'_>, restore_from: &Value, tenants: u32| {
+        let layouts = (0..tenants).map(|tenant| layout(cluster, tenant));
+        apply(cluster, base(cluster, &s3, restore_from).into_iter().chain(layouts));
+    };
+    let start = |name: &str, restore_from: &Value| {
+        let mut cluster = Cluster::named(&testbed, name);
+        declare(&cluster, restore_from, 3);
+        cluster.wait_ready(3, CHANGE_LIMIT);
+        cluster.files = Some(cluster.client_files());
+        for tenant in 0..3 {
+            cluster.wait_layout(&format!("t{tenant}"), shards(tenant));
+        }
+        wait_covered(&cluster);
+        cluster
+    };
+    let write = |cluster: &Cluster<'_>, tenant: u32, value: &str| {
+        let revision = put(cluster, tenant, value);
+        let name = format!("{revision:020}");
+        wait_until("the put is saved", CHANGE_LIMIT, || {
+            let listed = s3
+                .request(&testbed, "GET", &format!("?prefix=t{tenant}"))
+                .map_err(|error| error.to_string())?;
+            listed
+                .contains(&format!("{name}/manifest.json"))
+                .then_some(())
+                .ok_or(listed)
+        })
+        .unwrap();
+    };
+    let delete =
+        |cluster: &Cluster<'_>| kubectl(&testbed, &["delete", "namespace", &cluster.namespace, "--timeout=240s"]);
+
+    let production = start("production", &Value::Null);
+    let id = production.status()["status"]["clusterId"].as_str().unwrap().to_owned();
+    let copy = start("rehearsal", &source(&s3));
+    for (cluster, value) in [(&production, "production"), (&copy, "rehearsal")] {
+        (0..3).for_each(|tenant| write(cluster, tenant, value));
+    }
+    for cluster in [&production, &copy] {
+        println!("{}", wait_degraded(cluster, SCHEDULE, "SharedLocation"));
+    }
+    delete(&copy);
+    write(&production, 1, "production's last");
+    // A layout is deleted by mistake, and the index follows.
+    let indexes = || {
+        s3.request(&testbed, "GET", "?prefix=_cluster/0")
+            .unwrap()
+            .matches("<Key>")
+            .count()
+    };
+    let before = indexes();
+    production.edit_object("shardlayout/t2", &json!({"deletionPolicy": "Delete"}));
+    production.kubectl(&["delete", "shardlayout", "t2", "--timeout=120s"]);
+    wait_until("the index changes", CHANGE_LIMIT, || {
+        (indexes() > before).then_some(()).ok_or(String::new())
+    })
+    .unwrap();
+    delete(&production);
+
+    // The last tenant has never had a backup.
+    let mut restored = Cluster::named(&testbed, "restored");
+    declare(&restored, &source(&s3), 4);
+    let refusal = wait_degraded(&restored, "raftcluster/restored", "RestoreFailed");
+    println!("{refusal}");
+    assert!(refusal.contains(&format!("The oldest is first: {id}")), "{refusal}");
+    restored.edit(&json!({"restoreFrom": {"history": id}}));
+    restored.wait_ready(3, CHANGE_LIMIT);
+    restored.files = Some(restored.client_files());
+    for (tenant, value) in (0..).zip(["production", "production's last", "production"]) {
+        let args = ["get", "/k", "--print-value-only"];
+        let found = insist("a read", || {
+            run(client(&restored, &restored.address(), tenant).args(args))
+        });
+        assert_eq!(found.trim(), value, "t{tenant}");
+    }
+    let named = restored.kubectl(&["get", "raftrestore/restored-cluster", "-o=jsonpath={.status.history}"]);
+    assert_eq!(named, id);
+    println!("{}", wait_degraded(&restored, "shardlayout/t3", "RestoreFailed"));
+    wait_covered_but_for(&restored, "t3");
+    delete(&restored);
+}
+
+/// Waits until the schedule works, and has saved all other keyspaces.
+fn wait_covered_but_for(cluster: &Cluster<'_>, keyspace: &str) {
+    cluster.wait_object(SCHEDULE, "saves the other keyspaces", |found| {
+        let is_ready = condition_of(found, "Ready").is_some_and(|(status, ..)| status == "True");
+        let unsaved = condition_of(found, "KeyspacesCovered").map(|(.., message)| message);
+        let lacks_one = unsaved.is_some_and(|unsaved| unsaved.contains(&format!("backup: {keyspace};")));
+        (is_ready && lacks_one)
+            .then_some(())
+            .ok_or_else(|| found["status"].to_string())
+    });
+}
+
 /// Waits until the bucket has a manifest that reaches a revision.
 fn wait_saved(cluster: &Cluster<'_>, s3: &S3Server, keyspace: &str, revision: i64) {
     wait_until(&format!("{keyspace} is saved up to {revision}"), CHANGE_LIMIT, || {

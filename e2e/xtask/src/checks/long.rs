@@ -29,7 +29,7 @@ pub(crate) enum Part {
     Search,
     /// All tests of the simulator, with all their seeds
     Simulator,
-    /// Damaged volumes and power cuts
+    /// Damaged volumes, power cuts, and the manual's recoveries
     Durability,
     /// Memory limits, many tenants, hot keys and a planner of 1,000 members
     Limits,
@@ -112,7 +112,7 @@ const SIMULATOR: &[Check] = &[Check::tests("simulator", Suite::All("package(alth
 
 const DURABILITY: &[Check] = &[Check::tests(
     "durability",
-    Suite::Ignored("PRODUCT & LONG & test(/^(damage|healing|power_cut)::/)"),
+    Suite::Ignored("PRODUCT & LONG & test(/^(damage|healing|power_cut|recovery_manual)::/)"),
 )];
 
 const LIMITS: &[Check] = &[Check::tests(
