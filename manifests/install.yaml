@@ -654,9 +654,17 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              conflict:
+                description: Says which other cluster writes the same backups to the storage.
+                nullable: true
+                type: string
               endedAt:
                 description: When it completed or failed.
                 format: date-time
+                nullable: true
+                type: string
+              history:
+                description: The id of the cluster whose backups were restored, or that was saved.
                 nullable: true
                 type: string
               keyspaceIds:
@@ -2406,6 +2414,13 @@ spec:
                   already serves.
                 nullable: true
                 properties:
+                  history:
+                    description: |-
+                      The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                      restore then lists them.
+                    nullable: true
+                    pattern: ^[0-9a-f]{16}$
+                    type: string
                   podTemplate:
                     description: Changes to the pod of the Job.
                     nullable: true
@@ -3747,6 +3762,13 @@ spec:
                 required:
                 - name
                 type: object
+              history:
+                description: |-
+                  The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                  restore then lists them.
+                nullable: true
+                pattern: ^[0-9a-f]{16}$
+                type: string
               keyspace:
                 default: default
                 description: The keyspace to load. It must not have had a key; if there is none, it is made.
@@ -4273,9 +4295,17 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              conflict:
+                description: Says which other cluster writes the same backups to the storage.
+                nullable: true
+                type: string
               endedAt:
                 description: When it completed or failed.
                 format: date-time
+                nullable: true
+                type: string
+              history:
+                description: The id of the cluster whose backups were restored, or that was saved.
                 nullable: true
                 type: string
               keyspaceIds:
@@ -4655,6 +4685,13 @@ spec:
                   already serves.
                 nullable: true
                 properties:
+                  history:
+                    description: |-
+                      The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                      restore then lists them.
+                    nullable: true
+                    pattern: ^[0-9a-f]{16}$
+                    type: string
                   podTemplate:
                     description: Changes to the pod of the Job.
                     nullable: true

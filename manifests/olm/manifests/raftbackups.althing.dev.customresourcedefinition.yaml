@@ -586,9 +586,17 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              conflict:
+                description: Says which other cluster writes the same backups to the storage.
+                nullable: true
+                type: string
               endedAt:
                 description: When it completed or failed.
                 format: date-time
+                nullable: true
+                type: string
+              history:
+                description: The id of the cluster whose backups were restored, or that was saved.
                 nullable: true
                 type: string
               keyspaceIds:

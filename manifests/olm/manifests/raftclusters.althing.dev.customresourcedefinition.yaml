@@ -994,6 +994,13 @@ spec:
                   already serves.
                 nullable: true
                 properties:
+                  history:
+                    description: |-
+                      The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                      restore then lists them.
+                    nullable: true
+                    pattern: ^[0-9a-f]{16}$
+                    type: string
                   podTemplate:
                     description: Changes to the pod of the Job.
                     nullable: true

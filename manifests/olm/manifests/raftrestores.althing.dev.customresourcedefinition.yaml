@@ -66,6 +66,13 @@ spec:
                 required:
                 - name
                 type: object
+              history:
+                description: |-
+                  The id of the cluster whose backups to take. Needed if several have written to the storage at the same time; the
+                  restore then lists them.
+                nullable: true
+                pattern: ^[0-9a-f]{16}$
+                type: string
               keyspace:
                 default: default
                 description: The keyspace to load. It must not have had a key; if there is none, it is made.
@@ -592,9 +599,17 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              conflict:
+                description: Says which other cluster writes the same backups to the storage.
+                nullable: true
+                type: string
               endedAt:
                 description: When it completed or failed.
                 format: date-time
+                nullable: true
+                type: string
+              history:
+                description: The id of the cluster whose backups were restored, or that was saved.
                 nullable: true
                 type: string
               keyspaceIds:
