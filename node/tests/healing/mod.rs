@@ -255,7 +255,7 @@ async fn a_state_that_is_lost_after_a_merge_is_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_from_before_a_merge_is_brought_up_to_date() {
+async fn a_state_from_before_a_merge_is_refused_and_rebuilt_once_it_is_deleted() {
     lose_state_after_merge(true).await;
 }
 
@@ -286,7 +286,12 @@ async fn lose_state_after_merge(has_old_copy: bool) {
     nodes[0].kill();
     fs::remove_dir_all(&state).unwrap();
     if has_old_copy {
+        // It has a shard whose log is gone, as if the log had lost files.
         copy_all(&old, &state);
+        nodes[0].run();
+        assert_ne!(nodes[0].exit_code().await, Some(0));
+        assert!(logged(&nodes[0], "the log does not have it") > 0);
+        fs::remove_dir_all(&state).unwrap();
     }
     nodes[0].run();
     wait_for_rebuild(&nodes[0], 0).await;
