@@ -49,7 +49,7 @@ pub struct Placement {
     /// Number of active members.
     active: usize,
     /// Number of active members that answer.
-    fit: usize,
+    pub(super) fit: usize,
     /// Number of their zones, and of their machines.
     zones: usize,
     nodes: usize,
@@ -291,7 +291,12 @@ impl Placement {
     }
 
     /// The best place for one more replica beside `chosen`, outside of `not`.
-    fn best(&self, group: GroupId, chosen: &BTreeSet<MemberId>, not: &BTreeSet<MemberId>) -> Option<MemberId> {
+    pub(super) fn best(
+        &self,
+        group: GroupId,
+        chosen: &BTreeSet<MemberId>,
+        not: &BTreeSet<MemberId>,
+    ) -> Option<MemberId> {
         let chosen: Vec<&Place> = chosen.iter().filter_map(|member| self.place(*member)).collect();
         let mut best: Option<(Clashes, usize, MemberId)> = None;
         for place in self.places.iter().filter(|place| place.fit) {

@@ -74,7 +74,16 @@ impl PlanBuilder<'_> {
     ) -> Option<(GroupId, MemberId, Vec<MemberId>)> {
         let group = GroupId(self.next_group_number());
         let reachable = |member: &MemberId| self.view.reachable(*member);
-        let to = self.placement.desired(group, &BTreeSet::new(), keyspace.replicas);
+        let targets: Vec<Vec<MemberId>> = self.targets.values().map(|to| to.iter().copied().collect()).collect();
+        let resting = self
+            .state
+            .shards
+            .iter()
+            .filter(|(group, _)| !self.targets.contains_key(group));
+        let existing = resting.map(|(_, shard)| &shard.replicas).chain(&targets);
+        let to = self
+            .placement
+            .copyset(group, keyspace.replicas, existing.map(Vec::as_slice));
         let to: Vec<MemberId> = to.into_iter().filter(reachable).collect();
         let needed = self.voters_needed(keyspace);
         if to.len() < needed {

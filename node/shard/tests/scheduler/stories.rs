@@ -322,3 +322,28 @@ fn no_shard_takes_another_over_before_every_replica_has_all_of_it() {
     use althing_raft::mutant::Mutant;
     assert!(Mutant::AbsorbUnconfirmed.fails(replicas_that_lag_behind_splits_and_merges_catch_up));
 }
+
+#[test]
+fn few_pairs_of_members_stop_any_tenant() {
+    for (members, tenants) in amount([(12, 24), (13, 24)], [(30, 300), (31, 300)]) {
+        let mut world = World::new(3, members);
+        wish(&mut world, "default", &spec(1, Some(3)));
+        world.settle(ROUNDS_MAX);
+        for number in 0..tenants {
+            wish(&mut world, &format!("t{number}"), &spec(1, Some(3)));
+        }
+        world.settle(10 * ROUNDS_MAX);
+        world.check_rest();
+        let sets = world.meta.shards.values().map(|shard| &shard.replicas);
+        let pairs: std::collections::BTreeSet<_> = sets
+            .flat_map(|set| [(set[0], set[1]), (set[0], set[2]), (set[1], set[2])])
+            .collect();
+        println!(
+            "{members} members, {tenants} tenants: {} of {} pairs",
+            pairs.len(),
+            members * (members - 1) / 2
+        );
+        // One for each member of a whole triple, and a member beyond them may share a shard with any other.
+        assert!(pairs.len() as u64 <= members * (1 + members % 3), "{}", pairs.len());
+    }
+}
