@@ -533,6 +533,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
             "service",
             "setup",
             "storage",
+            "telemetry",
         ],
     ),
     (

@@ -391,7 +391,10 @@ impl Node {
                 clients: client_uses.clone(),
                 origins: setup.config.cors.clone(),
             },
-            Arc::new(RequestObserver::new(Arc::clone(&setup.metrics), tracer)),
+            (
+                Arc::new(RequestObserver::new(Arc::clone(&setup.metrics), tracer)),
+                Arc::clone(&setup.metrics),
+            ),
             client_slots,
             &replicas,
             &net,
@@ -459,7 +462,7 @@ impl Node {
             tasks.spawn(Arc::clone(&member.takeover).then(password.keep(Arc::clone(&member), Arc::clone(&default))));
         }
         tasks.spawn(probe.run(Arc::clone(&shard_maps), default, clients.health.clone()));
-        tasks.spawn(endpoints.run(Arc::clone(&shard_maps)));
+        tasks.spawn(endpoints.run(Arc::clone(&shard_maps), setup.node.me));
         tasks.spawn(Arc::clone(&disk).watch());
         tasks.spawn(stall_watch::watch(Arc::clone(&replicas.handle), disk));
         tasks.spawn(Arc::clone(&member.defragmenter).keep_in_proportion());

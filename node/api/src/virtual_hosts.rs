@@ -246,7 +246,14 @@ enum Behind {
 
 /// Keeps a [`PortService`] open. When it is dropped, the port's connections finish their requests and close.
 #[derive(Debug)]
-pub struct PortGuard(#[expect(dead_code, reason = "held for its end")] watch::Sender<()>);
+pub struct PortGuard(watch::Sender<()>);
+
+impl PortGuard {
+    /// Has the present connections finish their requests and close. The port stays open for new ones.
+    pub fn close_connections(&self) {
+        self.0.send_replace(());
+    }
+}
 
 impl PortService {
     /// Serves one keyspace, whatever host name the client uses.
@@ -291,10 +298,12 @@ impl PortService {
 
     /// The same for a new connection, which has confirmed no name.
     pub(crate) fn for_connection(&self) -> Self {
-        Self {
+        let mut service = Self {
             connection: Arc::default(),
             ..self.clone()
-        }
+        };
+        service.open.mark_unchanged();
+        service
     }
 
     /// The address of the client.
@@ -330,10 +339,9 @@ impl PortService {
         }
     }
 
-    /// Returns when the [`PortGuard`] is dropped, or the connection's keyspace has refused it.
+    /// Returns when the [`PortGuard`] is dropped or closes connections, or the connection's keyspace has refused it.
     pub(crate) async fn shut(&mut self) {
         tokio::select! {
-            // No value is ever sent.
             _ = self.open.changed() => {}
             () = self.connection.refused.notified() => {}
         }

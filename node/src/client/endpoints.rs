@@ -3,6 +3,8 @@
 //! Contract: [`Endpoints::update`] makes what there is what is wanted. Names and ports come and go at run time; a keyspace that goes, or
 //! changes its port, lets the requests under way finish. A port that cannot be had is tried again with every update, and does not delay the
 //! others. One whose keyspace has authorities of its own for its clients is open only with TLS.
+//!
+//! Clients of a port reconnect after this member has given up the keyspace's last replica, and after the keyspace's authorities have changed.
 
 use crate::client::connections::{self, Arrival};
 use crate::net::accept::Acceptor;
@@ -10,22 +12,28 @@ use crate::net::connection_limits::ConnectionSlots;
 use crate::net::socket_options::Caller;
 use crate::net::tls::{KeyspaceClients, PortTls};
 use crate::platform::ShardMapCache;
+use crate::telemetry::KeyspaceObserver;
+use crate::telemetry::metrics::Metrics;
 use althing_api::health::HealthSwitch;
 use althing_api::keyspace::Keyspace;
 use althing_api::{ClientServer, Observer, PortGuard, PortService, ServerSettings, VirtualHosts};
+use althing_raft::ids::MemberId;
 use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Tenants;
 use althing_shard::map::KeyspaceId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 /// Between two looks at what is wanted: a new keyspace takes longer to be made.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// From a replica's departure until its clients are asked to reconnect. By then the keyspace's Service leads elsewhere.
+pub(crate) const RECONNECT_DELAY: Duration = Duration::from_secs(30);
 
 /// What is wanted of a keyspace's endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -36,16 +44,22 @@ pub(crate) struct Wanted {
     pub(crate) port: Option<u16>,
     /// The authorities of its own clients, in PEM, if it has any.
     pub(crate) client_authorities: Option<String>,
+    /// Whether this member holds one of its shards.
+    pub(crate) has_replica: bool,
 }
 
 /// The endpoints that the shard map wants. A keyspace that is being made or dropped has one too: what is meant for it must not end up
 /// in the default one.
-fn wanted(shard_map: &ShardMap) -> BTreeMap<String, Wanted> {
+fn wanted(shard_map: &ShardMap, member: MemberId) -> BTreeMap<String, Wanted> {
+    let shards = shard_map.state.shards.values();
+    let here = shards.filter(|shard| !shard.sequencer && shard.replicas.contains(&member));
+    let held: BTreeSet<KeyspaceId> = here.map(|shard| shard.keyspace).collect();
     let keyspaces = shard_map.state.keyspaces.iter().map(|(id, record)| {
         let wanted = Wanted {
             id: id.0,
             port: record.port,
             client_authorities: record.client_authorities.clone(),
+            has_replica: held.contains(id),
         };
         (record.name.clone(), wanted)
     });
@@ -73,6 +87,10 @@ pub(crate) struct EndpointConfig {
     pub(crate) settings: ServerSettings,
     /// Counts and traces all requests.
     pub(crate) observer: Arc<dyn Observer>,
+    /// Has the series of each keyspace.
+    pub(crate) metrics: Arc<Metrics>,
+    /// See [`RECONNECT_DELAY`].
+    pub(crate) reconnect_delay: Duration,
 }
 
 /// What is open.
@@ -101,17 +119,35 @@ struct Port {
     /// Whose certificates it takes; `None`: it speaks plain text.
     clients: Option<Arc<KeyspaceClients>>,
     accepting: AbortHandle,
-    _open: PortGuard,
+    open: PortGuard,
+    /// What it has followed last.
+    followed: Wanted,
+    /// When its clients are to reconnect.
+    reconnect_at: Option<Instant>,
 }
 
 impl Port {
     /// Takes the authorities that are wanted now; says whether this is still the port that is wanted.
-    fn follow(&self, wanted: &Wanted) -> bool {
+    fn follow(&mut self, wanted: &Wanted, reconnect_delay: Duration) -> bool {
         let authorities = wanted.client_authorities.as_deref();
         let is_followed = match &self.clients {
             Some(clients) => clients.trust(authorities).is_ok(),
             None => authorities.is_none(),
         };
+        if self.followed != *wanted {
+            let has_new_authorities = self.followed.client_authorities != wanted.client_authorities;
+            if has_new_authorities {
+                // And once more later, for handshakes that have begun with the former ones.
+                self.open.close_connections();
+            }
+            if has_new_authorities || (self.followed.has_replica && !wanted.has_replica) {
+                self.reconnect_at = Some(Instant::now() + reconnect_delay);
+            }
+            self.followed = wanted.clone();
+        }
+        if self.reconnect_at.take_if(|at| *at <= Instant::now()).is_some() {
+            self.open.close_connections();
+        }
         is_followed && wanted.port == Some(self.number)
     }
 }
@@ -133,9 +169,9 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
     }
 
     /// Follows the shard map, and keeps the health services up to date, until the task is aborted; that closes the ports.
-    pub(crate) async fn run(mut self, shard_maps: Arc<ShardMapCache>) {
+    pub(crate) async fn run(mut self, shard_maps: Arc<ShardMapCache>, member: MemberId) {
         loop {
-            let wanted = wanted(&shard_maps.current());
+            let wanted = wanted(&shard_maps.current(), member);
             self.update(&wanted).await;
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
@@ -143,12 +179,13 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
 
     /// Closes what is not wanted any more and opens what is.
     pub(crate) async fn update(&mut self, wanted: &BTreeMap<String, Wanted>) {
-        let virtual_hosts = &self.config.virtual_hosts;
+        let (virtual_hosts, metrics) = (&self.config.virtual_hosts, &self.config.metrics);
         self.open.retain(|name, endpoint| {
             let stays = wanted.get(name).is_some_and(|wanted| wanted.id == endpoint.id);
             if !stays {
                 tracing::info!(keyspace = name, "the keyspace has no endpoint any more");
                 virtual_hosts.remove(name);
+                KeyspaceObserver::forget(metrics, name);
             }
             stays
         });
@@ -160,17 +197,18 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
         }
         // Two may have changed ports with each other.
         for (name, endpoint) in &mut self.open {
-            endpoint
-                .port
-                .take_if(|open| wanted.get(name).is_none_or(|wanted| !open.follow(wanted)));
+            endpoint.port.take_if(|open| {
+                wanted
+                    .get(name)
+                    .is_none_or(|wanted| !open.follow(wanted, self.config.reconnect_delay))
+            });
         }
         for (name, endpoint) in &mut self.open {
             if endpoint.port.is_none()
                 && let Some(wanted) = wanted.get(name)
                 && let Some(number) = wanted.port
             {
-                let authorities = wanted.client_authorities.as_deref();
-                endpoint.listen(name, number, authorities, &self.config).await;
+                endpoint.listen(name, number, wanted, &self.config).await;
             }
             if let Some((keyspace, health)) = &endpoint.health
                 && keyspace.serving() != endpoint.is_serving
@@ -202,7 +240,8 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
         let mut settings = config.settings.clone();
         // All keyspaces share the keys of JWT, and the user root of one keyspace has no rights in the next.
         settings.logins.keyspace = Some(name.to_owned());
-        let (server, health) = althing_api::server(Arc::clone(&keyspace), settings, Arc::clone(&config.observer)).await;
+        let observer = KeyspaceObserver::new(Arc::clone(&config.observer), Arc::clone(&config.metrics), name);
+        let (server, health) = althing_api::server(Arc::clone(&keyspace), settings, Arc::new(observer)).await;
         config.virtual_hosts.put(name, server.clone());
         tracing::info!(keyspace = name, "the keyspace has an endpoint now");
         Endpoint {
@@ -236,7 +275,8 @@ fn tls_for(
 }
 
 impl Endpoint {
-    async fn listen(&mut self, name: &str, number: u16, authorities: Option<&str>, config: &EndpointConfig) {
+    async fn listen(&mut self, name: &str, number: u16, wanted: &Wanted, config: &EndpointConfig) {
+        let authorities = wanted.client_authorities.as_deref();
         let addr = SocketAddr::new(config.ip, number);
         let bound = async {
             let (tls, clients) = tls_for(name, authorities, config.tls.as_ref())?.unzip();
@@ -262,7 +302,9 @@ impl Endpoint {
                     number,
                     clients,
                     accepting,
-                    _open: open,
+                    open,
+                    followed: wanted.clone(),
+                    reconnect_at: None,
                 });
                 self.refused = None;
             }

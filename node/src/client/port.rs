@@ -1,12 +1,14 @@
 //! The client port, from the node's start until its last request has ended.
 
 use crate::client::connections::{self, ARRIVALS_MAX};
-use crate::client::endpoints::EndpointConfig;
+use crate::client::endpoints::{EndpointConfig, RECONNECT_DELAY};
 use crate::clock::Clock;
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::runtime::Workers;
+use crate::telemetry::KeyspaceObserver;
+use crate::telemetry::metrics::Metrics;
 use althing_api::health::HealthSwitch;
 use althing_api::keyspace::Keyspace;
 use althing_api::{KeyspaceNames, Observer, PortGuard, PortService, ServerSettings, VirtualHosts};
@@ -39,12 +41,14 @@ impl ClientPort {
         acceptors: Vec<Acceptor>,
         (default, names): (Arc<dyn Keyspace>, Arc<dyn KeyspaceNames>),
         settings: ServerSettings,
-        observer: Arc<dyn Observer>,
+        (observer, metrics): (Arc<dyn Observer>, Arc<Metrics>),
         client_slots: Arc<ConnectionSlots>,
         replicas: &Replicas,
         workers: &Workers,
     ) -> (Self, EndpointConfig) {
-        let (server, health) = althing_api::server(default, settings.clone(), Arc::clone(&observer)).await;
+        let of_default = KeyspaceObserver::new(Arc::clone(&observer), Arc::clone(&metrics), KeyspaceId::DEFAULT_NAME);
+        of_default.series();
+        let (server, health) = althing_api::server(default, settings.clone(), Arc::new(of_default)).await;
         let virtual_hosts = VirtualHosts::with_names(server.clone(), names);
         let (port_service, open) = PortService::by_name(virtual_hosts.clone());
         let (drain, drained) = watch::channel(false);
@@ -102,6 +106,8 @@ impl ClientPort {
             tenants: Arc::clone(&replicas.tenants),
             settings,
             observer,
+            metrics,
+            reconnect_delay: RECONNECT_DELAY,
         };
         (port, endpoints)
     }

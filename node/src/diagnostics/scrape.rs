@@ -153,6 +153,15 @@ impl Scraper {
         // Without a keyspace, it is the volume.
         metrics.volume_full_in.set(full_in(""));
         for (id, table) in shard_map.tables() {
+            let load = self.tenants.get(id).load();
+            let has_replica = table
+                .shards()
+                .iter()
+                .any(|route| self.stores.get(route.group).is_some());
+            // So the series of a cluster grow with its replicas, and not with members times keyspaces.
+            if id != KeyspaceId::DEFAULT && !has_replica && load.requests == 0 && load.refused == 0 {
+                continue;
+            }
             self.set_revision(shard_map, id, table);
             if let Some(record) = shard_map.state.keyspaces.get(&id) {
                 let keyspace = Keyspace {
@@ -168,7 +177,7 @@ impl Scraper {
                 let retained: u64 = here.map(|store| store.rows_size().retained).sum();
                 let keyspace_retained = metrics.keyspace_retained.get_or_create_owned(&keyspace);
                 keyspace_retained.set(number(retained));
-                metrics.set_load(&keyspace, self.tenants.get(id).load());
+                metrics.set_load(&keyspace, load);
                 if let Some(home) = self.stores.get(home_of_leases(table).group) {
                     let leases = metrics.keyspace_leases.get_or_create_owned(&keyspace);
                     leases.set(number(home.lease_count() as u64));

@@ -451,7 +451,7 @@ impl Counted {
 }
 
 /// Whether a request failed because of the member or the cluster, and not because of what it asked for.
-fn is_failure(code: Code) -> bool {
+pub(super) fn is_failure(code: Code) -> bool {
     matches!(
         code,
         Code::Unavailable

@@ -248,6 +248,11 @@ fn latency() -> Histogram {
     Latency.new_metric()
 }
 
+/// Few buckets, from 1 ms to 4 s: a member may have a thousand keyspaces.
+fn keyspace_latency() -> Histogram {
+    Histogram::new(exponential_buckets(0.001, 4.0, 7))
+}
+
 fn latencies<L: Clone + std::hash::Hash + Eq>() -> Histograms<L> {
     Family::new_with_constructor(Latency)
 }
@@ -337,6 +342,10 @@ metrics! { named;
     keyspace_quota_used: Family<Keyspace, FloatGauge> = Family::default(), "althing_keyspace_quota_used_ratio", "Share of its quota that a keyspace holds; 0 without a quota, or at a member that does not know all of its shards";
     /// Requests of a keyspace.
     keyspace_requests: Family<Keyspace, Counter> = Family::default(), "althing_keyspace_requests", "Requests of a keyspace's clients, refused ones too";
+    /// Their latency.
+    keyspace_duration: Family<Keyspace, Histogram> = Family::new_with_constructor(keyspace_latency), "althing_keyspace_request_duration_seconds", "Time from a keyspace's request for keys to its response";
+    /// Those that failed.
+    keyspace_failed: Family<Keyspace, Counter> = Family::default(), "althing_keyspace_failed", "Requests for a keyspace's keys that failed because the cluster was unavailable or too slow";
     /// What was refused because of its limits.
     keyspace_refused: Family<Keyspace, Counter> = Family::default(), "althing_keyspace_refused", "Requests, watches, leases and connections that were refused because a keyspace was at a limit";
     /// Its bytes.

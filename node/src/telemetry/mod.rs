@@ -3,6 +3,7 @@
 mod etcd_lines;
 pub(crate) mod etcd_names;
 mod export;
+mod keyspace_observer;
 pub(crate) mod metrics;
 mod otlp;
 mod otlp_settings;
@@ -14,4 +15,5 @@ pub(crate) mod timeline;
 pub use crate::log_output::flush as flush_log;
 pub(crate) use export::{MetricsSource, RequestObserver};
 pub use export::{Telemetry, TelemetryError, Tracer};
+pub(crate) use keyspace_observer::KeyspaceObserver;
 pub(crate) use shard_labels::{Fold, OTHERS};

@@ -163,6 +163,7 @@ pub(super) fn kubernetes_attributes(address: &str) -> Vec<(&'static str, &str)> 
         ("k8s.pod.name", pod),
         ("k8s.namespace.name", namespace),
         ("althing.cluster.name", cluster.unwrap_or(service)),
+        ("service.namespace", namespace),
     ]
 }
 
@@ -232,7 +233,7 @@ mod tests {
             "a-0.a-headless.shop.svc.cluster.local:2380",
         ] {
             let values = kubernetes_attributes(address).into_iter().map(|(_, value)| value);
-            assert_eq!(values.collect::<Vec<_>>(), ["a-0", "shop", "a"]);
+            assert_eq!(values.collect::<Vec<_>>(), ["a-0", "shop", "a", "shop"]);
         }
         assert_eq!(kubernetes_attributes("10.0.0.1:2380"), []);
     }

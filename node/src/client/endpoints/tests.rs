@@ -165,6 +165,8 @@ impl Harness {
             tenants: Arc::default(),
             settings,
             observer,
+            metrics: Arc::new(Metrics::new(String::new())),
+            reconnect_delay: Duration::ZERO,
         };
         Self {
             endpoints: Endpoints::new(config, keyspace),
@@ -184,6 +186,7 @@ impl Harness {
                     id: *id,
                     port: *port,
                     client_authorities: None,
+                    has_replica: true,
                 };
                 ((*name).to_owned(), wanted)
             })
@@ -310,6 +313,7 @@ async fn a_port_of_plain_text_closes_when_its_keyspace_gets_authorities_for_its_
         id: 3,
         port: Some(4001),
         client_authorities: Some("PEM".to_owned()),
+        has_replica: true,
     };
     let wanted = BTreeMap::from([("orders".to_owned(), wanted)]);
     let closing = async {
@@ -327,4 +331,37 @@ async fn each_keyspace_tells_its_own_health() {
     harness.wants(&[("orders", 3, None), ("events", 4, None)]).await;
     assert_eq!(harness.health("orders").await, ServingStatus::Serving);
     assert_eq!(harness.health("events").await, ServingStatus::NotServing);
+}
+
+#[tokio::test]
+async fn clients_reconnect_once_after_the_replica_has_left_and_no_request_fails() {
+    let mut harness = Harness::new([127, 77, 0, 6]).await;
+    harness.wants(&[("orders", 3, Some(4001))]).await;
+    let mut kv = KvClient::new(harness.channel(4001, "x").await.unwrap());
+    let request = RangeRequest {
+        key: "k".into(),
+        ..RangeRequest::default()
+    };
+    kv.range(request.clone()).await.unwrap();
+    let wanted = Wanted {
+        id: 3,
+        port: Some(4001),
+        client_authorities: None,
+        has_replica: false,
+    };
+    let wanted = BTreeMap::from([("orders".to_owned(), wanted)]);
+    let tenant = harness.endpoints.config.tenants.get(KeyspaceId(3));
+    assert_eq!(tenant.load().connections, 1);
+    harness.endpoints.update(&wanted).await;
+    let closing = async {
+        while tenant.load().connections > 0 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(SOON, closing).await.unwrap();
+    for _ in 0..20 {
+        kv.range(request.clone()).await.unwrap();
+        harness.endpoints.update(&wanted).await;
+        assert_eq!(tenant.load().connections, 1);
+    }
 }
