@@ -48,6 +48,7 @@ impl ShardLayout {
         raw.spec.partitioning = None;
         raw.spec.quota = None;
         raw.spec.limits = None;
+        raw.spec.service = raw.spec.service.map(|_| crate::ServiceTemplate::default());
         ValidatedLayout::try_from(&raw).ok()
     }
 }

@@ -12,6 +12,7 @@ mod backup_storage;
 mod cron_schedule;
 pub mod generate;
 mod job_pod_template;
+mod keyspace_access;
 mod last_valid;
 pub mod names;
 mod object_templates;
@@ -37,6 +38,7 @@ pub use backup_storage::{
 };
 pub use cron_schedule::CronSchedule;
 pub use job_pod_template::JobPodTemplate;
+pub use keyspace_access::{KeyAccess, KeyspaceAuth, KeyspaceRole, KeyspaceUser, PrefixPermission, SecretDelivery};
 pub use object_templates::{
     CertificateSubject, CertificateTemplate, ExtraMetadata, IpFamilyPolicy, KeyType, ServiceTemplate, ServiceType,
 };
@@ -52,7 +54,7 @@ pub use raft_cluster::{
 pub use raft_recovery::{
     RaftRecovery, RaftRecoverySpec, RaftRecoveryStatus, RecoveryDecision, RecoveryPhase, ShardRecoveryDecision,
 };
-pub use raft_restore::{RaftRestore, RaftRestoreSpec};
+pub use raft_restore::{KeyspaceReplacement, RaftRestore, RaftRestoreSpec};
 pub use restore_source::RestoreSource;
 pub use shard_layout::{
     ClientCa, ClusterRef, DeletionPolicy, HashPartitioning, KeyspaceLimits, KeyspaceTls, Partitioning,

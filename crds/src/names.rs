@@ -12,6 +12,8 @@ pub const CLIENT_PORT: u16 = 2379;
 pub const PEER_PORT: u16 = 2380;
 /// The port of the HTTP admin API, probes and metrics.
 pub const ADMIN_PORT: u16 = 2381;
+/// The ports from which the operator assigns one to a keyspace with a Service. They are below those of outgoing connections.
+pub const ASSIGNED_PORTS: std::ops::RangeInclusive<u16> = 12000..=13999;
 /// The longest name of a cluster or layout. It leaves room for `data-`, `-<ordinal>` and a controller's suffixes in the
 /// 63 characters of a DNS label.
 pub const MAX_NAME_LENGTH: usize = 40;
@@ -23,6 +25,10 @@ pub const LABEL_SERVICE: &str = "althing.dev/service";
 pub const SERVICE_PEERS: &str = "peers";
 /// The label of the same service that says how Prometheus asks members: `https`, or none for `http`.
 pub const LABEL_SCHEME: &str = "althing.dev/scheme";
+/// The label of a keyspace's Service, with the name of its cluster.
+pub const LABEL_KEYSPACE_OF: &str = "althing.dev/keyspace-of";
+/// The annotation by which a Secret accepts the credentials of a layout: `namespace/name`.
+pub const ANNOTATION_ACCEPT_FROM: &str = "althing.dev/accept-from";
 /// The label with a member's ordinal.
 pub const LABEL_ORDINAL: &str = "althing.dev/ordinal";
 /// Kubernetes' label of nodes with their zone.
@@ -193,6 +199,12 @@ pub fn client_secret(cluster: &str) -> String {
 /// The Secret with the endpoint of a layout's keyspace, and a certificate for its clients.
 #[must_use]
 pub fn keyspace_secret(layout: &str) -> String {
+    format!("{layout}-keyspace")
+}
+
+/// The Service of a layout's keyspace.
+#[must_use]
+pub fn keyspace_service(layout: &str) -> String {
     format!("{layout}-keyspace")
 }
 

@@ -111,6 +111,10 @@ pub struct RestoreTest {
     #[x_kube(validation = Rule::new("self >= 3600 && self <= 31536000")
         .message("spec.test.everySeconds must be from 3600 (an hour) to 31536000 (a year)"))]
     pub every_seconds: i32,
+    /// With allKeyspaces, each test takes one keyspace. Tests then follow each other so fast that all are reached within this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 3600, max = 31_536_000))]
+    pub all_within_seconds: Option<i32>,
     /// The cluster to restore into, in the same namespace; the source cluster if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<BackupCluster>,

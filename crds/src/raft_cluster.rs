@@ -59,7 +59,9 @@ use crate::status::RaftClusterStatus;
 #[serde(rename_all = "camelCase")]
 pub struct RaftClusterSpec {
     /// How many members: an odd number from 1 to 9, any from 11 to 1000, or 0 to stop the cluster for a while.
-    /// With 0 no pod runs and every volume is kept; the same members come back with the old number.
+    /// With 0 no pod runs and every volume is kept; the same members come back with the old number. If a manifest leaves it out,
+    /// `kubectl apply` keeps what `kubectl scale` has set.
+    #[serde(default = "default_members")]
     #[schemars(range(min = 0, max = 1000))]
     #[x_kube(
         validation = Rule::new("self >= 0 && self <= 1000").message("spec.members must be 1, 3, 5, 7 or 9, from 11 to 1000, or 0 to stop all members"),
@@ -125,6 +127,10 @@ pub struct RaftClusterSpec {
     /// Retention policy for volumes that are no longer needed.
     #[serde(default)]
     pub volume_retention: VolumeRetention,
+}
+
+fn default_members() -> i32 {
+    3
 }
 
 /// Longer than a node takes to restart, and than a rack takes to get its power back; a copy of the data costs more than waiting.

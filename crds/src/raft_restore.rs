@@ -46,12 +46,18 @@ use crate::backup_storage::{BackupCluster, BackupRunStatus, BackupStorage, defau
     validation = Rule::new("!has(self.allKeyspaces) || !self.allKeyspaces || (self.keyspace == 'default' && !has(self.savedKeyspace) && !has(self.revision) && !has(self.prefix))")
         .message("spec.allKeyspaces takes only spec.time: keyspace, savedKeyspace, revision and prefix are about one keyspace"),
     validation = Rule::new("!has(self.test) || !self.test || self.keyspace.startsWith('restore-test-')")
-        .message("spec.test deletes the keyspace afterwards, so spec.keyspace must begin with restore-test-")
+        .message("spec.test deletes the keyspace afterwards, so spec.keyspace must begin with restore-test-"),
+    validation = Rule::new("!has(self.replace) || self.replace.confirmKeyspace == self.keyspace")
+        .message("spec.replace discards the keys of spec.keyspace; to consent, write its name into spec.replace.confirmKeyspace"),
+    validation = Rule::new("!has(self.replace) || (self.keyspace != 'default' && !has(self.prefix) && (!has(self.test) || !self.test))")
+        .message("spec.replace is for a whole keyspace other than default, and takes neither spec.prefix nor spec.test"),
+    validation = Rule::new("!has(self.replace) || (self.replace.saveAs != self.keyspace && (!has(self.savedKeyspace) || self.replace.saveAs != self.savedKeyspace))")
+        .message("spec.replace.saveAs must be a name that no keyspace has, such as blue-before-rollback")
 )]
 pub struct RaftRestoreSpec {
     /// The cluster, in the same namespace. It may be declared together with this object.
     pub cluster_ref: BackupCluster,
-    /// The keyspace to load. It must not have had a key; if there is none, it is made.
+    /// The keyspace to load. Without spec.replace, it must not have had a key. If there is none, it is made.
     #[serde(default = "default_keyspace")]
     #[schemars(length(min = 1, max = 40))]
     #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
@@ -94,4 +100,31 @@ pub struct RaftRestoreSpec {
     /// Makes this a restore test: the keyspace is deleted afterwards.
     #[serde(default)]
     pub test: bool,
+    /// Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address and certificates stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replace: Option<KeyspaceReplacement>,
+}
+
+/// The consent to replace the keys of a keyspace.
+#[derive(schemars::JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct KeyspaceReplacement {
+    /// The name of the keyspace, once more.
+    #[schemars(length(min = 1, max = 40))]
+    pub confirm_keyspace: String,
+    /// A new name in spec.storage for the backup of the replaced keys. As savedKeyspace of another restore, it undoes this one.
+    #[schemars(length(max = 40), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub save_as: String,
+}
+
+impl KeyspaceReplacement {
+    /// The consent for a keyspace.
+    #[must_use]
+    pub fn new(confirm_keyspace: String, save_as: String) -> Self {
+        Self {
+            confirm_keyspace,
+            save_as,
+        }
+    }
 }

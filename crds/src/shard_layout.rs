@@ -36,6 +36,8 @@ use crate::status::ShardLayoutStatus;
     printcolumn(name = "Max", type_ = "integer", json_path = ".spec.maxShards", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must be at most 40 characters"),
+    validation = Rule::new("!has(self.spec.service) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
+        .message("with spec.service, metadata.name must be a DNS label that starts with a letter: the Service is named after it"),
     cel
 )]
 #[serde(rename_all = "camelCase")]
@@ -62,10 +64,14 @@ use crate::status::ShardLayoutStatus;
         .message("spec.deletionPolicy: the keyspace default lives as long as its RaftCluster and cannot be deleted alone; write Retain or leave it out"),
     validation = Rule::new("!has(self.restoreFrom) || self.keyspace != 'default'")
         .message("spec.restoreFrom: the keyspace default is created with its RaftCluster; write restoreFrom there"),
-    validation = Rule::new("!has(self.limits) || !has(self.limits.connections) || has(self.port)")
+    validation = Rule::new("!has(self.limits) || !has(self.limits.connections) || has(self.port) || has(self.service)")
         .message("spec.limits.connections counts those to spec.port; give the keyspace a port"),
-    validation = Rule::new("!has(self.tls) || !has(self.tls.clientCA) || has(self.port)")
-        .message("spec.tls.clientCA is for the clients of spec.port; give the keyspace a port")
+    validation = Rule::new("!has(self.tls) || !has(self.tls.clientCA) || has(self.port) || has(self.service)")
+        .message("spec.tls.clientCA is for the clients of spec.port; give the keyspace a port"),
+    validation = Rule::new("!has(self.service) || self.keyspace != 'default'")
+        .message("spec.service: the keyspace default has the Service of its RaftCluster; name another keyspace"),
+    validation = Rule::new("has(self.service) || !(has(self.deliverTo) || has(self.auth) || (has(self.tls) && has(self.tls.revokedAt)))")
+        .message("spec.deliverTo, spec.auth and spec.tls.revokedAt need a Service; add `service: {}`")
 )]
 pub struct ShardLayoutSpec {
     /// The cluster, in the same namespace.
@@ -115,6 +121,17 @@ pub struct ShardLayoutSpec {
             .message("spec.port cannot be 2379, 2380 or 2381: the members use them for clients, peers and admin; write another one such as 2479")
     )]
     pub port: Option<i32>,
+    /// Gives the keyspace the Service LAYOUT-keyspace, which leads to the members that hold its shards, and a Secret of that name
+    /// for its clients. It needs no spec.port; `service: {}` is enough.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<crate::ServiceTemplate>,
+    /// Secrets, also of other namespaces, that get a copy of the endpoint and the client certificate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    pub deliver_to: Vec<crate::SecretDelivery>,
+    /// Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, they stay as they are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth: Option<crate::KeyspaceAuth>,
     /// Storage quota of all shards together, such as 8Gi. Beyond it, writes are refused as in etcd; deletes and
     /// compactions are not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -284,6 +301,11 @@ pub struct KeyspaceTls {
     /// certificates, that port then accepts only those for this keyspace.
     #[serde(default, rename = "clientCA", skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<ClientCa>,
+    /// Any change revokes the certificates that the operator has issued for spec.service, and issues a new one. Use the current
+    /// time, such as 2026-01-31T12:00:00Z.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    pub revoked_at: Option<String>,
 }
 
 /// A CA bundle for client certificates.

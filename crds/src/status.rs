@@ -195,6 +195,9 @@ pub struct ShardLayoutStatus {
     /// keyspace's name leads to it).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint: Option<String>,
+    /// Identifies the keyspace and the versions of the password Secrets that were last applied to it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub passwords_version: Option<String>,
     /// Bytes of all shards together, approximately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<i64>,

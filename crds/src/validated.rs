@@ -372,6 +372,9 @@ impl TryFrom<&ShardLayout> for ValidatedLayout {
         let retention = spec.retention.as_deref().map(minutes_or_hours);
         let partitioning = partitioned(spec.partitioning.as_ref(), &mut problems);
         let limits = limited(spec.limits.as_ref(), &mut problems);
+        if let Some(problem) = spec.service.as_ref().and_then(|service| service.metadata.problem()) {
+            note(&mut problems, "spec.service", &problem);
+        }
         match (shards, replicas, port, quota, partitioning, limits) {
             (Some(shards), Some(replicas), Some(port), Ok(quota), Some(partitioning), Some(limits))
                 if problems.is_empty() =>

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::http::{describe, direct, read_body};
+use althing_admin::load::{RootToken, TOKEN_PATH};
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, KeyspaceRequest, LabelsRequest, LayoutStatus, MemberList,
@@ -20,6 +21,12 @@ const OBSERVE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How long a change may take: a quorum has to commit it.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// How long the leader may take for the shard map. It is one request, and grows with the keyspaces.
+const MAP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The header by which a member refuses a request that has reached another keyspace than it means.
+const MEANT_KEYSPACE: &str = "althing-keyspace";
 
 /// The largest answer. The shard map of a full cluster takes about a megabyte.
 const MAX_ANSWER: usize = 64 << 20;
@@ -165,7 +172,8 @@ impl AdminClient {
 
     /// Reads the shard map as this member has applied it.
     pub(crate) async fn layout(&self, base: &str) -> Result<LayoutStatus, AdminError> {
-        self.get(base, paths::LAYOUT).await
+        let url = format!("{base}{}", paths::LAYOUT);
+        self.read(&url, self.http.get(&url), MAP_TIMEOUT).await
     }
 
     /// Asks the meta group's leader to create or change a keyspace.
@@ -205,10 +213,40 @@ impl AdminClient {
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, base: &str, path: &str) -> Result<T, AdminError> {
         let url = format!("{base}{path}");
-        let request = self.http.get(&url);
-        let answer = self.send(&url, request, OBSERVE_TIMEOUT).await?;
+        self.read(&url, self.http.get(&url), OBSERVE_TIMEOUT).await
+    }
+
+    /// Calls etcd's JSON API of a keyspace as its user root, at the member with this admin URL.
+    pub(crate) async fn as_root<T: DeserializeOwned>(
+        &self,
+        base: &str,
+        keyspace: &str,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, AdminError> {
+        // Each change of the users may end a login.
+        let url = format!("{base}{}", TOKEN_PATH.replace("{name}", keyspace));
+        let login: RootToken = self.read(&url, self.http.post(&url), CHANGE_TIMEOUT).await?;
+        let (host, _) = base.rsplit_once(':').unwrap_or_default();
+        let url = format!("{host}:{}{path}", althing_crds::names::CLIENT_PORT);
+        // HTTP/2 would name the member's address, which means the default keyspace.
+        let mut request = self.http.post(&url).version(reqwest::Version::HTTP_11);
+        request = request.header("host", keyspace).header(MEANT_KEYSPACE, keyspace);
+        if let Some(token) = login.token {
+            request = request.header("authorization", token);
+        }
+        self.read(&url, request.json(body), CHANGE_TIMEOUT).await
+    }
+
+    async fn read<T: DeserializeOwned>(
+        &self,
+        url: &str,
+        request: RequestBuilder,
+        limit: Duration,
+    ) -> Result<T, AdminError> {
+        let answer = self.send(url, request, limit).await?;
         serde_json::from_slice(&answer).map_err(|error| AdminError::Silent {
-            url,
+            url: url.to_owned(),
             reason: error.to_string(),
         })
     }

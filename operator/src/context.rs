@@ -9,10 +9,12 @@ use kube::runtime::events::{Recorder, Reporter};
 
 use crate::admin::AdminClient;
 use crate::certificates::Standing;
+use crate::layout::{Checked, DeclaredLayout, KeyspaceService, LayoutCache};
 use crate::leader_election::LeaseObservation;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
 use crate::settings::Settings;
+use crate::watch_store::WatchStore;
 
 /// The wait after the first failure.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
@@ -39,7 +41,14 @@ pub(crate) struct Context {
     installations: Mutex<BTreeMap<String, LeaseObservation>>,
     /// Refused steps that have had their Event.
     told: Told,
+    pub(crate) layouts: WatchStore<DeclaredLayout>,
+    pub(crate) services: WatchStore<KeyspaceService>,
+    pub(crate) layout_cache: LayoutCache,
+    keyspace_secrets: Mutex<KeyspaceSecrets>,
 }
+
+/// The layouts whose Secrets were up to date, by `namespace/cluster` and the layout's name.
+type KeyspaceSecrets = BTreeMap<String, BTreeMap<String, Checked<()>>>;
 
 impl Context {
     pub(crate) fn new(client: Client, admin: AdminClient, metrics: Metrics, settings: Settings) -> Self {
@@ -59,7 +68,15 @@ impl Context {
             memory: Arc::default(),
             installations: Mutex::default(),
             told: Told::default(),
+            layouts: WatchStore::default(),
+            services: WatchStore::default(),
+            layout_cache: LayoutCache::new(),
+            keyspace_secrets: Mutex::default(),
         }
+    }
+
+    pub(crate) fn keyspace_secrets(&self) -> MutexGuard<'_, KeyspaceSecrets> {
+        self.keyspace_secrets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn standings(&self) -> MutexGuard<'_, BTreeMap<String, Standing>> {
@@ -79,6 +96,7 @@ impl Context {
         self.applied.forget(&key);
         self.memory.forget(&key);
         self.standings().remove(&key);
+        self.keyspace_secrets().remove(&key);
         self.metrics.forget(namespace, name);
     }
 

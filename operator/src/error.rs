@@ -66,7 +66,9 @@ pub(crate) enum Error {
 fn way_out(object: &str) -> &'static str {
     if object.starts_with("PersistentVolumeClaim") {
         "if it has data of this cluster, remove the other owner from it; if its data is not needed, delete it"
-    } else if object.starts_with("Secret") && object.ends_with(&names::keyspace_secret("")) {
+    } else if (object.starts_with("Secret") || object.starts_with("Service "))
+        && object.ends_with(&names::keyspace_secret(""))
+    {
         "remove it, or declare the ShardLayout under another name"
     } else {
         "remove it, or declare the cluster under another name"

@@ -24,10 +24,12 @@ mod dry_run;
 mod error;
 mod events;
 mod execute;
+mod fair_queue;
 mod health;
 mod installation;
 mod layout;
 mod leader_election;
+mod member_sets;
 mod memory;
 mod metrics;
 mod observe;
@@ -48,6 +50,7 @@ mod tests;
 mod turn;
 mod update_status;
 mod upkeep;
+mod watch_store;
 
 use std::process::ExitCode;
 

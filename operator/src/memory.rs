@@ -1,7 +1,7 @@
 //! Remembers the objects of clusters. The operator asks a settled cluster's members every few seconds, and need not ask the
-//! API server each time, because the watches report every change. The same holds for the layouts of every cluster.
+//! API server each time, because the watches report every change. The layouts of a cluster use them too.
 //!
-//! Memory can only show that there is nothing to do. Before any step or write, all objects are read again. So a late
+//! Memory can only show that there is nothing to do. Before any step or write of the cluster, all objects are read again. So a late
 //! watch costs a request, and never causes a wrong step.
 //!
 //! What follows from the objects is remembered with them: rules are evaluated and plans are made only after a change. An operator may
@@ -11,11 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use althing_crds::{RaftCluster, ShardLayout, ValidatedCluster, ValidatedLayout};
+use althing_crds::{RaftCluster, ValidatedCluster};
 use althing_plan::ConditionState;
-use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::model::Held;
-use kube::ResourceExt;
 
 use crate::observe::{MemberAnswers, Objects};
 
@@ -25,7 +23,7 @@ const LOOKS: u32 = 30;
 
 /// What the operator read of a cluster, and what follows from it.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct ClusterInputs {
     pub(crate) cluster: RaftCluster,
     /// The same after all rules, as its members run.
     pub(crate) valid: ValidatedCluster,
@@ -33,29 +31,7 @@ pub(crate) struct Known {
     pub(crate) held: Vec<Held>,
     /// Pods and volume claims of the members.
     pub(crate) objects: Objects,
-    /// Keyspaces and ports that the layouts claim.
-    pub(crate) layouts: Vec<LayoutClaim>,
-    pub(crate) valid_layouts: ValidLayouts,
     pub(crate) last_look: LastLook,
-}
-
-/// Layouts that have passed all rules, by name and resource version.
-#[derive(Debug, Default)]
-pub(crate) struct ValidLayouts(Mutex<BTreeMap<String, Arc<ValidatedLayout>>>);
-
-impl ValidLayouts {
-    /// The layout after all rules; `None` if it breaks one.
-    pub(crate) fn of(&self, raw: &ShardLayout) -> Option<Arc<ValidatedLayout>> {
-        let version = raw.resource_version().unwrap_or_default();
-        let key = format!("{} {version}", raw.name_any());
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(valid) = known.get(&key) {
-            return Some(Arc::clone(valid));
-        }
-        let valid = Arc::new(ValidatedLayout::try_from(raw).ok()?);
-        known.insert(key, Arc::clone(&valid));
-        Some(valid)
-    }
 }
 
 /// What decides, beside the objects, whether something is to do for a cluster whose members all answer.
@@ -88,7 +64,7 @@ struct Entry {
     /// Changes that the watches have reported.
     changes: u64,
     looks: u32,
-    known: Option<Arc<Known>>,
+    known: Option<Arc<ClusterInputs>>,
     /// Whether nothing is left to do for the cluster.
     is_settled: bool,
 }
@@ -108,7 +84,7 @@ impl Memory {
     }
 
     /// Stores what was read since the mark, unless a watch has reported a change meanwhile.
-    pub(crate) fn keep(&self, key: &str, mark: Mark, known: Known, is_settled: bool) {
+    pub(crate) fn keep(&self, key: &str, mark: Mark, known: ClusterInputs, is_settled: bool) {
         self.with(key, |entry| {
             if entry.changes == mark.0 {
                 entry.looks = 0;
@@ -119,12 +95,12 @@ impl Memory {
     }
 
     /// The stored objects, if they are still valid.
-    pub(crate) fn recall(&self, key: &str) -> Option<Arc<Known>> {
+    pub(crate) fn recall(&self, key: &str) -> Option<Arc<ClusterInputs>> {
         self.with(key, |entry| entry.known.clone())
     }
 
     /// The same for the cluster's own checks, which are counted; `None` if something is left to do.
-    pub(crate) fn look(&self, key: &str) -> Option<Arc<Known>> {
+    pub(crate) fn look(&self, key: &str) -> Option<Arc<ClusterInputs>> {
         self.with(key, |entry| {
             entry.looks += 1;
             if entry.looks > LOOKS {
@@ -153,16 +129,14 @@ mod tests {
     use super::*;
     use crate::build::fixtures::{cluster, raw};
     use althing_plan::{ConditionKind, ConditionStatus};
-    use serde_json::{Value, json};
+    use serde_json::json;
 
-    fn known() -> Known {
-        Known {
+    fn known() -> ClusterInputs {
+        ClusterInputs {
             cluster: raw(json!({"members": 3, "version": "0.1.0", "storage": {"size": "10Gi"}})),
             valid: cluster(),
             held: Vec::new(),
             objects: Objects::default(),
-            layouts: vec![],
-            valid_layouts: ValidLayouts::default(),
             last_look: LastLook::default(),
         }
     }
@@ -202,24 +176,6 @@ mod tests {
         last_look.set(seen("Valid"), Duration::from_secs(10));
         assert_eq!(last_look.next(&seen("Valid")), Some(Duration::from_secs(10)));
         assert_eq!(last_look.next(&seen("EndsSoon")), None);
-    }
-
-    #[test]
-    fn a_layout_passes_the_rules_again_after_an_edit() {
-        let valid = ValidLayouts::default();
-        let shards = |version: &str, shards: Value| {
-            let raw = json!({
-                "apiVersion": "althing.dev/v1alpha1", "kind": "ShardLayout",
-                "metadata": {"name": "orders", "resourceVersion": version},
-                "spec": {"clusterRef": {"name": "orders"}, "shards": shards}
-            });
-            let raw: ShardLayout = serde_json::from_value(raw).expect("a ShardLayout");
-            valid.of(&raw).map(|layout| layout.shards)
-        };
-        assert_eq!(shards("1", json!(2)), Some(2));
-        assert_eq!(shards("1", json!(3)), Some(2), "the rules are not asked");
-        assert_eq!(shards("2", json!(3)), Some(3));
-        assert_eq!(shards("3", json!(0)), None);
     }
 
     #[test]

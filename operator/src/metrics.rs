@@ -1,5 +1,7 @@
 //! The operator's own metrics.
 
+mod keyspaces;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,6 +15,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+
+pub(crate) use keyspaces::KeyspaceAvailability;
+use keyspaces::KeyspaceMetrics;
 
 /// Upper bounds in seconds: from a reconciliation without steps to one that waits for a commit.
 const BUCKETS: [f64; 8] = [0.005, 0.02, 0.05, 0.1, 0.5, 1.0, 2.5, 10.0];
@@ -60,6 +65,14 @@ struct LayoutLabels {
     status: &'static str,
 }
 
+/// A keyspace of the cluster `name`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct KeyspaceLabels {
+    namespace: String,
+    name: String,
+    keyspace: String,
+}
+
 /// What a `RaftBackupSchedule` does for a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct BackupLabels {
@@ -86,6 +99,7 @@ pub(crate) struct Metrics {
     reconciles: Family<OutcomeLabels, Counter>,
     durations: Family<KindLabel, Histogram, fn() -> Histogram>,
     leader: Gauge,
+    pub(crate) keyspaces: KeyspaceMetrics,
     conditions: Family<ConditionLabels, Gauge>,
     layout_conditions: Family<LayoutLabels, Gauge>,
     /// The series of each layout, by `namespace/layout`.
@@ -106,10 +120,13 @@ pub(crate) struct Metrics {
 impl Metrics {
     /// Registers the metrics.
     pub(crate) fn new(registry: &mut Registry) -> Self {
+        let keyspace_available = Family::<KeyspaceLabels, Gauge>::default();
+        let keyspace_backed_up = Family::<KeyspaceLabels, Gauge>::default();
         let metrics = Self {
             reconciles: Family::default(),
             durations: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             leader: Gauge::default(),
+            keyspaces: KeyspaceMetrics::new(keyspace_available.clone(), keyspace_backed_up.clone()),
             conditions: Family::default(),
             layout_conditions: Family::default(),
             layouts: Arc::default(),
@@ -147,6 +164,16 @@ impl Metrics {
             "althing_layout_condition",
             "1 for the status that the ShardLayout's condition has, 0 for the others",
             metrics.layout_conditions.clone(),
+        );
+        registry.register(
+            "althing_keyspace_available",
+            "Whether all shards of a keyspace have a quorum and a leader; absent if unknown, or while it is being created or restored",
+            keyspace_available,
+        );
+        registry.register(
+            "althing_keyspace_backup_timestamp_seconds",
+            "The newest time to which a schedule's backups can restore a keyspace; 0 if there is none",
+            keyspace_backed_up,
         );
         registry.register(
             "althing_cluster_members_spare",
@@ -352,6 +379,8 @@ impl Metrics {
             }
         }
         self.remove_schedule(namespace, name, "");
+        self.keyspaces
+            .set_available(namespace, name, &KeyspaceAvailability::Each(BTreeMap::new()));
         let labels = cluster_labels(namespace, name);
         self.spare.remove(&labels);
         self.declared.remove(&labels);

@@ -1,19 +1,22 @@
 //! Starts the operator's parts: leader election, controllers, HTTP server, signals.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use althing_crds::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout, names};
-use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::{Stream, StreamExt};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::api::{ApiResource, DynamicObject};
 use kube::core::{DeserializeGuard, NamespaceResourceScope};
 use kube::runtime::controller::{self, Controller};
 use kube::runtime::reflector::ObjectRef;
-use kube::runtime::watcher;
+use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use prometheus_client::registry::Registry;
 use serde::de::DeserializeOwned;
@@ -21,18 +24,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::admin::AdminClient;
+use crate::apply::namespace_of;
 use crate::backup::{self, Run, schedule};
 use crate::context::Context;
 use crate::error::Error;
+use crate::fair_queue::FairQueue;
 use crate::health::Health;
 use crate::leader_election::Election;
 use crate::metrics::Metrics;
 use crate::settings::Settings;
+use crate::watch_store::{Summary, WatchStore};
 use crate::{cluster_controller, layout, platform, recovery, serve, turn};
-
-/// Clusters that one watch reconciles at the same time. A reconciliation mostly waits for members, so a few are enough;
-/// without a bound, a restart of the operator would start all at once.
-const CONCURRENCY: u16 = 8;
 
 /// Why the process ends.
 #[derive(Debug, thiserror::Error)]
@@ -170,8 +172,40 @@ where
     }
 }
 
-fn bounded() -> controller::Config {
-    controller::Config::default().concurrency(CONCURRENCY)
+/// Has reconciliations wait in a [`FairQueue`]. `cluster` names an object's cluster.
+fn fairly<K, F>(
+    cluster: fn(&K) -> String,
+    reconcile: fn(Arc<DeserializeGuard<K>>, Arc<Context>) -> F,
+) -> impl FnMut(Arc<DeserializeGuard<K>>, Arc<Context>) -> BoxFuture<'static, F::Output>
+where
+    K: Resource<DynamicType = ()> + Send + Sync + 'static,
+    F: Future<Output: Send> + Send + 'static,
+{
+    let queue = Arc::new(FairQueue::new());
+    move |object, context| {
+        let name = object.0.as_ref().map(cluster).unwrap_or_default();
+        let (queue, key) = (Arc::clone(&queue), format!("{}/{name}", namespace_of(&*object)));
+        Box::pin(async move { queue.run(key, move || reconcile(object, context)).await })
+    }
+}
+
+/// Feeds a store of the context from a watch. Yields the clusters whose summaries have changed.
+fn stored<T, K>(
+    context: &Arc<Context>,
+    scope: Option<&str>,
+    (api, config): (Api<K>, watcher::Config),
+    store: fn(&Context) -> &WatchStore<T>,
+) -> impl Stream<Item = (String, String)> + Send + use<T, K>
+where
+    T: Summary<Object = K> + 'static,
+    K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
+{
+    let (context, scope) = (Arc::clone(context), scope.map(str::to_owned));
+    watcher(api, config).default_backoff().flat_map(move |event| {
+        let event = event.inspect_err(|error| tracing::warn!(%error, "a watch has failed; it begins again"));
+        let changed = event.map(|event| store(&context).apply(scope.as_deref(), &event));
+        futures::stream::iter(changed.unwrap_or_default())
+    })
 }
 
 /// Records the end of a reconciliation. `objects` is how many the controller has.
@@ -201,8 +235,7 @@ async fn clusters(
     let controller = Controller::new(
         api::<DeserializeGuard<RaftCluster>>(context, scope),
         watcher::Config::default(),
-    )
-    .with_config(bounded());
+    );
     let objects = controller.store();
     // Claims may have no owner, so the operator finds objects by their labels.
     let controller = watched::<Pod>(controller, context, scope, false);
@@ -212,24 +245,33 @@ async fn clusters(
     let controller = watched::<ServiceAccount>(controller, context, scope, true);
     let controller = watched::<PodDisruptionBudget>(controller, context, scope, true);
     let controller = watched::<NetworkPolicy>(controller, context, scope, true);
-    // The ports of layouts are on the cluster's service.
-    let controller = controller.watches(
-        api::<DeserializeGuard<ShardLayout>>(context, scope),
-        watcher::Config::default(),
-        {
-            let memory = Arc::clone(context.memory());
-            move |layout| {
-                let cluster = layout.0.as_ref().ok()?.spec.cluster_ref.name.clone();
-                let namespace = layout.namespace()?;
-                memory.forget(&format!("{namespace}/{cluster}"));
-                Some(ObjectRef::new(&cluster).within(&namespace))
-            }
-        },
+    let kind = ApiResource::erase::<ShardLayout>(&());
+    let layouts: Api<DynamicObject> = match scope {
+        Some(namespace) => Api::namespaced_with(context.client.clone(), namespace, &kind),
+        None => Api::all_with(context.client.clone(), &kind),
+    };
+    let memory = Arc::clone(context.memory());
+    let layouts = stored(context, scope, (layouts, watcher::Config::default()), |context| {
+        &context.layouts
+    });
+    // The ports of layouts are on the cluster's Service.
+    let controller = controller.reconcile_on(layouts.map(move |(namespace, cluster)| {
+        memory.forget(&format!("{namespace}/{cluster}"));
+        ObjectRef::new(&cluster).within(&namespace)
+    }));
+    // A layout notices a change of its Service at its next check.
+    let of_keyspaces = watcher::Config::default().labels(names::LABEL_KEYSPACE_OF);
+    let services = stored(
+        context,
+        scope,
+        (api::<Service>(context, scope), of_keyspaces),
+        |context| &context.services,
     );
+    let controller = controller.reconcile_on(services.filter_map(|_| std::future::ready(None)));
     controller
         .graceful_shutdown_on(stopped)
         .run(
-            cluster_controller::reconcile,
+            fairly(RaftCluster::name_any, cluster_controller::reconcile),
             cluster_controller::error_policy,
             Arc::clone(context),
         )
@@ -255,7 +297,11 @@ fn watched<K>(
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned + Send + 'static,
 {
-    let ours = watcher::Config::default().labels(&format!("app.kubernetes.io/managed-by={}", names::MANAGED_BY));
+    let ours = watcher::Config::default().labels(&format!(
+        "app.kubernetes.io/managed-by={},!{}",
+        names::MANAGED_BY,
+        names::LABEL_KEYSPACE_OF
+    ));
     let context = Arc::clone(context);
     controller.watches(api::<K>(&context, scope), ours, move |object: K| {
         let (namespace, name) = cluster_of(&object)?;
@@ -292,43 +338,50 @@ async fn layouts(
     let controller = Controller::new(
         api::<DeserializeGuard<ShardLayout>>(context, scope),
         watcher::Config::default(),
-    )
-    .with_config(bounded());
-    let store = controller.store();
+    );
     let objects = controller.store();
-    let memory = Arc::clone(context.memory());
+    let shared = Arc::clone(context);
+    // What layouts depend on, by `namespace/cluster`. Other changes, such as most of the status, wait for their next check.
+    let followed = Mutex::new(BTreeMap::<String, String>::new());
     controller
         .watches(
             api::<DeserializeGuard<RaftCluster>>(context, scope),
             watcher::Config::default(),
             move |cluster| {
-                let (name, namespace) = (cluster.name_any(), cluster.namespace());
-                memory.forget(&format!("{}/{name}", namespace.clone().unwrap_or_default()));
-                store
-                    .state()
-                    .into_iter()
-                    .filter(|layout| {
-                        layout.namespace() == namespace
-                            && layout
-                                .0
-                                .as_ref()
-                                .is_ok_and(|layout| layout.spec.cluster_ref.name == name)
-                    })
-                    .map(|layout| ObjectRef::from_obj(&*layout))
+                let (name, namespace) = (cluster.name_any(), namespace_of(&cluster));
+                let key = format!("{namespace}/{name}");
+                shared.memory().forget(&key);
+                let layouts = shared.layouts.of(&namespace, &name).unwrap_or_default();
+                let state = format!(
+                    "{:?} {:?}",
+                    cluster.uid(),
+                    cluster.0.as_ref().ok().map(layout::cluster_seen)
+                );
+                let mut followed = followed.lock().unwrap_or_else(PoisonError::into_inner);
+                if layouts.is_empty() {
+                    followed.remove(&key);
+                }
+                let has_changed = !layouts.is_empty() && followed.insert(key, state.clone()) != Some(state);
+                let names = layouts.keys().filter(|_| has_changed);
+                names
+                    .map(|layout| ObjectRef::new(layout).within(&namespace))
                     .collect::<Vec<_>>()
             },
         )
         .graceful_shutdown_on(stopped)
         .run(
-            layout::reconcile,
+            fairly(
+                |layout: &ShardLayout| layout.spec.cluster_ref.name.clone(),
+                layout::reconcile,
+            ),
             turn::error_policy::<ShardLayout>,
             Arc::clone(context),
         )
         .for_each(|outcome| {
             if let Err(controller::Error::ObjectNotFound(gone)) = &outcome {
-                context
-                    .metrics
-                    .forget_layout(gone.namespace.as_deref().unwrap_or_default(), &gone.name);
+                let namespace = gone.namespace.as_deref().unwrap_or_default();
+                context.metrics.forget_layout(namespace, &gone.name);
+                context.layout_cache.forget(namespace, &gone.name);
             }
             ended(outcome, health, &ShardLayout::kind(&()), scope, objects.len());
             std::future::ready(())
@@ -345,7 +398,6 @@ async fn runs<K: Run>(
 ) {
     let jobs = format!("app.kubernetes.io/component={}", names::COMPONENT_BACKUP);
     let controller = Controller::new(api::<DeserializeGuard<K>>(context, scope), watcher::Config::default())
-        .with_config(bounded())
         .owns(api::<Job>(context, scope), watcher::Config::default().labels(&jobs));
     let (objects, store) = (controller.store(), controller.store());
     // A Job must not outlive its cluster, and find the next one by name.
@@ -362,7 +414,11 @@ async fn runs<K: Run>(
     controller
         .watches(api(context, scope), watcher::Config::default(), open_runs)
         .graceful_shutdown_on(stopped)
-        .run(backup::reconcile::<K>, turn::error_policy::<K>, Arc::clone(context))
+        .run(
+            fairly(|run: &K| run.wanted().cluster, backup::reconcile::<K>),
+            turn::error_policy::<K>,
+            Arc::clone(context),
+        )
         .for_each(|outcome| {
             ended(outcome, health, K::KIND, scope, objects.len());
             std::future::ready(())
@@ -381,14 +437,16 @@ async fn schedules(
         api::<DeserializeGuard<RaftBackupSchedule>>(context, scope),
         watcher::Config::default(),
     )
-    .with_config(bounded())
     .owns(api::<RaftBackup>(context, scope), made())
     .owns(api::<RaftRestore>(context, scope), made());
     let objects = controller.store();
     controller
         .graceful_shutdown_on(stopped)
         .run(
-            schedule::reconcile,
+            fairly(
+                |one: &RaftBackupSchedule| one.spec.cluster_ref.name.clone(),
+                schedule::reconcile,
+            ),
             turn::error_policy::<RaftBackupSchedule>,
             Arc::clone(context),
         )
@@ -413,13 +471,12 @@ async fn recoveries(
     let controller = Controller::new(
         api::<DeserializeGuard<RaftRecovery>>(context, scope),
         watcher::Config::default(),
-    )
-    .with_config(bounded());
+    );
     let objects = controller.store();
     controller
         .graceful_shutdown_on(stopped)
         .run(
-            recovery::reconcile,
+            fairly(|one: &RaftRecovery| one.name_any(), recovery::reconcile),
             turn::error_policy::<RaftRecovery>,
             Arc::clone(context),
         )

@@ -79,6 +79,7 @@ pub(crate) struct StatusReport {
     pub(crate) undeclared_keyspaces: Vec<KeyspaceSummary>,
     /// Members that the weakest group can lose; `None` if that is not known.
     pub(crate) spare: Option<i64>,
+    pub(crate) availability: crate::metrics::KeyspaceAvailability,
 }
 
 impl StatusReport {

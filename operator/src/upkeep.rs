@@ -100,6 +100,25 @@ pub(crate) async fn pods(
     }
 }
 
+/// Adds and removes the labels by which the Services of keyspaces select pods.
+pub(crate) async fn member_sets(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    world: &ObservedCluster,
+    changes: BTreeMap<Ordinal, BTreeMap<String, Option<&str>>>,
+    outcome: &mut Outcome,
+) {
+    for (ordinal, labels) in changes {
+        let pod = &world.pods[&ordinal];
+        let patch = json!({"metadata": {"uid": pod.uid(), "labels": labels}});
+        let result = match change(context, cluster, pod, "update the labels of", &patch).await {
+            Err(Error::Kube { source, .. }) if crate::error::is_not_found(&source) => Ok(()),
+            other => other,
+        };
+        outcome.apply("KeepPod", Some(ordinal.member(&cluster.name)), result);
+    }
+}
+
 /// A declared size that a volume has not reached, although its claim asks for it: the storage driver enlarges volumes
 /// later, or never.
 pub(crate) fn unfinished_growth(

@@ -145,3 +145,40 @@ fn all_keyspaces_come_back_also_after_an_interruption_and_an_empty_cluster_displ
     let own = run(&old, "restore all --name default --keyspace own").unwrap();
     assert!(own.contains(source), "{own}");
 }
+
+#[test]
+fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_undone() {
+    let mut harness = Harness::new();
+    let layout = "apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {name: blue}\nspec: {clusterRef: {name: t}, keyspace: blue}\n";
+    harness.up(32_379, Some(&format!("{}\n---\n{layout}", yaml(1))));
+    harness.ready_with(1);
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| run(&harness, folder.path(), line);
+    let blue = |line: &str| run(&format!("{line} --keyspace blue"));
+    let restore = |more: &str| run(&format!("restore all --keyspace blue {more}"));
+    let value = || blue("kv get k").unwrap();
+    harness.comes_to_print(&["get", "keyspaces", "blue"], "AsDeclared");
+    blue("kv put k good").unwrap();
+    blue("backup all").unwrap();
+    blue("kv put k mistake").unwrap();
+    for (flags, says) in [
+        ("--replace before --time 2001-01-01T00:00:00Z", "2001"),
+        ("--replace blue", "nothing was changed"),
+        ("--replace default", "nothing was changed"),
+    ] {
+        let refusal = restore(flags).unwrap_err();
+        assert!(refusal.contains(says), "{flags}: {refusal}");
+        assert!(value().contains("mistake"));
+    }
+    restore("--replace before").unwrap();
+    assert!(value().contains("good"));
+    assert!(restore("--replace before").unwrap_err().contains("earlier rollback"));
+
+    // Its backups go on in the same location.
+    blue("kv put k later").unwrap();
+    blue("backup all").unwrap();
+    restore("--name before --replace second").unwrap();
+    assert!(value().contains("mistake"));
+    restore("--replace third").unwrap();
+    assert!(value().contains("later"));
+}

@@ -94,7 +94,7 @@ impl Harness {
 
     /// Repeats a command until it prints a text: the supervisor writes a cluster's status down a moment after it has
     /// acted.
-    fn comes_to_print(&self, args: &[&str], expected: &str) {
+    pub(super) fn comes_to_print(&self, args: &[&str], expected: &str) {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let printed = self.ok(args);

@@ -41,7 +41,7 @@ reasons! {
     SecretUnavailable, TlsHeld,
     // ShardLayout
     Sequencing, Splitting, Merging, Moving, Resharding, Loading, QuotaExceeded, TooFewMembers, KeyspaceTaken,
-    PortTaken, PartitioningDiffers, ClientCARefused, PortNotServed,
+    PortTaken, PartitioningDiffers, ClientCARefused, PortNotServed, ServicePending, DeliveryRefused, UsersRefused,
     // Backups and restores
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
     NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,

@@ -123,6 +123,7 @@ pub fn layout(
             current_shards: clamp(table.current_shards, i32::MAX),
             revisions: table.revisions.map(ToOwned::to_owned),
             endpoint: endpoint.filter(|_| table.revisions.is_some()),
+            passwords_version: old.passwords_version.clone(),
             bytes: table.bytes.map(|bytes| size(old.bytes, bytes)),
             retained_bytes: table.retained_bytes.map(|bytes| size(old.retained_bytes, bytes)),
             shards: table.shards.iter().map(|row| shard(row, &old.shards)).collect(),

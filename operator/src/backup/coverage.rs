@@ -1,6 +1,6 @@
 //! What the backups of a cluster cover: which keyspaces, and which times. Pure.
 
-use althing_admin::{KeyspaceState, KeyspaceStatus};
+use althing_admin::{KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::TEST_KEYSPACE;
 use althing_crds::{RaftBackup, RestorableWindow};
 use althing_plan::backup::run::COMPLETE;
@@ -66,6 +66,15 @@ pub(super) fn condition(
         observed_generation: generation,
         last_transition_time: same.map_or(now, |old| &old.last_transition_time).clone(),
     }
+}
+
+/// The newest time that these backups can restore of each keyspace, in seconds since 1970.
+pub(super) fn newest<'a>(map: &'a LayoutStatus, backups: &'a [RaftBackup]) -> impl Iterator<Item = (&'a str, i64)> {
+    map.keyspaces.iter().filter_map(|keyspace| {
+        let own = backups.iter().filter(|backup| covers(backup, keyspace));
+        let until = own.filter_map(|backup| Some(backup.status.as_ref()?.restorable.as_ref()?.until.0.as_second()));
+        Some((keyspace.name.as_str(), until.max()?))
+    })
 }
 
 /// The window of a schedule's backups. The newest full one knows what retention has left, and a follower extends it.

@@ -17,6 +17,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::api::{DeleteParams, PostParams};
 use kube::{Api, Resource, ResourceExt};
 
+use super::Run;
 use super::observe::last_trouble;
 use crate::apply::namespace_of;
 use crate::context::Context;
@@ -60,6 +61,7 @@ fn spec(source: &RestoreSource, cluster: &RaftCluster, keyspace: &str) -> RaftRe
         history: source.history.clone(),
         prefix: None,
         test: false,
+        replace: None,
         pod_template: source.pod_template.clone(),
     }
 }
@@ -176,6 +178,38 @@ fn held(message: String) -> LayoutPlan {
         steps: Vec::new(),
         obstacle: Some(restoring(message)),
     }
+}
+
+/// Keeps a layout from creating an empty, open keyspace in place of one that a rollback has dropped. Returns whether there is such a
+/// rollback. To be called while the keyspace is absent or being loaded.
+pub(crate) fn hold_for_rollback(
+    layout: &ShardLayout,
+    rollbacks: &[RaftRestore],
+    exists: bool,
+    plan: &mut LayoutPlan,
+) -> bool {
+    let own = rollbacks.iter().filter(|one| one.spec.keyspace == layout.spec.keyspace);
+    let Some(rollback) = own.max_by_key(|one| one.creation_timestamp()) else {
+        return false;
+    };
+    let is_complete = rollback.status.as_ref().and_then(|status| status.phase.as_deref()) == Some(COMPLETE);
+    let is_of_earlier_layout = rollback.has_ended() && rollback.creation_timestamp() < layout.creation_timestamp();
+    if is_complete || is_of_earlier_layout {
+        return false;
+    }
+    for (step, _) in &mut plan.steps {
+        if let LayoutStep::Put(request) = step {
+            request.loading = !exists;
+        }
+    }
+    let name = rollback.name_any();
+    plan.obstacle = Some(match last_trouble(rollback) {
+        Some(trouble) => failed(format!(
+            "RaftRestore {name} has not filled the keyspace; make another one with spec.replace: {trouble}"
+        )),
+        None => restoring(format!("clients are refused until RaftRestore {name} is complete")),
+    });
+    true
 }
 
 /// Changes a layout's plan so that its keyspace is never created empty and open while a backup is due for it.

@@ -50,6 +50,11 @@ const DEADLINE: i64 = 86_400;
 /// An annotation by which the cluster autoscaler leaves a pod where it is: another one would begin anew.
 const STAY: (&str, &str) = ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false");
 
+/// Linux allows 128 KiB for one argument, and a member's URL has up to 175 bytes.
+const MEMBERS_PER_FLAG: usize = 256;
+/// The label of the pods to which Azure's webhook gives a token.
+const AZURE_IDENTITY: (&str, &str) = ("azure.workload.identity/use", "true");
+
 /// What a Job does besides what the planner knows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Details {
@@ -61,6 +66,8 @@ pub(crate) struct Details {
     pub(crate) keep: Option<BackupRetention>,
     /// Flags that say what to restore.
     pub(crate) point: Vec<String>,
+    /// Whether a restore saves and replaces a keyspace that serves.
+    pub(crate) replaces: bool,
     pub(crate) all_keyspaces: bool,
     pub(crate) pod_template: JobPodTemplate,
 }
@@ -164,8 +171,10 @@ pub(super) fn job(
     };
     let template = &details.pod_template;
     let stay = (!follows).then(|| (STAY.0.to_owned(), STAY.1.to_owned()));
+    let azure = details.storage.azure.iter().filter(|azure| azure.secret_name.is_none());
+    let identity = azure.map(|_| (AZURE_IDENTITY.0.to_owned(), AZURE_IDENTITY.1.to_owned()));
     let mut pod_metadata = ObjectMeta {
-        labels: Some(template.labels.clone().into_iter().chain(labels).collect()),
+        labels: Some(identity.chain(template.labels.clone()).chain(labels).collect()),
         annotations: Some(stay.into_iter().chain(template.annotations.clone()).collect()),
         ..ObjectMeta::default()
     };
@@ -198,12 +207,10 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
     let host = names::client_host(&wanted.cluster, &namespace);
     let scheme = if has_tls { "https" } else { "http" };
     let place = place(&details.storage);
-    let mut arguments = if wanted.work.loads() {
-        vec!["restore".to_owned(), place]
-    } else {
-        let endpoint = format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT);
-        vec!["backup".to_owned(), place, endpoint]
-    };
+    let mut arguments = vec![if wanted.work.loads() { "restore" } else { "backup" }.to_owned(), place];
+    if !wanted.work.loads() || details.replaces {
+        arguments.push(format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT));
+    }
     if wanted.work.loads() || details.all_keyspaces {
         let peers = names::client_host(&names::peer_service(&wanted.cluster), &namespace);
         let declared = 0..u32::try_from(cluster.spec.members).unwrap_or_default();
@@ -211,8 +218,12 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
             let member = names::member(&wanted.cluster, ordinal);
             format!("{scheme}://{member}.{peers}:{}", names::ADMIN_PORT)
         });
-        let members = members.collect::<Vec<_>>().join(",");
-        arguments.push(format!("--admin={members}"));
+        let members: Vec<String> = members.collect();
+        arguments.extend(
+            members
+                .chunks(MEMBERS_PER_FLAG)
+                .map(|some| format!("--admin={}", some.join(","))),
+        );
     }
     arguments.push(if details.all_keyspaces {
         "--all-keyspaces".to_owned()
@@ -444,6 +455,7 @@ mod tests {
             user_secret: Some("root-user".into()),
             keep: Some(BackupRetention::default()),
             point: vec![],
+            replaces: false,
             all_keyspaces: false,
             pod_template: JobPodTemplate::default(),
         };
@@ -554,6 +566,37 @@ mod tests {
             };
             assert_eq!(details.overlay(&settings).is_ok(), allowed, "{template}");
         }
+    }
+
+    #[test]
+    fn a_job_for_azure_asks_for_a_workload_identity_unless_it_has_a_secret() {
+        for (secret, asks) in [(json!(null), true), (json!("azure"), false)] {
+            let storage = json!({"azure": {"account": "shop", "container": "backups", "secretName": secret}});
+            let pod = built(Work::Backup, storage, "Auto")
+                .spec
+                .and_then(|spec| spec.template.metadata);
+            assert_eq!(
+                pod.and_then(|pod| pod.labels)
+                    .expect("labels")
+                    .contains_key(AZURE_IDENTITY.0),
+                asks
+            );
+        }
+    }
+
+    #[test]
+    fn the_arguments_for_a_thousand_members_with_the_longest_names_fit_linux() {
+        let mut cluster = raw(json!({"members": 1000, "version": "0.1.0", "storage": {"size": "1Gi"}}));
+        cluster.metadata.namespace = Some("n".repeat(63));
+        let wanted = Wanted {
+            work: Work::Restore,
+            cluster: "c".repeat(names::MAX_NAME_LENGTH),
+            keyspace: "default".into(),
+            saved_keyspace: None,
+        };
+        let arguments = arguments(&wanted, &Details::default(), &cluster, true);
+        assert!(arguments.iter().all(|argument| argument.len() < 128 << 10));
+        assert_eq!(arguments.concat().matches(":2381").count(), 1000);
     }
 
     #[test]

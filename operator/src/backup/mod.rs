@@ -121,6 +121,7 @@ impl Run for RaftBackup {
             user_secret: self.spec.user_secret_name.clone(),
             keep: self.spec.keep.clone(),
             point: Vec::new(),
+            replaces: false,
             all_keyspaces: self.spec.all_keyspaces,
             pod_template: self.spec.pod_template.clone().unwrap_or_default(),
         }
@@ -151,7 +152,9 @@ impl Run for RaftRestore {
     fn details(&self) -> Details {
         let spec = &self.spec;
         let revision = spec.revision.map(|revision| revision.to_string());
+        let save_as = spec.replace.as_ref().map(|replace| replace.save_as.clone());
         let flags = [
+            ("replace", &save_as),
             ("name", &spec.saved_keyspace),
             ("revision", &revision),
             ("time", &spec.time),
@@ -163,6 +166,7 @@ impl Run for RaftRestore {
             storage: spec.storage.clone(),
             user_secret: None,
             keep: None,
+            replaces: spec.replace.is_some(),
             all_keyspaces: spec.all_keyspaces,
             pod_template: spec.pod_template.clone().unwrap_or_default(),
             point: flags
@@ -204,11 +208,18 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
         }
         world.observed.job = JobSeen::Failed { message };
     }
-    let planned = if raw.details().all_keyspaces {
+    let mut planned = if raw.details().all_keyspaces {
         run::plan_all(&wanted, &world.observed)
     } else {
         run::plan(&wanted, &world.observed)
     };
+    if raw.details().replaces && matches!(planned.step, Some(RunStep::Close(_))) {
+        // The keyspace serves until the Job has saved it.
+        planned.step = Some(RunStep::Start);
+        planned.state = RunState::Running {
+            message: format!("the Job saves keyspace {}, and then replaces it", wanted.keyspace),
+        };
+    }
     let raw = if planned.step.is_some() {
         bind(context, raw, &world).await?
     } else {

@@ -59,6 +59,8 @@ pub(super) struct Written {
     bytes: Option<i64>,
     users_missing: bool,
     pub(super) keyspace_ids: Vec<i64>,
+    /// In their place, if they are many.
+    packed_keyspace_ids: String,
     /// The restorable window, in seconds since 1970.
     pub(super) from: Option<i64>,
     pub(super) until: Option<i64>,
@@ -306,8 +308,14 @@ const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// Reads what the program has reported. Without a report the work is done all the same.
 fn parse(said: Option<&str>) -> Written {
-    said.and_then(|said| serde_json::from_str(said).ok())
-        .unwrap_or_default()
+    let mut written: Written = said
+        .and_then(|said| serde_json::from_str(said).ok())
+        .unwrap_or_default();
+    let unpacked = althing_plan::backup::keyspace_ids::unpack(&written.packed_keyspace_ids);
+    written
+        .keyspace_ids
+        .extend(unpacked.into_iter().flatten().map(i64::from));
+    written
 }
 
 fn report(written: &Written) -> Report {
@@ -386,5 +394,6 @@ mod tests {
         );
         assert!(report(Some(r#"{"usersMissing": true}"#)).users_missing);
         assert_eq!(report(Some("done")), Report::default());
+        assert_eq!(parse(Some(r#"{"packedKeyspaceIds": "ab1a"}"#)).keyspace_ids, [0, 1, 11]);
     }
 }

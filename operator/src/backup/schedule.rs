@@ -80,7 +80,7 @@ async fn reconcile_schedule(
     let cluster = cluster
         .as_ref()
         .map(|cluster| with_data(cluster, &layout, raw, runs.is_empty()));
-    let (schedule, now) = (schedule(raw), now());
+    let (schedule, now) = (schedule(raw, &layout), now());
     let cron = raw
         .spec
         .cron
@@ -107,6 +107,14 @@ async fn reconcile_schedule(
     }
     let restorable = coverage::window(made(&backups, raw).filter(|run| !is_elsewhere(*run, raw)));
     backups.retain(|backup| backup.spec.cluster_ref.name == *name && !is_of_earlier_cluster(backup, uid));
+    if let Seen::Layout(map) = &layout {
+        for (keyspace, until) in coverage::newest(map, &backups) {
+            context
+                .metrics
+                .keyspaces
+                .set_backed_up(&namespace, name, keyspace, until);
+        }
+    }
     let tested = tested_keyspace(raw, &layout, &backups, &tests);
     let mut refused = None;
     for step in &planned.steps {
@@ -156,12 +164,20 @@ fn conflict<'a>(backups: impl Iterator<Item = &'a RaftBackup>) -> Option<&'a str
     newest.conflict.as_deref()
 }
 
-fn schedule(raw: &RaftBackupSchedule) -> Schedule {
+fn schedule(raw: &RaftBackupSchedule, layout: &Seen) -> Schedule {
     let seconds = |seconds: i32| Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
+    let keyspaces = match layout {
+        Seen::Layout(map) if raw.spec.all_keyspaces => u32::try_from(map.keyspaces.len()).unwrap_or(u32::MAX).max(1),
+        Seen::Layout(_) | Seen::NoLeader | Seen::NotServed => 1,
+    };
+    let test_every = |test: &althing_crds::RestoreTest| {
+        let share = test.all_within_seconds.map(|all| seconds(all) / keyspaces);
+        share.unwrap_or(Duration::MAX).min(seconds(test.every_seconds))
+    };
     Schedule {
         every: seconds(raw.spec.every_seconds),
         continuous: raw.spec.continuous,
-        test_every: raw.spec.test.as_ref().map(|test| seconds(test.every_seconds)),
+        test_every: raw.spec.test.as_ref().map(test_every),
         paused: raw.spec.paused,
     }
 }
@@ -363,6 +379,7 @@ fn test(raw: &RaftBackupSchedule, keyspace: &str, now: Duration) -> RaftRestore 
             history: None,
             prefix: None,
             test: true,
+            replace: None,
             all_keyspaces: false,
             pod_template: spec.pod_template.clone(),
         },

@@ -2,16 +2,36 @@
 
 use althing_crds::{ValidatedCluster, names};
 use althing_plan::model::Ordinal;
-use k8s_openapi::api::core::v1::{KeyToPath, SecretVolumeSource, Volume};
+use k8s_openapi::api::core::v1::{KeyToPath, Pod, SecretVolumeSource, Volume};
 
 /// Where members find their files.
 pub(super) const FOLDER: &str = "/etc/althing-tls";
 /// Files with keys are for the member alone: for root, and for the group that its volumes belong to.
 const KEY_MODE: i32 = 0o440;
 
+/// This member and all later ones share a certificate. A Secret holds 1 MiB, which is too little for a thousand.
+pub(crate) const SHARED_CERTIFICATE: Ordinal = Ordinal(9);
+
+/// The member whose certificate a pod mounts, or would mount. Pods of earlier releases have their own.
+pub(crate) fn certificate_holder(cluster: &str, ordinal: Ordinal, pod: Option<&Pod>) -> Ordinal {
+    let [own, _] = names::certificate_entries(&ordinal.member(cluster));
+    let volumes = pod
+        .iter()
+        .flat_map(|pod| &pod.spec)
+        .flat_map(|spec| spec.volumes.iter().flatten());
+    let mut items = volumes
+        .flat_map(|volume| &volume.secret)
+        .flat_map(|secret| secret.items.iter().flatten());
+    if items.any(|item| item.key == own) {
+        ordinal
+    } else {
+        ordinal.min(SHARED_CERTIFICATE)
+    }
+}
+
 /// The member's own part of the Secret that all members share.
 pub(super) fn volume(cluster: &ValidatedCluster, ordinal: Ordinal) -> Volume {
-    let [certificate, key] = names::certificate_entries(&ordinal.member(&cluster.name));
+    let [certificate, key] = names::certificate_entries(&ordinal.min(SHARED_CERTIFICATE).member(&cluster.name));
     let items = [
         (names::ENTRY_AUTHORITIES.to_owned(), names::ENTRY_AUTHORITIES),
         (certificate, names::ENTRY_CERTIFICATE),
@@ -58,6 +78,17 @@ mod tests {
     use super::*;
     use expect_test::expect;
     use serde_json::json;
+
+    #[test]
+    fn a_running_pod_of_an_earlier_release_keeps_its_own_certificate() {
+        let cluster =
+            valid(json!({"members": 11, "version": "0.1.0", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}}));
+        let new = pod(&cluster, Ordinal(10), &image(), "00ff");
+        let earlier = json!(new).to_string().replace("orders-9.", "orders-10.");
+        let earlier = serde_json::from_str(&earlier).expect("a pod");
+        let holder = |pod| certificate_holder("orders", Ordinal(10), pod).0;
+        assert_eq!([holder(None), holder(Some(&new)), holder(Some(&earlier))], [9, 9, 10]);
+    }
 
     #[test]
     fn a_member_with_tls_sees_its_own_key_and_no_others() {

@@ -25,8 +25,10 @@ use kube::Resource;
 
 use crate::settings::Access;
 
+pub(crate) use certificates::{SHARED_CERTIFICATE, certificate_holder};
 pub(crate) use extra_metadata::{has_metadata, inherit};
 pub(crate) use pod::{CONTAINER, pod, pull_policy, pull_secrets, restricted, security_context};
+pub(crate) use service::client_service;
 pub(crate) use volume::volume_claim;
 pub(crate) use workload_fields::{changed_fields, workload_fields};
 pub(crate) use workload_hash::workload_hash;
@@ -54,6 +56,8 @@ pub(crate) struct Follows {
     pub(crate) spare: Option<usize>,
     /// Names of keyspaces, and their ports.
     pub(crate) ports: Vec<(String, u16)>,
+    /// Whether a keyspace has a Service.
+    pub(crate) has_services: bool,
 }
 
 pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: Access<'_>) -> Resources {
@@ -63,7 +67,13 @@ pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: A
         peer_service: service::peers(cluster),
         client_service: service::clients(cluster, &follows.ports),
         disruption_budget: disruption_budget::disruption_budget(cluster, follows.voters, follows.spare),
-        network_policy: network_policy::network_policy(cluster, &follows.ports, access),
+        network_policy: network_policy::network_policy(cluster, &follows.ports, access).map(|policy| {
+            if follows.has_services {
+                network_policy::with_services(policy, access)
+            } else {
+                policy
+            }
+        }),
     }
 }
 

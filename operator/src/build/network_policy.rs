@@ -56,6 +56,21 @@ pub(super) fn network_policy(
     })
 }
 
+/// Opens the assigned ports like the other client ports, and lets the operator manage users at the shared one.
+pub(super) fn with_services(mut policy: NetworkPolicy, access: Access<'_>) -> NetworkPolicy {
+    let rules = policy.spec.get_or_insert_default().ingress.get_or_insert_default();
+    if access.clients {
+        let mut assigned = rule([*names::ASSIGNED_PORTS.start()].into_iter(), None);
+        for port in assigned.ports.iter_mut().flatten() {
+            port.end_port = Some(i32::from(*names::ASSIGNED_PORTS.end()));
+        }
+        rules.push(assigned);
+    } else {
+        rules.push(rule([names::CLIENT_PORT].into_iter(), Some(access.admins.to_vec())));
+    }
+    policy
+}
+
 /// Without `from`, the rule allows all pods.
 fn rule(ports: impl Iterator<Item = u16>, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngressRule {
     let port = |number: u16| NetworkPolicyPort {

@@ -1,6 +1,6 @@
 //! Builds the services by which members and clients find the members.
 
-use althing_crds::{ServiceType, ValidatedCluster, names};
+use althing_crds::{ServiceTemplate, ServiceType, ValidatedCluster, names};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
@@ -36,14 +36,19 @@ pub(super) fn peers(cluster: &ValidatedCluster) -> Service {
 /// container ports, so a new port restarts no member. The admin port is missing, because it needs no password; the
 /// operator and Prometheus connect to each member's own address.
 pub(super) fn clients(cluster: &ValidatedCluster, keyspaces: &[(String, u16)]) -> Service {
-    let mut ports = vec![port("client", names::CLIENT_PORT)];
+    let mut service = client_service(cluster, cluster.name.clone(), &cluster.service);
+    let ports = service.spec.get_or_insert_default().ports.get_or_insert_default();
     ports.extend(keyspaces.iter().map(|(keyspace, number)| ServicePort {
         target_port: Some(IntOrString::Int(i32::from(*number))),
         ..port(&names::keyspace_port(keyspace), *number)
     }));
-    let declared = &cluster.service;
+    service
+}
+
+/// A Service for the client port of all members.
+pub(crate) fn client_service(cluster: &ValidatedCluster, name: String, declared: &ServiceTemplate) -> Service {
     Service {
-        metadata: super::metadata_with(cluster, cluster.name.clone(), &declared.metadata),
+        metadata: super::metadata_with(cluster, name, &declared.metadata),
         spec: Some(ServiceSpec {
             // Not the default, so that a type stays which a person has set on the Service itself.
             type_: (declared.kind != ServiceType::ClusterIP).then(|| format!("{:?}", declared.kind)),
@@ -51,7 +56,7 @@ pub(super) fn clients(cluster: &ValidatedCluster, keyspaces: &[(String, u16)]) -
             load_balancer_class: declared.load_balancer_class.clone(),
             load_balancer_source_ranges: declared.load_balancer_source_ranges.clone(),
             selector: Some(names::selector(&cluster.name)),
-            ports: Some(ports),
+            ports: Some(vec![port("client", names::CLIENT_PORT)]),
             ..ServiceSpec::default()
         }),
         ..Service::default()

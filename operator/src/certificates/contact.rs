@@ -55,7 +55,10 @@ impl Files<'_> {
         };
         let pair = self.sign_one(authority, Holder::Operator)?;
         let client = client(self.cluster, &pair, &trusted);
-        let can_mount = |ordinal: Ordinal| self.members.pairs.contains_key(&Holder::Member(ordinal));
+        let can_mount = |ordinal: Ordinal| {
+            let holder = crate::build::certificate_holder(&self.cluster.name, ordinal, pods.get(&ordinal));
+            self.members.pairs.contains_key(&Holder::Member(holder))
+        };
         let asked = pods
             .iter()
             .filter(|(ordinal, pod)| has_files(pod, can_mount(**ordinal)));

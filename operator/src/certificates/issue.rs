@@ -11,6 +11,7 @@ use rcgen::{
 };
 
 use super::inspect::{Pair, bundle, signed, validity};
+use crate::build;
 
 /// How long an authority signs. It is replaced after two thirds of it.
 const AUTHORITY_LIFE: Duration = Duration::from_secs(3650 * 86400);
@@ -85,6 +86,27 @@ pub(super) fn keyspace_certificate(
     sign(cluster, &user, Vec::new(), usages, authority, now)
 }
 
+/// A certificate for the clients of a keyspace, and that of a CA which has signed nothing else, in PEM.
+pub(super) fn revocable_certificate(
+    cluster: &ValidatedCluster,
+    keyspace: &str,
+    now: Duration,
+) -> Result<(Pair, Vec<u8>), rcgen::Error> {
+    let (issuer_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+    let mut issuer = authority_params(cluster);
+    issuer.distinguished_name = name(cluster, &format!("{keyspace} clients"));
+    set_validity(&mut issuer, now.saturating_sub(AUTHORITY_CLOCK_ERROR), now + LIFE);
+    let authority = issuer.self_signed(&issuer_key)?;
+    let mut params = CertificateParams::default();
+    params.distinguished_name = name(cluster, &format!("{CLIENT}@{keyspace}"));
+    params.use_authority_key_identifier_extension = true;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    set_validity(&mut params, now.saturating_sub(CLOCK_ERROR), now + LIFE);
+    let certificate = params.signed_by(&key, &Issuer::new(issuer, issuer_key))?;
+    Ok((pair(&certificate, &key), authority.pem().into_bytes()))
+}
+
 fn sign(
     cluster: &ValidatedCluster,
     common_name: &str,
@@ -114,10 +136,11 @@ fn sign(
     Ok(is_signed.then_some(pair))
 }
 
-/// The cluster with its Service's full name among the hosts, if Kubernetes has a domain of its own. Only for the operator's CA:
-/// another issuer may refuse the name.
+/// The cluster with more hosts: the Services of its keyspaces, and its own Service's full name if Kubernetes has a domain of its
+/// own. Only for the operator's CA: another issuer may refuse the names, or sign for other clusters of the namespace.
 pub(super) fn in_domain(cluster: &ValidatedCluster, domain: Option<&str>) -> ValidatedCluster {
     let service = names::client_host(&cluster.name, crate::apply::namespace(cluster));
+    let keyspaces = names::client_host("*", crate::apply::namespace(cluster));
     let mut cluster = cluster.clone();
     if let Some(tls) = cluster
         .tls
@@ -126,6 +149,7 @@ pub(super) fn in_domain(cluster: &ValidatedCluster, domain: Option<&str>) -> Val
     {
         let other = domain.filter(|domain| *domain != DEFAULT_DOMAIN);
         tls.hosts.extend(other.map(|domain| format!("{service}.{domain}")));
+        tls.hosts.push(keyspaces);
     }
     cluster
 }
@@ -137,7 +161,11 @@ pub(super) fn hosts(cluster: &ValidatedCluster, holder: Holder) -> Vec<String> {
     let member = match holder {
         Holder::Member(ordinal) => {
             let peers = names::client_host(&names::peer_service(&cluster.name), namespace);
-            format!("{}.{peers}", ordinal.member(&cluster.name))
+            if ordinal == build::SHARED_CERTIFICATE {
+                format!("*.{peers}")
+            } else {
+                format!("{}.{peers}", ordinal.member(&cluster.name))
+            }
         }
         // By this name members tell each other from others that the same authority has signed for.
         Holder::Operator => return vec![service],
@@ -238,7 +266,7 @@ mod tests {
 
     #[test]
     fn a_certificate_ends_no_later_than_its_authority() {
-        let cluster = crate::build::fixtures::cluster();
+        let cluster = build::fixtures::cluster();
         let authority = authority(&cluster, NOW).unwrap();
         let end = |pair: &Pair| validity(&pair.chain()[0]).unwrap().ends;
         assert_eq!(end(&authority), NOW + AUTHORITY_LIFE);
@@ -253,7 +281,7 @@ mod tests {
 
     #[test]
     fn an_authority_that_another_program_has_made_signs_nothing() {
-        let cluster = crate::build::fixtures::cluster();
+        let cluster = build::fixtures::cluster();
         let mut other = cluster.clone();
         other.name = "events".into();
         let mut authority = authority(&other, NOW).unwrap();

@@ -5,6 +5,8 @@
 //! A keyspace may also have authorities of its own for its clients. Those are in a Secret that a person writes, and members get
 //! them with the layout.
 
+use std::collections::BTreeMap;
+
 use althing_crds::names;
 use althing_plan::layout::ownership::{LayoutClaim, owners};
 use futures::future::try_join_all;
@@ -17,6 +19,9 @@ use super::{Files, Source, issue, now, provided};
 use crate::apply::namespace;
 use crate::context::Context;
 use crate::error::Error;
+use crate::health::RARELY;
+use crate::layout::{Checked, DeclaredLayout};
+use crate::member_sets::digest;
 use crate::outcome::Outcome;
 use crate::ownership::{Owner, owner};
 
@@ -27,8 +32,8 @@ const STEP: &str = "SignForKeyspace";
 
 impl Files<'_> {
     /// Brings the Secrets of all keyspaces up to date that have a port. A refusal keeps no other keyspace from its own.
-    /// The clients of `default` have the Secret of the cluster.
-    pub(super) async fn keep_keyspaces(&mut self, layouts: &[LayoutClaim], outcome: &mut Outcome) {
+    /// The clients of `default` have the Secret of the cluster, and layouts with a Service keep theirs (`credentials.rs`).
+    pub(super) async fn keep_keyspaces(&mut self, layouts: &BTreeMap<String, DeclaredLayout>, outcome: &mut Outcome) {
         let has_files = match &self.source {
             Source::Operator(_) => true,
             // They need the authorities of the members' next certificates, as all clients do that are to move on.
@@ -38,9 +43,30 @@ impl Files<'_> {
         if !has_files {
             return;
         }
-        let served = owners(layouts).filter(|claim| claim.keyspace != names::DEFAULT_KEYSPACE);
-        let served: Vec<(&LayoutClaim, u16)> = served.filter_map(|claim| Some((claim, claim.port?))).collect();
-        for some in served.chunks(READS) {
+        let claims: Vec<LayoutClaim> = layouts.values().map(|layout| layout.claim.clone()).collect();
+        let is_kept =
+            |claim: &&LayoutClaim| claim.keyspace != names::DEFAULT_KEYSPACE && !layouts[&claim.layout].has_service;
+        // A Secret is read again when what it follows has changed, and otherwise seldom.
+        let clients = (
+            to_pem(&self.clients.trusted),
+            self.clients.pair.as_ref().map(|pair| &pair.certificate),
+        );
+        let followed = digest(&format!("{clients:?} {:?}", self.cluster.inherited_metadata));
+        let inputs = |claim: &LayoutClaim| format!("{followed} {claim:?}");
+        let key = format!("{}/{}", namespace(self.cluster), self.cluster.name);
+        let mut before = self.context.keyspace_secrets().remove(&key).unwrap_or_default();
+        let (mut checked, mut due) = (BTreeMap::new(), Vec::<(&LayoutClaim, u16)>::new());
+        for claim in owners(&claims).filter(is_kept) {
+            match before
+                .remove(&claim.layout)
+                .filter(|known| known.get(&inputs(claim), RARELY).is_some())
+            {
+                Some(known) => drop(checked.insert(claim.layout.clone(), known)),
+                None => due.extend(claim.port.map(|port| (claim, port))),
+            }
+        }
+        self.context.keyspace_secrets().insert(key.clone(), checked);
+        for some in due.chunks(READS) {
             let names = some.iter().map(|(claim, _)| names::keyspace_secret(&claim.layout));
             let found = match self.read_all(names.collect()).await {
                 Ok(found) => found,
@@ -50,12 +76,16 @@ impl Files<'_> {
                 }
             };
             for ((claim, port), found) in some.iter().zip(found) {
-                let written = match self.keyspace_secret(claim, *port, found.as_ref()) {
-                    Ok(None) => continue,
-                    Ok(Some(secret)) => self.write(secret).await,
-                    Err(error) => Err(error),
+                let is_current = match self.keyspace_secret(claim, *port, found.as_ref()) {
+                    Ok(None) => found.is_some(),
+                    Ok(Some(secret)) => outcome.enter(STEP, None, self.write(secret).await),
+                    Err(error) => outcome.enter(STEP, None, Err(error)),
                 };
-                outcome.enter(STEP, None, written);
+                if is_current {
+                    let mut all = self.context.keyspace_secrets();
+                    let known = Checked::new(inputs(claim), ());
+                    all.entry(key.clone()).or_default().insert(claim.layout.clone(), known);
+                }
             }
         }
     }

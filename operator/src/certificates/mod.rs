@@ -1,7 +1,7 @@
 //! Keeps the certificates of clusters with TLS: reads a cluster's Secrets, lets `althing_plan::certificates` decide, and
 //! writes. The kubelet carries new files to members, which take them without a restart.
 //!
-//! Contract: a turn may end between any two steps, and each step is safe to repeat. Secrets are read by name in each turn,
+//! Contract: a turn may end between any two steps, and each step is safe to repeat. Secrets are read by name,
 //! because a watch would need the right to read all of them. Private keys are in no log, error or `Debug` output.
 //!
 //! Not here: what members do with their files (`node/src/net/tls`).
@@ -9,6 +9,7 @@
 mod cert_manager;
 mod certificate_specs;
 mod contact;
+mod credentials;
 mod inspect;
 mod issue;
 mod keyspaces;
@@ -22,7 +23,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use althing_crds::{CertificateSource, TlsPolicy, ValidatedCluster, names};
 use althing_plan::Reason;
 use althing_plan::certificates::{self as plan, AuthorityId, Holder, Leaf, Next, Pause, Step};
-use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::model::{Held, Ordinal};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Patch, PatchParams};
@@ -34,10 +34,12 @@ use self::secrets::{Authorities, ClientFiles, MemberFiles};
 use crate::apply::namespace;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
+use crate::layout::DeclaredLayout;
 use crate::observe::{Objects, has_tls};
 use crate::outcome::Outcome;
 use crate::ownership::{Owner, is_cluster, owner};
 
+pub(crate) use self::credentials::{KeyspaceCredentials, keep_credentials};
 pub(crate) use self::issue::OPERATOR;
 pub(crate) use self::keyspaces::client_authorities;
 pub(crate) use self::standing::Standing;
@@ -122,7 +124,7 @@ pub(crate) async fn keep(
     context: &Context,
     cluster: &ValidatedCluster,
     objects: &Objects,
-    layouts: &[LayoutClaim],
+    layouts: &BTreeMap<String, DeclaredLayout>,
     exists: bool,
     outcome: &mut Outcome,
 ) -> Result<(), Error> {
@@ -168,7 +170,13 @@ fn members(cluster: &ValidatedCluster, objects: &Objects) -> BTreeSet<Ordinal> {
         .map(Ordinal)
         .find(|ordinal| !members.contains(ordinal));
     members.extend(free);
+    let holder = |ordinal| crate::build::certificate_holder(&cluster.name, ordinal, objects.pods.get(&ordinal));
+    // The next pod of a member may need another one than its present pod.
+    let next = |ordinal: Ordinal| ordinal.min(crate::build::SHARED_CERTIFICATE);
     members
+        .into_iter()
+        .flat_map(|ordinal| [holder(ordinal), next(ordinal)])
+        .collect()
 }
 
 impl<'a> Files<'a> {

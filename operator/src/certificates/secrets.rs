@@ -26,7 +26,7 @@ use crate::build;
 /// The entries of an authority that is to take the place of the present one.
 const NEXT: [&str; 2] = ["next.crt", "next.key"];
 /// The type of Secrets with `tls.crt` and `tls.key`.
-const TLS: &str = "kubernetes.io/tls";
+pub(super) const TLS: &str = "kubernetes.io/tls";
 /// The type of other Secrets.
 const OPAQUE: &str = "Opaque";
 

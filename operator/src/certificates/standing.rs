@@ -28,6 +28,8 @@ pub(crate) struct Standing {
     pub(crate) admin: Option<AdminClient>,
     /// Changes with the files of members.
     pub(crate) version: String,
+    /// The CAs that clients are to trust, in PEM.
+    pub(crate) trusted: String,
     /// Why nothing new can be had.
     pub(crate) held: Option<Held>,
     /// Since when something is awaited that no watch reports; `None` if nothing is.
@@ -67,6 +69,7 @@ impl Files<'_> {
         Standing {
             admin,
             version: self.version.clone(),
+            trusted: String::from_utf8_lossy(&super::inspect::to_pem(&self.members.trusted)).into_owned(),
             waits_since: is_waiting.then_some(waits_since),
             read_at: now,
             held,
@@ -100,7 +103,12 @@ impl Files<'_> {
             };
         }
         let declared = (0..self.cluster.members.get()).map(Ordinal);
-        let waiting = declared.filter(|ordinal| !self.members.pairs.contains_key(&Holder::Member(*ordinal)));
+        let waiting = declared.filter(|ordinal| {
+            !self
+                .members
+                .pairs
+                .contains_key(&Holder::Member((*ordinal).min(crate::build::SHARED_CERTIFICATE)))
+        });
         let waiting: BTreeSet<Ordinal> = waiting.collect();
         if !waiting.is_empty() {
             let waiting = members(&self.cluster.name, &waiting);
@@ -161,6 +169,7 @@ impl Standing {
         let unknown = Self {
             admin: None,
             version: String::new(),
+            trusted: String::new(),
             held: None,
             waits_since: None,
             read_at: now,
@@ -261,6 +270,7 @@ mod tests {
         let standing = Standing {
             admin: None,
             version: String::new(),
+            trusted: String::new(),
             held: None,
             waits_since: None,
             read_at: DAY * 20_000,

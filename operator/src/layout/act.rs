@@ -8,7 +8,7 @@ use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 
-use super::observe::ObservedLayout;
+use super::snapshot::ClusterSnapshot;
 use crate::admin::AdminError;
 use crate::apply::namespace_of;
 use crate::context::Context;
@@ -25,7 +25,7 @@ pub(super) async fn run(
     context: &Context,
     raw: &ShardLayout,
     layout: &ValidatedLayout,
-    world: &ObservedLayout,
+    world: &ClusterSnapshot,
     plan: &LayoutPlan,
 ) -> Result<Option<Obstacle>, Error> {
     for (step, reason) in &plan.steps {
@@ -60,8 +60,16 @@ pub(super) async fn run(
     Ok(None)
 }
 
-fn leader(world: &ObservedLayout) -> Result<&str, Error> {
+pub(super) fn changes_map(step: &LayoutStep) -> bool {
+    match step {
+        LayoutStep::Put(_) | LayoutStep::Drop => true,
+        LayoutStep::AddFinalizer | LayoutStep::RemoveFinalizer => false,
+    }
+}
+
+fn leader(world: &ClusterSnapshot) -> Result<&str, Error> {
     world
+        .listeners
         .leader
         .as_deref()
         .ok_or_else(|| Error::Stale("there is no leader to ask".into()))

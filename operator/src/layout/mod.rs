@@ -1,41 +1,64 @@
-//! One reconciliation of a `ShardLayout`: read, validate, plan, execute, update the status. It gives the declared
+//! One reconciliation of a `ShardLayout`: read, validate, observe, plan, execute, publish, update the status. It gives the declared
 //! keyspace to the meta group, whose scheduler splits, merges and places the shards, and shows their state.
+//!
+//! All layouts of a cluster share one observation of it, and what is known of the others comes from a watch. So the requests of one
+//! layout do not depend on their number.
 
 mod act;
-mod observe;
+mod cache;
+mod declared;
+mod delivery;
+mod publish;
+mod service;
+mod snapshot;
 mod status;
+mod users;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use althing_crds::{ShardLayout, ValidatedLayout, names};
-use althing_plan::Reason;
-use althing_plan::grace::ConditionHistory;
-use althing_plan::layout::{LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, assess, plan};
-use althing_plan::{ConditionKind, ConditionState, ConditionStatus};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::Timestamp;
+use althing_admin::KeyspaceStatus;
+use althing_crds::{InvalidResource, ShardLayout, TlsMode, ValidatedLayout, names};
+use althing_plan::layout::ownership::{LayoutClaim, taken};
+use althing_plan::layout::{LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, assess, keyspaces, plan};
+use althing_plan::{ConditionKind, ConditionStatus, Reason, told_hours};
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 
-pub(crate) use observe::{claims, cluster_seen, layout as shard_map};
+pub(crate) use cache::{Checked, LayoutCache};
+pub(crate) use declared::DeclaredLayout;
+pub(crate) use service::KeyspaceService;
+pub(crate) use snapshot::{cluster_seen, shard_map};
 
+use self::cache::{LayoutRecord, SharedRecord};
+use self::snapshot::ClusterSnapshot;
+use self::status::{invalid, unobserved};
 use crate::apply::namespace_of;
-use crate::backup::initial::restore_layout;
+use crate::backup::initial::{hold_for_rollback, restore_layout};
+use crate::certificates::{self, KeyspaceCredentials};
 use crate::context::Context;
 use crate::error::Error;
 use crate::health::RARELY;
 use crate::installation::ELSEWHERE;
-use crate::memory::Known;
+use crate::member_sets::MemberSet;
 use crate::turn;
+use crate::watch_store::Summaries;
 
 /// While shards are split, merged or moved: a split takes less than a second, and the status should show its progress.
 const WHILE_WORKING: Duration = Duration::from_secs(1);
-/// While only a person can help, or another layout has the keyspace.
-const WHILE_BLOCKED: Duration = Duration::from_secs(10);
-/// While the layout is as declared. Changes of shards alter no Kubernetes object, and are noticed within this time.
+/// While the layout is as declared, or only a person can help. Changes of shards alter no Kubernetes object, and are noticed within
+/// this time.
 const SETTLED: Duration = Duration::from_secs(10);
+
+/// When to reconcile again.
+#[derive(Clone, Copy)]
+enum NextTurn {
+    Soon,
+    /// Together with the cluster's other layouts.
+    Regular,
+    After(Duration),
+}
 
 /// Reconciles one layout.
 pub(crate) async fn reconcile(
@@ -46,225 +69,339 @@ pub(crate) async fn reconcile(
 }
 
 async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Context) -> Result<Action, Error> {
-    let namespace = namespace_of(guarded);
-    let name = guarded.name_any();
-    let seen = turn::readable(guarded).inspect_err(|error| {
-        context
-            .metrics
-            .layout(&namespace, "", &name, &unobserved(error).conditions);
+    let (namespace, name) = (namespace_of(guarded), guarded.name_any());
+    let watched = turn::readable(guarded).inspect_err(|error| {
+        let conditions = unobserved(&error.to_string()).conditions;
+        context.metrics.layout(&namespace, "", &name, &conditions);
     })?;
-    let cluster = format!("{namespace}/{}", seen.spec.cluster_ref.name);
-    if let Some(known) = context.memory().recall(&cluster)
-        && let Some(next) = idle(context, seen, &known).await
-    {
-        return Ok(Action::requeue(next));
-    }
-    // Its last status tells which changes of the shards have had their events.
-    let Some(raw) = turn::latest(context, guarded).await? else {
+    let (key, cluster) = (
+        format!("{namespace}/{name}"),
+        format!("{namespace}/{}", watched.spec.cluster_ref.name),
+    );
+    let (mut record, shared) = context.layout_cache.take(&key, &cluster);
+    let next = run_stages(context, guarded, &mut record, &shared).await;
+    context.layout_cache.put(key, record, shared);
+    Ok(Action::requeue(match next? {
+        NextTurn::Soon => context.layout_cache.until_tick(&cluster, WHILE_WORKING),
+        NextTurn::Regular => context.layout_cache.until_tick(&cluster, SETTLED),
+        NextTurn::After(time) => time,
+    }))
+}
+
+/// A layout, and what was observed for it.
+struct LayoutTurn<'a> {
+    context: &'a Context,
+    raw: ShardLayout,
+    /// With the assigned port, if it declares none.
+    layout: ValidatedLayout,
+    snapshot: Arc<ClusterSnapshot>,
+    /// Of the whole cluster.
+    layouts: Summaries<DeclaredLayout>,
+    services: Summaries<KeyspaceService>,
+    observed: LayoutObserved,
+    /// For the status.
+    passwords_version: Option<String>,
+}
+
+async fn run_stages(
+    context: &Context,
+    guarded: &DeserializeGuard<ShardLayout>,
+    record: &mut LayoutRecord,
+    shared: &SharedRecord,
+) -> Result<NextTurn, Error> {
+    let (namespace, name) = (namespace_of(guarded), guarded.name_any());
+    // The watch's copy will do if it is the one that was read last. Else its status may lack what has had its events.
+    let is_cached = record.version.is_some() && record.version == guarded.resource_version();
+    let raw = if is_cached {
+        Some(turn::readable(guarded)?.clone())
+    } else {
+        turn::latest(context, guarded).await?
+    };
+    let Some(raw) = raw else {
         context.metrics.forget_layout(&namespace, &name);
         // Not `await_change`: `health` expects another reconciliation of every object that the watch still has.
-        return Ok(Action::requeue(RARELY));
+        return Ok(NextTurn::After(RARELY));
     };
-    let (layout, mistake) = match ValidatedLayout::try_from(&raw) {
+    record.version = raw.resource_version();
+
+    let (layout, mistake) = match validate(&raw, record) {
         Ok(layout) => (layout, None),
         Err(error) => {
             let Some(layout) = raw.observable() else {
-                status::write(context, &raw, None, &invalid(&error.to_string())).await?;
+                status::write(context, &raw, record, None, &invalid(&error.to_string())).await?;
                 return Err(error.into());
             };
             (layout, Some(error))
         }
     };
-    let mut world = match observe::observe(context, &raw, &layout).await {
-        Ok(world) => world,
+
+    let snapshot = match shared.snapshot.get(context, &namespace, &layout.cluster).await {
+        Ok(snapshot) => snapshot,
         Err(error) => {
-            status::write(context, &raw, Some(&layout), &unobserved(&error)).await?;
+            status::write(context, &raw, record, None, &unobserved(&error.to_string())).await?;
             return Err(error);
         }
     };
-    if world.anothers {
+    if snapshot.anothers {
         context.metrics.forget_layout(&namespace, &name);
-        return Ok(Action::requeue(ELSEWHERE));
+        return Ok(NextTurn::After(ELSEWHERE));
     }
-    // The turn of the cluster reads it. Until then the last status is nearer the truth than that no member answers.
-    if world.unread && raw.status.is_some() {
-        return Ok(Action::requeue(WHILE_WORKING));
+    // The cluster's turn reads the certificate. Until then the last status is nearer the truth than that no member answers.
+    if (snapshot.unread && raw.status.is_some()) || record.stepped_at.is_some_and(|step| snapshot.began < step) {
+        return Ok(NextTurn::Soon);
     }
-    let planned = plan(&layout, &world.observed);
-    if let Some(error) = mistake.filter(|_| !layout.deleting) {
+    let Some(mut turn) = LayoutTurn::new(context, raw, layout, snapshot) else {
+        return Ok(NextTurn::Soon);
+    };
+
+    if let Some(error) = mistake.filter(|_| !turn.layout.deleting) {
+        let planned = plan(&turn.layout, &turn.observed);
         let assessment = LayoutAssessment {
-            table: assess(&layout, &world.observed, &planned, None).table,
+            table: assess(&turn.layout, &turn.observed, &planned, None).table,
             ..invalid(&format!(
                 "{error}. Until that is corrected, the keyspace keeps its settings"
             ))
         };
-        // Without the layout: its endpoint may not be the keyspace's.
-        status::write(context, &raw, None, &assessment).await?;
-        return Ok(Action::requeue(WHILE_BLOCKED));
+        // Without the turn: its endpoint may not be the keyspace's.
+        status::write(context, &turn.raw, record, None, &assessment).await?;
+        return Ok(NextTurn::Regular);
     }
-    let planned = restore_layout(context, &raw, world.cluster.as_ref(), &world.observed.layout, planned).await;
-    let outcome = act::run(context, &raw, &layout, &world, &planned).await;
-    if layout.deleting {
-        return ended(outcome, &planned);
-    }
-    let refused = match outcome {
-        Ok(refused) => refused,
+    match turn.plan_and_execute(record, shared, is_cached).await {
+        Ok(next) => Ok(next),
+        Err(error) if turn.layout.deleting => Err(error),
         Err(error) => {
+            let is_taken = matches!(error, Error::NameTaken { .. });
             let failed = Obstacle {
-                reason: Reason::StepFailed.word(),
+                reason: if is_taken {
+                    Reason::NameTaken
+                } else {
+                    Reason::StepFailed
+                }
+                .word(),
                 message: error.to_string(),
-                stuck: false,
+                stuck: is_taken,
             };
-            let assessment = judge(&raw, &layout, &world, &planned, Some(&failed));
-            status::write(context, &raw, Some(&layout), &assessment).await?;
-            return Err(error);
+            let assessment = turn.judge(&LayoutPlan::default(), Some(&failed), None);
+            status::write(context, &turn.raw, record, Some(&turn), &assessment).await?;
+            Err(error)
         }
-    };
-    if !planned.steps.is_empty() && refused.is_none() {
-        // Reads the shard map again, so that the status shows what the request has changed.
-        world.observed.layout = observe::layout(&world.admin, world.leader.as_deref()).await;
     }
-    let assessment = judge(&raw, &layout, &world, &planned, refused.as_ref());
-    status::write(context, &raw, Some(&layout), &assessment).await?;
-    Ok(Action::requeue(next_look(&assessment, &world.observed)))
 }
 
-/// Checks a layout of an unchanged cluster from memory: asks the members, but not the API server. Returns `None` if
-/// there is a step to take or a status to write.
-async fn idle(context: &Context, seen: &ShardLayout, known: &Known) -> Option<Duration> {
-    let layout = known.valid_layouts.of(seen)?;
-    let world = observe::recall(context, seen, known).await.ok()?;
-    let planned = plan(&layout, &world.observed);
-    let planned = restore_layout(context, seen, world.cluster.as_ref(), &world.observed.layout, planned).await;
-    let assessment = judge(seen, &layout, &world, &planned, None);
-    let is_idle = planned.steps.is_empty() && !layout.deleting && !world.anothers;
-    (is_idle && status::is_told(seen, &layout, &assessment)).then(|| {
-        status::export(context, seen, &assessment);
-        next_look(&assessment, &world.observed)
-    })
-}
-
-/// The planner's assessment, with the members' listeners and the grace period.
-fn judge(
-    raw: &ShardLayout,
-    layout: &ValidatedLayout,
-    world: &observe::ObservedLayout,
-    planned: &LayoutPlan,
-    refused: Option<&Obstacle>,
-) -> LayoutAssessment {
-    let mut assessment = assess(layout, &world.observed, planned, refused);
-    // The Service sends clients to every member.
-    if let Some(port) = layout.port.filter(|_| assessment.is_ready())
-        && let Some((member, _)) = world.ports.iter().find(|(_, ports)| !ports.contains(&port))
+/// The rules are evaluated once for each edit.
+fn validate(raw: &ShardLayout, record: &mut LayoutRecord) -> Result<ValidatedLayout, InvalidResource> {
+    let (generation, deleting) = (raw.metadata.generation, raw.metadata.deletion_timestamp.is_some());
+    if let Some((uid, valid)) = &record.valid
+        && (uid, valid.generation, valid.deleting) == (&raw.metadata.uid, generation, deleting)
     {
-        let unserved = Obstacle {
-            reason: Reason::PortNotServed.word(),
-            message: format!(
-                "{member} does not listen on spec.port {port}; if that lasts, a sidecar may have the port: see the member's log"
-            ),
-            stuck: false,
-        };
-        assessment = assess(layout, &world.observed, &LayoutPlan::default(), Some(&unserved));
+        return Ok(valid.clone());
     }
-    if assessment.is_ready() && !world.has_endpoint && matches!(world.observed.layout, Seen::Layout(_)) {
-        let unserved = Obstacle {
-            reason: Reason::NoMemberReady.word(),
-            message: format!(
-                "no member is ready, so the Service has no endpoint: see RaftCluster {}",
-                layout.cluster
-            ),
-            stuck: false,
+    let valid = ValidatedLayout::try_from(raw)?;
+    record.valid = Some((raw.uid(), valid.clone()));
+    Ok(valid)
+}
+
+impl<'a> LayoutTurn<'a> {
+    /// `None` while the watches have not reported the layout: they may lack an older one with the same claim.
+    fn new(
+        context: &'a Context,
+        raw: ShardLayout,
+        layout: ValidatedLayout,
+        snapshot: Arc<ClusterSnapshot>,
+    ) -> Option<Self> {
+        let namespace = namespace_of(&raw);
+        let layouts = context.layouts.of(&namespace, &layout.cluster)?;
+        let own = &layouts.get(&layout.name)?.claim;
+        if (Some(&own.uid), own.port) != (raw.metadata.uid.as_ref(), layout.port) {
+            return None;
+        }
+        let competes =
+            |other: &&LayoutClaim| other.keyspace == own.keyspace || (own.port.is_some() && other.port == own.port);
+        let status = raw.status.as_ref();
+        let mut conditions = status.iter().flat_map(|status| &status.conditions);
+        let observed = LayoutObserved {
+            cluster: snapshot.cluster.as_ref().map(cluster_seen),
+            claims: layouts
+                .values()
+                .map(|other| &other.claim)
+                .filter(competes)
+                .cloned()
+                .collect(),
+            finalizer: raw.finalizers().iter().any(|name| name == names::FINALIZER_KEYSPACE),
+            client_authorities: Ok(None),
+            told_hours: conditions.find_map(|condition| told_hours(&condition.message)),
+            layout: snapshot.map_for(&layout.keyspace),
         };
-        assessment = assess(layout, &world.observed, &LayoutPlan::default(), Some(&unserved));
+        Some(Self {
+            services: context.services.of(&namespace, &layout.cluster)?,
+            passwords_version: status.and_then(|status| status.passwords_version.clone()),
+            context,
+            raw,
+            layout,
+            snapshot,
+            layouts,
+            observed,
+        })
     }
-    let history = ConditionHistory {
-        conditions: raw.status.as_ref().map_or(&[], |status| &status.conditions),
-        generation: raw.metadata.generation,
-        now: &Time(Timestamp::now()),
-    };
-    history.soften_layout(&mut assessment.conditions);
-    assessment
+
+    fn keyspace(&self) -> Option<&KeyspaceStatus> {
+        let Seen::Layout(map) = &self.observed.layout else {
+            return None;
+        };
+        map.keyspaces
+            .iter()
+            .find(|keyspace| keyspace.name == self.layout.keyspace)
+    }
+
+    fn holders(&self) -> Option<MemberSet> {
+        let Seen::Layout(map) = &self.observed.layout else {
+            return None;
+        };
+        let own = keyspaces(map)
+            .into_iter()
+            .find(|keyspace| keyspace.name == self.layout.keyspace)?;
+        MemberSet::of(&self.layout.cluster, &own)
+    }
+
+    /// Whether the layout may change its keyspace now.
+    fn is_in_charge(&self) -> bool {
+        let runs = self
+            .observed
+            .cluster
+            .is_some_and(|cluster| !cluster.paused && !cluster.deleting);
+        let owns = taken(&self.layout.name, &self.observed.claims).is_none();
+        runs && owns && !self.layout.deleting && matches!(self.observed.layout, Seen::Layout(_))
+    }
+
+    async fn plan_and_execute(
+        &mut self,
+        record: &mut LayoutRecord,
+        shared: &SharedRecord,
+        is_cached: bool,
+    ) -> Result<NextTurn, Error> {
+        let context = self.context;
+        let mut credentials = None;
+        if self.is_in_charge() {
+            if self.raw.spec.service.is_some() {
+                self.layout.port = self.layout.port.or_else(|| self.assign_port(shared));
+                credentials = Some(self.keep_credentials(record).await?);
+            } else {
+                self.delete_service().await?;
+            }
+            self.observed.client_authorities = self.client_authorities(credentials.as_ref()).await?;
+        }
+        let planned = self.plan().await?;
+        if !planned.steps.is_empty() {
+            // The layout may have been edited while it waited for its turn.
+            let guarded = DeserializeGuard(Ok(self.raw.clone()));
+            let is_outdated = is_cached
+                && turn::latest(context, &guarded)
+                    .await?
+                    .and_then(|latest| latest.resource_version())
+                    != record.version;
+            record.version = None;
+            if is_outdated {
+                return Ok(NextTurn::Soon);
+            }
+        }
+        let refused = act::run(context, &self.raw, &self.layout, &self.snapshot, &planned).await;
+        if planned.steps.iter().any(|(step, _)| act::changes_map(step)) {
+            record.stepped_at = Some(Instant::now());
+        }
+        let refused = refused?;
+        if self.layout.deleting {
+            return Ok(ended(refused, &planned));
+        }
+        let missing = match &credentials {
+            Some(credentials) => self.publish(record, credentials).await,
+            None => None,
+        };
+        let assessment = self.judge(&planned, refused.as_ref(), missing.as_ref());
+        status::write(context, &self.raw, record, Some(self), &assessment).await?;
+        let has_stepped = !planned.steps.is_empty() && refused.is_none();
+        Ok(if has_stepped {
+            NextTurn::Soon
+        } else {
+            next_turn(&assessment, &self.observed)
+        })
+    }
+
+    async fn plan(&self) -> Result<LayoutPlan, Error> {
+        let (context, raw, seen) = (self.context, &self.raw, &self.observed.layout);
+        let mut planned = plan(&self.layout, &self.observed);
+        if self.is_in_charge() && planned.obstacle.is_none() && self.keyspace().is_none_or(|keyspace| keyspace.loading)
+        {
+            let rollbacks = self
+                .snapshot
+                .rollbacks(context, &namespace_of(raw), &self.layout.cluster)
+                .await?;
+            if hold_for_rollback(raw, rollbacks, self.keyspace().is_some(), &mut planned) {
+                return Ok(planned);
+            }
+        }
+        Ok(restore_layout(context, raw, self.snapshot.cluster.as_ref(), seen, planned).await)
+    }
+
+    /// The CAs of the keyspace's own clients, for the planner. No watch reports changes of a declared one.
+    async fn client_authorities(
+        &self,
+        credentials: Option<&KeyspaceCredentials>,
+    ) -> Result<Result<Option<String>, String>, Error> {
+        let issuers = credentials.and_then(|credentials| credentials.issuers.clone());
+        let Some(declared) = self.raw.spec.tls.as_ref().and_then(|tls| tls.client_ca.as_ref()) else {
+            return Ok(Ok(issuers));
+        };
+        let cluster = self.snapshot.cluster.as_ref();
+        if cluster.is_some_and(|cluster| cluster.spec.tls.mode == TlsMode::Disabled) {
+            return Ok(Err(format!(
+                "spec.tls.clientCA needs TLS, and spec.tls.mode of RaftCluster {} is Disabled",
+                self.layout.cluster
+            )));
+        }
+        let found =
+            certificates::client_authorities(self.context, &namespace_of(&self.raw), &declared.secret_name).await?;
+        Ok(found.map(|declared| Some(declared + issuers.as_deref().unwrap_or_default())))
+    }
 }
 
 /// A layout that is being deleted gets no status: it is gone, or waits until its keyspace is.
-fn ended(outcome: Result<Option<Obstacle>, Error>, planned: &LayoutPlan) -> Result<Action, Error> {
-    match outcome? {
+fn ended(refused: Option<Obstacle>, planned: &LayoutPlan) -> NextTurn {
+    match refused {
         Some(refused) => {
             tracing::warn!(
                 reason = refused.reason,
                 message = refused.message,
                 "the keyspace of the deleted layout cannot be deleted yet"
             );
-            Ok(Action::requeue(WHILE_BLOCKED))
+            NextTurn::Regular
         }
         // Another finalizer may still hold the layout.
-        None if planned.steps.is_empty() && planned.obstacle.is_none() => Ok(Action::requeue(RARELY)),
-        None => Ok(Action::requeue(WHILE_WORKING)),
+        None if planned.steps.is_empty() && planned.obstacle.is_none() => NextTurn::After(RARELY),
+        None => NextTurn::Soon,
     }
 }
 
-fn next_look(assessment: &LayoutAssessment, observed: &LayoutObserved) -> Duration {
-    let is = |kind, status| {
-        assessment
-            .conditions
-            .iter()
-            .any(|condition| condition.kind == kind && condition.status == status)
+fn next_turn(assessment: &LayoutAssessment, observed: &LayoutObserved) -> NextTurn {
+    let holds = |kind| {
+        let mut conditions = assessment.conditions.iter();
+        conditions.any(|condition| (condition.kind, condition.status) == (kind, ConditionStatus::True))
     };
-    let silent = match observed.layout {
-        Seen::Layout(_) | Seen::NotServed => false,
-        Seen::NoLeader => true,
-    };
-    if is(ConditionKind::Degraded, ConditionStatus::True) {
-        WHILE_BLOCKED
-    } else if silent && !is(ConditionKind::Ready, ConditionStatus::True)
-        || is(ConditionKind::Progressing, ConditionStatus::True)
-    {
-        WHILE_WORKING
+    let awaits_leader = observed.layout == Seen::NoLeader && !holds(ConditionKind::Ready);
+    if !holds(ConditionKind::Degraded) && (awaits_leader || holds(ConditionKind::Progressing)) {
+        NextTurn::Soon
     } else {
-        SETTLED
+        NextTurn::Regular
     }
 }
 
-fn unobserved(error: &Error) -> LayoutAssessment {
-    let unknown = |kind| ConditionState {
-        kind,
-        status: ConditionStatus::Unknown,
-        reason: Reason::NotObserved.to_string(),
-        message: error.to_string(),
-    };
-    let kinds = [
-        ConditionKind::Ready,
-        ConditionKind::Progressing,
-        ConditionKind::Degraded,
-    ];
-    LayoutAssessment {
-        conditions: kinds.map(unknown).into(),
-        table: None,
-    }
-}
-
-fn invalid(message: &str) -> LayoutAssessment {
-    let state = |kind, status| ConditionState {
-        kind,
-        status,
-        reason: Reason::Invalid.to_string(),
-        message: message.to_owned(),
-    };
-    LayoutAssessment {
-        conditions: vec![
-            state(ConditionKind::Ready, ConditionStatus::False),
-            state(ConditionKind::Progressing, ConditionStatus::False),
-            state(ConditionKind::Degraded, ConditionStatus::True),
-        ],
-        table: None,
-    }
-}
-
-/// The address of the keyspace for clients; `None` for a keyspace without a port that is not the default one. Clients
+/// The address of the keyspace for clients; `None` for a keyspace without Service and port that is not the default one. Clients
 /// reach that by a host name, and the operator does not know its DNS records.
-fn endpoint(layout: &ValidatedLayout) -> Option<String> {
-    let namespace = layout.namespace.as_deref().unwrap_or("default");
-    let default = (layout.keyspace == names::DEFAULT_KEYSPACE).then_some(names::CLIENT_PORT);
-    let port = layout.port.or(default)?;
-    Some(format!("{}.{namespace}.svc:{port}", layout.cluster))
+fn endpoint(raw: &ShardLayout, layout: &ValidatedLayout) -> Option<String> {
+    let (service, port) = if raw.spec.service.is_some() {
+        (names::keyspace_service(&layout.name), names::CLIENT_PORT)
+    } else {
+        let default = (layout.keyspace == names::DEFAULT_KEYSPACE).then_some(names::CLIENT_PORT);
+        (layout.cluster.clone(), layout.port.or(default)?)
+    };
+    Some(format!("{}:{port}", names::client_host(&service, &namespace_of(raw))))
 }

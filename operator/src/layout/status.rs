@@ -1,35 +1,48 @@
-//! Writes the status of a layout, whatever the outcome of the reconciliation.
+//! Computes and writes the status of a layout, whatever the outcome of the reconciliation.
 
-use althing_crds::{ShardLayout, ShardLayoutStatus, ValidatedLayout};
-use althing_plan::layout::{LayoutAssessment, changes};
-use althing_plan::status;
+use althing_crds::ShardLayout;
+use althing_plan::grace::ConditionHistory;
+use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess, changes};
+use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt};
 
+use super::LayoutTurn;
+use super::cache::LayoutRecord;
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
 use crate::context::Context;
 use crate::error::Error;
 use crate::{events, turn};
 
-/// Whether the layout's status is up to date.
-pub(super) fn is_told(raw: &ShardLayout, layout: &ValidatedLayout, assessment: &LayoutAssessment) -> bool {
-    let old = raw.status.clone().unwrap_or_default();
-    old == next(raw, Some(layout), &old, assessment)
-}
-
-/// Writes the status if it differs from the present one, and publishes events for the changes.
+/// Exports the conditions as metrics. Writes the status if it differs from the present one, and publishes events for the changes.
 pub(super) async fn write(
     context: &Context,
     raw: &ShardLayout,
-    layout: Option<&ValidatedLayout>,
+    record: &mut LayoutRecord,
+    turn: Option<&LayoutTurn<'_>>,
     assessment: &LayoutAssessment,
 ) -> Result<(), Error> {
+    let (namespace, cluster) = (namespace_of(raw), &raw.spec.cluster_ref.name);
+    context
+        .metrics
+        .layout(&namespace, cluster, &raw.name_any(), &assessment.conditions);
     let old = raw.status.clone().unwrap_or_default();
-    export(context, raw, assessment);
-    let new = next(raw, layout, &old, assessment);
-    if turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await? {
+    let endpoint = turn.and_then(|turn| super::endpoint(raw, &turn.layout));
+    let mut new = status::layout(
+        &old,
+        assessment,
+        endpoint,
+        raw.meta().generation,
+        &Time(Timestamp::now()),
+    );
+    if let Some(turn) = turn {
+        new.passwords_version.clone_from(&turn.passwords_version);
+    }
+    if new != old {
+        record.version = None;
+        turn::write_status(context, raw, Unseen::Overwrite, &old, &new, |status| &status.conditions).await?;
         for told in changes(&raw.spec.keyspace, &old, &new) {
             events::layout(context, raw, told.reason, &told.subject, told.note).await;
         }
@@ -37,21 +50,113 @@ pub(super) async fn write(
     Ok(())
 }
 
-/// Exports the conditions as metrics.
-pub(super) fn export(context: &Context, raw: &ShardLayout, assessment: &LayoutAssessment) {
-    let (namespace, cluster) = (namespace_of(raw), &raw.spec.cluster_ref.name);
-    context
-        .metrics
-        .layout(&namespace, cluster, &raw.name_any(), &assessment.conditions);
+impl LayoutTurn<'_> {
+    /// The planner's assessment, with the way from clients to the members, and the grace period. `missing` counts only if the
+    /// keyspace serves.
+    pub(super) fn judge(
+        &self,
+        planned: &LayoutPlan,
+        refused: Option<&Obstacle>,
+        missing: Option<&Obstacle>,
+    ) -> LayoutAssessment {
+        let (layout, observed) = (&self.layout, &self.observed);
+        let mut assessment = assess(layout, observed, planned, refused);
+        let lacks_leader = assessment
+            .conditions
+            .iter()
+            .any(|state| state.reason == Reason::NoLeader);
+        if let Some(message) = self
+            .snapshot
+            .listeners
+            .doubt
+            .as_ref()
+            .filter(|_| lacks_leader && observed.layout == Seen::NoLeader)
+        {
+            return unobserved(message);
+        }
+        if assessment.is_ready()
+            && let Some(obstacle) = self.unserved().as_ref().or(missing)
+        {
+            assessment = assess(layout, observed, &LayoutPlan::default(), Some(obstacle));
+        }
+        let history = ConditionHistory {
+            conditions: self.raw.status.as_ref().map_or(&[], |status| &status.conditions),
+            generation: self.raw.metadata.generation,
+            now: &Time(Timestamp::now()),
+        };
+        history.soften_layout(&mut assessment.conditions);
+        assessment
+    }
+
+    /// Why clients cannot reach a keyspace that serves.
+    fn unserved(&self) -> Option<Obstacle> {
+        let listeners = &self.snapshot.listeners;
+        let deaf = self.layout.port.and_then(|port| {
+            let (member, _) = listeners.ports.iter().find(|(_, ports)| !ports.contains(&port))?;
+            Some((member, port))
+        });
+        let (reason, message) = if let Some((member, port)) = deaf {
+            let field = if self.raw.spec.port.is_some() {
+                "spec.port"
+            } else {
+                "port"
+            };
+            (
+                Reason::PortNotServed,
+                format!(
+                    "{member} does not listen on {field} {port}; if that lasts, a sidecar may have the port: see the member's log"
+                ),
+            )
+        } else if !listeners.has_endpoint && matches!(self.observed.layout, Seen::Layout(_)) {
+            (
+                Reason::NoMemberReady,
+                format!(
+                    "no member is ready, so the Service has no endpoint: see RaftCluster {}",
+                    self.layout.cluster
+                ),
+            )
+        } else {
+            return None;
+        };
+        Some(Obstacle {
+            reason: reason.word(),
+            message,
+            stuck: false,
+        })
+    }
 }
 
-fn next(
-    raw: &ShardLayout,
-    layout: Option<&ValidatedLayout>,
-    old: &ShardLayoutStatus,
-    assessment: &LayoutAssessment,
-) -> ShardLayoutStatus {
-    let endpoint = layout.and_then(super::endpoint);
-    let now = Time(Timestamp::now());
-    status::layout(old, assessment, endpoint, raw.meta().generation, &now)
+pub(super) fn unobserved(message: &str) -> LayoutAssessment {
+    let unknown = |kind| ConditionState {
+        kind,
+        status: ConditionStatus::Unknown,
+        reason: Reason::NotObserved.to_string(),
+        message: message.to_owned(),
+    };
+    let kinds = [
+        ConditionKind::Ready,
+        ConditionKind::Progressing,
+        ConditionKind::Degraded,
+    ];
+    LayoutAssessment {
+        conditions: kinds.map(unknown).into(),
+        table: None,
+    }
+}
+
+pub(super) fn invalid(message: &str) -> LayoutAssessment {
+    let state = |kind, status| ConditionState {
+        kind,
+        status,
+        reason: Reason::Invalid.to_string(),
+        message: message.to_owned(),
+    };
+    LayoutAssessment {
+        conditions: vec![
+            state(ConditionKind::Ready, ConditionStatus::False),
+            state(ConditionKind::Progressing, ConditionStatus::False),
+            state(ConditionKind::Degraded, ConditionStatus::True),
+        ],
+        table: None,
+    }
 }

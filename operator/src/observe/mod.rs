@@ -14,7 +14,7 @@ use althing_plan::told_hours;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
-pub(crate) use nodes::{Listeners, MemberAnswers};
+pub(crate) use nodes::{Listeners, MemberAnswers, ask};
 pub(crate) use objects::{Objects, Taken, read};
 
 use crate::admin::AdminClient;
@@ -38,6 +38,10 @@ pub(crate) struct ObservedCluster {
     pub(crate) keyspaces: Vec<KeyspaceSummary>,
     /// The format that each member writes.
     pub(crate) volume_formats: BTreeMap<Ordinal, u32>,
+    /// Whether each keyspace serves; `None` if the leader does not say.
+    pub(crate) available: Option<BTreeMap<String, bool>>,
+    /// Why members that are silent may serve all the same.
+    pub(crate) doubt: Option<String>,
     /// Admin URLs of running members.
     pub(crate) admin_urls: BTreeMap<Ordinal, String>,
     /// Calls them.
@@ -70,7 +74,7 @@ pub(crate) async fn leader_url(admin: &AdminClient, cluster: &RaftCluster, objec
 }
 
 pub(crate) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Listeners {
-    nodes::listeners(admin, cluster, &admin_urls(&objects.pods, cluster.uid().as_deref())).await
+    nodes::listeners(admin, cluster, &objects.pods).await
 }
 
 /// The cluster id in the status.
@@ -88,11 +92,6 @@ fn admin_urls(pods: &BTreeMap<Ordinal, Pod>, uid: Option<&str>) -> BTreeMap<Ordi
 /// The admin URL of a member, once its pod has an address.
 pub(crate) fn admin_url(pod: &Pod) -> Option<String> {
     pods::address(pod).map(|address| nodes::admin_url(address, has_tls(pod)))
-}
-
-/// Asks the members that run in these pods.
-pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTreeMap<Ordinal, Pod>) -> MemberAnswers {
-    nodes::ask(admin, cluster, &admin_urls(pods, cluster.uid().as_deref())).await
 }
 
 /// Puts together what the objects are and what the members have answered.
@@ -178,6 +177,8 @@ pub(crate) fn observe(
         silent_groups: answers.silent_groups,
         keyspaces: answers.keyspaces,
         volume_formats: answers.volume_formats,
+        available: answers.available,
+        doubt: answers.doubt,
         admin_urls,
         admin,
     }

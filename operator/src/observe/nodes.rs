@@ -1,14 +1,15 @@
 //! Asks all members for their status at the same time, and the leader for the configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::NodeStatus;
 use althing_crds::{KeyspaceSummary, RaftCluster, names};
 use althing_plan::backup::run::is_loading;
-use althing_plan::layout::keyspaces;
+use althing_plan::layout::{availability, keyspaces};
 use althing_plan::model::{Consensus, Group, MemberId, Ordinal, Place, Report};
 use althing_plan::view;
 use futures::future::join_all;
+use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use crate::admin::AdminClient;
@@ -27,6 +28,35 @@ pub(crate) struct MemberAnswers {
     pub(super) silent_groups: BTreeMap<u64, Group>,
     pub(super) keyspaces: Vec<KeyspaceSummary>,
     pub(super) volume_formats: BTreeMap<Ordinal, u32>,
+    /// Whether each keyspace serves; `None` if the leader does not say.
+    pub(super) available: Option<BTreeMap<String, bool>>,
+    /// See [`doubt`].
+    pub(super) doubt: Option<String>,
+}
+
+/// The silent members that their kubelets find ready.
+fn unanswered(
+    cluster: &str,
+    pods: &BTreeMap<Ordinal, Pod>,
+    urls: &BTreeMap<Ordinal, String>,
+    statuses: &BTreeMap<Ordinal, NodeStatus>,
+) -> Vec<String> {
+    let is_ready = |pod: &Pod| {
+        let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    };
+    let silent = urls.keys().filter(|ordinal| !statuses.contains_key(ordinal));
+    let ready = silent.filter(|ordinal| pods.get(ordinal).is_some_and(is_ready));
+    ready.map(|ordinal| ordinal.member(cluster)).collect()
+}
+
+/// Why silence may be the operator's own trouble: the silent members are ready, and no other member misses a leader.
+fn doubt(unanswered: &[String], statuses: &BTreeMap<Ordinal, NodeStatus>) -> Option<String> {
+    let mut groups = statuses.values().flat_map(|status| &status.shards);
+    let first = unanswered.first()?;
+    groups.all(|group| group.leader.is_some() || group.hibernating == Some(true)).then(|| {
+        format!("members such as {first} are ready, and do not answer the operator in time; it may be overloaded, or cut off from them")
+    })
 }
 
 /// The admin URL of a pod.
@@ -97,31 +127,36 @@ pub(crate) struct Listeners {
     /// The admin URL of the meta group's leader, which alone changes the shard map.
     pub(crate) leader: Option<String>,
     /// The ports of keyspaces, by the name of each member that gets clients and reports them.
-    pub(crate) ports: BTreeMap<String, Vec<u16>>,
+    pub(crate) ports: BTreeMap<String, BTreeSet<u16>>,
     /// Whether a member is ready, and so an endpoint of the Service.
     pub(crate) has_endpoint: bool,
+    /// See [`doubt`].
+    pub(crate) doubt: Option<String>,
 }
 
-pub(super) async fn listeners(
-    admin: &AdminClient,
-    cluster: &RaftCluster,
-    urls: &BTreeMap<Ordinal, String>,
-) -> Listeners {
-    let statuses = without_strangers(cluster, statuses(admin, &cluster.name_any(), urls).await);
+pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, pods: &BTreeMap<Ordinal, Pod>) -> Listeners {
+    let urls = &super::admin_urls(pods, cluster.uid().as_deref());
+    let statuses = statuses(admin, &cluster.name_any(), urls).await;
+    let doubt = doubt(&unanswered(&cluster.name_any(), pods, urls, &statuses), &statuses);
+    let statuses = without_strangers(cluster, statuses);
     Listeners {
+        doubt,
         leader: leader(&statuses).and_then(|(ordinal, _)| urls.get(&ordinal).cloned()),
         has_endpoint: statuses.values().any(|status| status.ready),
         ports: statuses
             .into_values()
             .filter(|status| status.ready)
-            .filter_map(|status| Some((status.name, status.keyspace_ports?)))
+            .filter_map(|status| Some((status.name, status.keyspace_ports?.into_iter().collect())))
             .collect(),
     }
 }
 
 /// Asks all members for their status, and the leader for the configuration and the shard map.
-pub(super) async fn ask(admin: &AdminClient, cluster: &RaftCluster, urls: &BTreeMap<Ordinal, String>) -> MemberAnswers {
+pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTreeMap<Ordinal, Pod>) -> MemberAnswers {
+    let urls = &super::admin_urls(pods, cluster.uid().as_deref());
     let statuses = statuses(admin, &cluster.name_any(), urls).await;
+    let unanswered = unanswered(&cluster.name_any(), pods, urls, &statuses);
+    let doubt = doubt(&unanswered, &statuses);
     let reports = statuses
         .iter()
         .map(|(ordinal, status)| (*ordinal, view::report(status)))
@@ -154,6 +189,16 @@ pub(super) async fn ask(admin: &AdminClient, cluster: &RaftCluster, urls: &BTree
         (Some(_) | None, Some(_) | None) => None,
     };
     MemberAnswers {
+        available: layout.as_ref().map(|layout| {
+            let presumed = layout
+                .members
+                .iter()
+                .filter(|member| doubt.is_some() && unanswered.contains(&member.name));
+            let answered = statuses.values().map(|status| status.member_id.as_str());
+            let up: BTreeSet<&str> = answered.chain(presumed.map(|member| member.id.as_str())).collect();
+            availability(layout, |id| up.contains(id))
+        }),
+        doubt,
         groups: view::groups(statuses.values()),
         silent_groups: layout
             .iter()

@@ -8,7 +8,9 @@ use althing_crds::{RaftBackupSchedule, RaftCluster, RaftRecovery, ShardLayout};
 use clap::Parser;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
+use kube::runtime::watcher::Event;
 use prometheus_client::registry::Registry;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::api_server::{ApiServer, Key};
@@ -22,6 +24,7 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::settings::Settings;
+use crate::watch_store::{Summary, WatchStore};
 
 /// Reconciliations after which a cluster must have settled; this ends a loop.
 const PATIENCE: usize = 120;
@@ -118,6 +121,11 @@ impl Harness {
     /// Reports the changes since the last reconciliation, as the watches do.
     fn watch(&mut self, context: &Context) {
         let objects = self.server.0.lock().expect("not poisoned").objects.clone();
+        for context in [context, &self.context] {
+            context.layout_cache.expire_snapshots();
+            list(&context.layouts, "shardlayouts", &objects);
+            list(&context.services, "services", &objects);
+        }
         if objects != self.watched {
             self.watched = objects;
             for context in [context, &self.context] {
@@ -150,6 +158,7 @@ impl Harness {
         for standing in self.context.standings().values_mut() {
             standing.waits_since = standing.waits_since.map(|_| Duration::ZERO);
         }
+        self.context.keyspace_secrets().clear();
     }
 
     /// Refuses such requests from now on.
@@ -197,6 +206,19 @@ impl Harness {
         let outcome = crate::layout::reconcile(Arc::new(DeserializeGuard(Ok(raw))), context).await;
         self.kubelet();
         outcome.map(drop)
+    }
+
+    /// Reconciles the cluster and then all layouts once, at one moment.
+    pub(super) async fn reconcile_all(&mut self) {
+        self.reconcile(false).await.expect("a reconciliation");
+        let context = Arc::clone(&self.context);
+        self.watch(&context);
+        for name in self.names("shardlayouts") {
+            let raw: ShardLayout = serde_json::from_value(self.object("shardlayouts", &name)).expect("a ShardLayout");
+            let outcome = crate::layout::reconcile(Arc::new(DeserializeGuard(Ok(raw))), Arc::clone(&context)).await;
+            outcome.expect("a reconciliation");
+        }
+        self.kubelet();
     }
 
     /// Reconciles a backup or restore once. Time passes for the members.
@@ -403,6 +425,14 @@ impl Harness {
         tls::carry(&mut group.files, mounted);
         group.pass_time();
     }
+}
+
+fn list<T: Summary<Object: DeserializeOwned>>(store: &WatchStore<T>, resource: &str, objects: &BTreeMap<Key, Value>) {
+    for (_, object) in objects.iter().filter(|(key, _)| key.0 == resource) {
+        let object = serde_json::from_value(object.clone()).expect("an object of this kind");
+        store.apply(None, &Event::InitApply(object));
+    }
+    store.apply(None, &Event::InitDone);
 }
 
 fn image_of(pod: &Value) -> String {

@@ -36,7 +36,7 @@ async fn a_layout_is_scaled_up_and_down_and_tells_of_every_split_and_merge() {
     harness.reconcile_layout("orders").await.expect("a reconciliation");
     assert_eq!(
         harness.layout_condition("orders", "Progressing"),
-        ("True".into(), "Splitting".into())
+        ("True".into(), "Resharding".into())
     );
     harness.settle_layout("orders").await;
     let status = harness.object("shardlayouts", "orders")["status"].clone();

@@ -25,5 +25,6 @@ mod repair;
 mod requests;
 mod scenarios;
 mod shards;
+mod tenants;
 mod tls;
 mod true_status;

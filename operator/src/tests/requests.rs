@@ -113,6 +113,8 @@ async fn the_layouts_of_a_cluster_with_a_refused_step_cost_no_requests() {
     });
     harness.reconcile_times(5).await;
     assert_eq!(harness.condition("Ready"), ("False".into(), "StepFailed".into()));
+    // It reads the layout once after its own last write.
+    harness.reconcile_layout("orders").await.expect("a reconciliation");
     let before = requests(&harness);
     for _ in 0..10 {
         harness.reconcile_layout("orders").await.expect("a reconciliation");

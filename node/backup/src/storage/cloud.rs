@@ -97,6 +97,15 @@ pub(super) fn gcs(bucket: &str, variables: &Variables) -> Result<Arc<dyn ObjectS
             .with_http_connector(BufferingConnector)
             .build(),
     )
+    .map_err(|why| {
+        if why.contains("external_account") {
+            "credentials of the type external_account (workload identity federation) are not supported; use a service account's key, \
+             or on GKE its workload identity, without GOOGLE_APPLICATION_CREDENTIALS"
+                .to_owned()
+        } else {
+            why
+        }
+    })
 }
 
 pub(super) fn azure(container: &str, variables: &Variables) -> Result<Arc<dyn ObjectStore>, String> {

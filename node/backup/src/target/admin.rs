@@ -15,6 +15,8 @@ use std::time::Duration;
 const ROUNDS_MAX: u32 = 60;
 /// Rounds in which members may not have heard of the keyspace yet, or not that it is being loaded.
 const STALE_ROUNDS: u32 = 5;
+/// Rounds until a dropped keyspace must be gone.
+const DROP_ROUNDS: u32 = 300;
 /// Pause between two rounds: shorter than an election takes.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long members may take to hear that the keyspace serves: milliseconds, but for one that is very busy. It is loaded in any
@@ -138,6 +140,26 @@ impl AdminTarget {
         let path = self.path(paths::KEYSPACE);
         let answer = self.call(http::Method::PUT, &path, &json(&request)).await?;
         serde_json::from_slice(&answer).map_err(|error| self.failed(error))
+    }
+
+    /// Drops the keyspace that has this id, with its keys, and waits until it is gone.
+    ///
+    /// # Errors
+    /// If the members refuse, or it is still there after five minutes.
+    pub async fn drop_keyspace(&self, id: u32) -> Result<(), BackupError> {
+        for _ in 0..DROP_ROUNDS {
+            match self.status().await?.filter(|status| status.id == id) {
+                None => return Ok(()),
+                Some(status) if status.state == KeyspaceState::Dropping => {}
+                Some(_) => {
+                    let path = self.path(paths::KEYSPACE);
+                    // A refusal may mean that it is gone; the next round tells.
+                    drop(self.members.first(&http::Method::DELETE, &path, &Bytes::new()).await);
+                }
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Err(self.failed("it cannot be dropped; `althing get operations` says what it waits for"))
     }
 
     /// The keyspace in a member's list.

@@ -157,6 +157,9 @@ pub(crate) struct Restore {
     /// The cluster whose backups to take, if several have written to the location at the same time
     #[arg(long, value_name = "CLUSTER_ID")]
     pub(crate) history: Option<String>,
+    /// Roll back the keyspace in place: back up its present keys under this new name in the location, then replace them
+    #[arg(long, value_name = "SAVE_AS", requires = "keyspace", conflicts_with_all = ["all_keyspaces", "prefix"])]
+    pub(crate) replace: Option<String>,
     /// Restore only keys with this prefix
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,

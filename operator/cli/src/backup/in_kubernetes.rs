@@ -221,6 +221,10 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
         all_keyspaces: args.all_keyspaces || (scheduled.is_some() && !names_part),
         pod_template: scheduled.and_then(|spec| spec.pod_template),
         cluster_ref: BackupCluster { name: cluster.clone() },
+        replace: keyspace
+            .clone()
+            .zip(args.replace.clone())
+            .map(|(keyspace, save_as)| althing_crds::KeyspaceReplacement::new(keyspace, save_as)),
         keyspace: keyspace.unwrap_or_else(|| DEFAULT_KEYSPACE.to_owned()),
         storage,
         saved_keyspace: saved,

@@ -55,8 +55,12 @@ pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> 
     if args.all_keyspaces {
         return super::load_all::restore(&args, &storage, key.as_ref(), &reach, point).await;
     }
+    let mut history = args.history.clone();
+    if let Some(save_as) = &args.replace {
+        history = Some(super::replace::make_room(&args, (&storage, key.as_ref()), &reach, point, save_as).await?);
+    }
     let (sentence, fields) =
-        restore_keyspace(&args, &storage, key.as_ref(), &reach, (point, args.history.as_deref())).await?;
+        restore_keyspace(&args, &storage, key.as_ref(), &reach, (point, history.as_deref())).await?;
     tell(args.output, &sentence, &fields)
 }
 

@@ -10,6 +10,7 @@ mod load_all;
 mod meter;
 mod notes;
 mod reach;
+mod replace;
 mod save;
 mod save_all;
 mod writer;
@@ -47,11 +48,20 @@ pub(crate) async fn run(data: Data, place: &common::Place, plugin: bool) -> Resu
 
 /// Names a file that gets the result as JSON too. The operator reads it there: a pod's last words.
 const REPORT: &str = "ALTHING_REPORT";
+/// More keyspace ids are packed there, so that Kubernetes does not cut the report.
+const LISTED_IDS_MAX: usize = 200;
 
 fn write_report(fields: &Value) -> Result<(), Error> {
     let Some(path) = std::env::var_os(REPORT) else {
         return Ok(());
     };
+    let mut fields = fields.clone();
+    if let Ok(ids) = serde_json::from_value::<Vec<u32>>(fields["keyspaceIds"].clone())
+        && ids.len() > LISTED_IDS_MAX
+    {
+        fields["keyspaceIds"] = json!([]);
+        fields["packedKeyspaceIds"] = althing_plan::backup::keyspace_ids::pack(ids).into();
+    }
     std::fs::write(&path, fields.to_string()).map_err(Error::file("write", path))
 }
 

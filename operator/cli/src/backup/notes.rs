@@ -29,15 +29,29 @@ pub(super) struct Notes {
     written: Mutex<Option<Instant>>,
 }
 
+async fn path(target: &AdminTarget) -> Result<PathBuf, Error> {
+    let cluster = target.cluster().await?;
+    Ok(state_dir("althing-loads").join(format!("{cluster}-{}.json", target.keyspace)))
+}
+
 impl Notes {
+    /// Forgets an interrupted load, whose keyspace is to be dropped.
+    pub(super) async fn forget(target: &AdminTarget) -> Result<(), Error> {
+        let notes = Notes {
+            path: path(target).await?,
+            from: String::new(),
+            written: Mutex::new(None),
+        };
+        notes.end()
+    }
+
     /// Finds out how far an interrupted load of the keyspace is. `from` says where the keys come from: another place has
     /// other keys, and those that are loaded would stay.
     pub(super) async fn find<P: DeserializeOwned>(
         target: &mut AdminTarget,
         from: String,
     ) -> Result<(Notes, Option<P>), Error> {
-        let cluster = target.cluster().await?;
-        let path = state_dir("althing-loads").join(format!("{cluster}-{}.json", target.keyspace));
+        let path = path(target).await?;
         let is_loading = target.status().await?.is_some_and(|status| status.loading);
         let note: Option<Note<P>> = if is_loading {
             files::read_json(&path, "the interrupted load, so that the keyspace has to be dropped")?

@@ -1,6 +1,6 @@
 //! Computes a layout's conditions and shard table from the shard map that the meta group's leader reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Reason;
 use althing_admin::{
@@ -432,10 +432,11 @@ pub fn keyspaces(layout: &LayoutStatus) -> Vec<KeyspaceSummary> {
 /// keyspace with one shard needs no layout.
 #[must_use]
 pub fn undeclared(keyspaces: &[KeyspaceSummary], claims: &[LayoutClaim]) -> Vec<KeyspaceSummary> {
+    let claimed: BTreeSet<&String> = claims.iter().map(|claim| &claim.keyspace).collect();
     let mut found: Vec<KeyspaceSummary> = keyspaces
         .iter()
         .filter(|keyspace| keyspace.name != DEFAULT_KEYSPACE || keyspace.current_shards > 1)
-        .filter(|keyspace| claims.iter().all(|claim| claim.keyspace != keyspace.name))
+        .filter(|keyspace| !claimed.contains(&keyspace.name))
         .cloned()
         .collect();
     let mut room = ShardLayoutStatus::MAX_SHARDS;
@@ -444,6 +445,28 @@ pub fn undeclared(keyspaces: &[KeyspaceSummary], claims: &[LayoutClaim]) -> Vec<
         room -= keyspace.shards.len();
     }
     found
+}
+
+/// Whether each keyspace serves: all its groups have a leader, and a majority of members that are up, by their ids. Keyspaces that
+/// are being created, loaded or dropped are left out.
+#[must_use]
+pub fn availability(layout: &LayoutStatus, is_up: impl Fn(&str) -> bool) -> BTreeMap<String, bool> {
+    let operations: Vec<&OperationStatus> = layout.operations.iter().collect();
+    let serves = |shard: &ShardInfo| {
+        let members = if shard.voters.is_empty() {
+            &shard.replicas
+        } else {
+            &shard.voters
+        };
+        let up = members.iter().filter(|id| is_up(id)).count();
+        up > members.len() / 2 && !leaderless(shard) && !moves_without_leader(shard, &operations)
+    };
+    let open = layout
+        .keyspaces
+        .iter()
+        .filter(|one| one.state == KeyspaceState::Active && !one.loading);
+    open.map(|one| (one.name.clone(), one.shards.iter().chain(&one.sequencer).all(serves)))
+        .collect()
 }
 
 const SERVING: &str = "Serving";

@@ -15,7 +15,7 @@ use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{DeletionPolicy, ValidatedLayout};
 
-pub use assess::{LayoutAssessment, assess, keyspaces, undeclared, unheard};
+pub use assess::{LayoutAssessment, assess, availability, keyspaces, undeclared, unheard};
 pub use events::{LayoutEvent, changes};
 pub use request::request;
 

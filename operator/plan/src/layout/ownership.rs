@@ -51,9 +51,28 @@ pub fn taken(layout: &str, claims: &[LayoutClaim]) -> Option<Obstacle> {
     })
 }
 
+/// Each claim, with the reason that [`taken`] gives, in one pass.
+fn judged(claims: &[LayoutClaim]) -> impl Iterator<Item = (&LayoutClaim, Option<Reason>)> {
+    let mut youngest_first: Vec<&LayoutClaim> = claims.iter().collect();
+    youngest_first.sort_by(|one, other| (other.born, &other.layout).cmp(&(one.born, &one.layout)));
+    let (mut keyspaces, mut ports) = (BTreeMap::new(), BTreeMap::new());
+    for claim in youngest_first {
+        keyspaces.insert(&claim.keyspace, &claim.layout);
+        ports.insert(claim.port, &claim.layout);
+    }
+    claims.iter().map(move |claim| {
+        let reason = if *keyspaces[&claim.keyspace] != claim.layout {
+            Some(Reason::KeyspaceTaken)
+        } else {
+            (claim.port.is_some() && *ports[&claim.port] != claim.layout).then_some(Reason::PortTaken)
+        };
+        (claim, reason)
+    })
+}
+
 /// The claims of the layouts that own what they claim.
 pub fn owners(claims: &[LayoutClaim]) -> impl Iterator<Item = &LayoutClaim> {
-    claims.iter().filter(|claim| taken(&claim.layout, claims).is_none())
+    judged(claims).filter_map(|(claim, taken)| taken.is_none().then_some(claim))
 }
 
 /// The keyspaces with a port, and their ports, for the cluster's Service. `served` says which keyspace members serve at a port.
@@ -61,18 +80,16 @@ pub fn owners(claims: &[LayoutClaim]) -> impl Iterator<Item = &LayoutClaim> {
 /// data.
 #[must_use]
 pub fn ports(claims: &[LayoutClaim], served: &BTreeMap<u16, String>) -> Vec<(String, u16)> {
-    let has_port = |claim: &LayoutClaim, port: u16| {
+    let published = judged(claims).filter_map(|(claim, taken)| {
+        let port = claim.port?;
         let served = served.get(&port).map(|keyspace| *keyspace == claim.keyspace);
-        match taken(&claim.layout, claims) {
+        let has_port = match taken {
             None => served.unwrap_or(true),
-            Some(taken) => taken.reason == Reason::PortTaken && served.unwrap_or(false),
-        }
-    };
-    let claimed = claims.iter().filter_map(|claim| Some((claim, claim.port?)));
-    let mut ports: Vec<(String, u16)> = claimed
-        .filter(|&(claim, port)| has_port(claim, port))
-        .map(|(claim, port)| (claim.keyspace.clone(), port))
-        .collect();
+            Some(reason) => reason == Reason::PortTaken && served.unwrap_or(false),
+        };
+        has_port.then(|| (claim.keyspace.clone(), port))
+    });
+    let mut ports: Vec<(String, u16)> = published.collect();
     ports.sort_unstable();
     ports
 }

@@ -237,3 +237,16 @@ async fn bad_settings_are_refused_by_name() {
         assert!(error.contains("://BUCKET/FOLDER"), "{error}");
     }
 }
+
+#[test]
+fn googles_workload_identity_federation_is_refused_by_name() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, r#"{"type": "external_account", "audience": "dummy"}"#).unwrap();
+    let variables = [
+        ("GOOGLE_APPLICATION_CREDENTIALS", file.path().to_str().unwrap()),
+        ("GOOGLE_BASE_URL", "http://127.0.0.1:1"),
+    ];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let refused = gcs("backups", &Variables(variables.into())).unwrap_err();
+    assert!(refused.contains("workload identity federation"), "{refused}");
+}

@@ -1,0 +1,102 @@
+//! `restore --replace`: empties a keyspace that serves, so that it can be rolled back in place. Nothing is dropped until the backup to
+//! restore has been read whole, and the present keys are saved. An interrupted run begins anew.
+
+use althing_admin::{KeyspaceState, KeyspaceStatus};
+use althing_backup::catalog::Point;
+use althing_backup::format::Key;
+use althing_backup::storage::Storage;
+use althing_backup::target::Nowhere;
+use althing_backup::target::admin::{AdminTarget, settings};
+use althing_backup::work::backup::Backups;
+use althing_backup::work::restore::{Restore as Restoration, RestoreOptions};
+use althing_crds::names::DEFAULT_KEYSPACE;
+
+use super::args::Restore;
+use super::meter::Meter;
+use super::notes::Notes;
+use super::reach::Reach;
+use super::save::now;
+use crate::error::Error;
+
+/// Leaves the keyspace empty and closed, with its settings. Returns the history to restore from.
+pub(super) async fn make_room(
+    args: &Restore,
+    (storage, key): (&Storage, Option<&Key>),
+    reach: &Reach,
+    point: Point,
+    save_as: &str,
+) -> Result<String, Error> {
+    let keyspace = reach.keyspace.as_str();
+    if keyspace == DEFAULT_KEYSPACE {
+        return Err(Error::Data(
+            "the keyspace default cannot be replaced\n  restore it into another keyspace, or into a new cluster"
+                .to_owned(),
+        ));
+    }
+    let target = reach.target()?;
+    let (own, meter) = (target.cluster().await?, Meter::new("verifying"));
+    let check = Restoration {
+        storage,
+        keyspace: args.place.name.as_deref().unwrap_or(keyspace),
+        key,
+        prefix: Default::default(),
+        report: &|progress| meter.show(progress),
+        note: &|_| {},
+    };
+    let mut options = RestoreOptions::default();
+    (options.history, options.own_cluster) = (args.history.as_deref(), Some(own.as_str()));
+    let (_, history) = check.run_with(point, None, &Nowhere, options).await?;
+    drop(meter);
+
+    Notes::forget(&target).await?;
+    let Some(present) = target.status().await? else {
+        return Ok(history);
+    };
+    if present.state == KeyspaceState::Active && !present.loading {
+        check_name(storage, &target, (&own, &present), save_as).await?;
+        let source = reach.of_keyspace(keyspace).source().await?.without_lost_values();
+        let meter = Meter::new("backing up");
+        let backups = Backups {
+            source: &source,
+            storage,
+            keyspace: save_as,
+            key,
+            now: &now,
+            report: &|progress| meter.show(progress),
+        };
+        let mut stored = backups.stored().await?;
+        backups.full(&mut stored).await?;
+        // Clients have gone on meanwhile.
+        let revision = backups.changes(&mut stored).await?;
+        meter.say(&format!("{keyspace} is backed up as {save_as} at revision {revision}"));
+    }
+    target.drop_keyspace(present.id).await?;
+    target.close(settings(present)).await?;
+    Ok(history)
+}
+
+/// Refuses a name that stands for other keys. So a command that is repeated after its success changes nothing.
+async fn check_name(
+    storage: &Storage,
+    target: &AdminTarget,
+    (cluster, present): (&str, &KeyspaceStatus),
+    save_as: &str,
+) -> Result<(), Error> {
+    let (listing, unreadable) = storage.list_readable(save_as).await?;
+    let mut backups = listing.manifests.iter();
+    let has_others = backups.any(|backup| backup.cluster != cluster || backup.keyspace_id != Some(present.id));
+    let is_keyspace = target
+        .members
+        .keyspaces()
+        .await?
+        .iter()
+        .any(|other| other.name == save_as);
+    if has_others || is_keyspace || !unreadable.is_empty() {
+        return Err(Error::Data(format!(
+            "{save_as} is the name of a keyspace or of other backups, such as those of an earlier rollback; nothing was changed\n  \
+             save the present keys of {} under another name",
+            present.name
+        )));
+    }
+    Ok(())
+}

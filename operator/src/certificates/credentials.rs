@@ -1,0 +1,177 @@
+//! The Secret of a layout with `spec.service`. Its certificate has a CA of its own, which only the keyspace's port trusts, so it can
+//! be revoked alone. The key of that CA is discarded: a renewal makes another CA, and the former one is trusted until it ends.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use althing_crds::{ShardLayout, ValidatedCluster, names};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Resource, ResourceExt};
+
+use super::inspect::{Bundle, Pair, bundle, signed, to_pem, validity};
+use super::secrets::{OWN, entry, pair};
+use super::{issue, now, provided};
+use crate::apply::namespace;
+use crate::build;
+use crate::context::{Context, FIELD_MANAGER};
+use crate::error::Error;
+use crate::ownership::{Owner, owner};
+
+/// The entry with the CAs of the certificates that were issued since the last revocation.
+const ENTRY_ISSUERS: &str = "issuers.crt";
+/// The annotation with the `spec.tls.revokedAt` that was followed last.
+const ANNOTATION_REVOKED_AT: &str = "althing.dev/revoked-at";
+
+/// Without `Debug`: it has a private key.
+#[derive(Clone)]
+pub(crate) struct KeyspaceCredentials {
+    /// What clients need.
+    pub(crate) entries: BTreeMap<String, ByteString>,
+    /// The CAs that members are to trust, in PEM; `None` without TLS.
+    pub(crate) issuers: Option<String>,
+    /// Changes with the entries.
+    pub(crate) version: String,
+}
+
+/// The certificate to use from now on, and the CAs to trust. Pure, but for new keys.
+fn renewed(
+    cluster: &ValidatedCluster,
+    keyspace: &str,
+    present: Option<&Secret>,
+    now: Duration,
+) -> Result<(Pair, Bundle), rcgen::Error> {
+    let mut issuers = bundle(
+        &present
+            .and_then(|secret| entry(secret, ENTRY_ISSUERS))
+            .unwrap_or_default(),
+    );
+    let is_good =
+        |pair: &Pair| pair.fits() && signed(&pair.chain(), &issuers).is_some_and(|signed| !signed.valid.is_due(now));
+    if let Some(pair) = present.and_then(|secret| pair(secret, OWN)).filter(is_good) {
+        return Ok((pair, issuers));
+    }
+    issuers.retain(|_, issuer| validity(&issuer.certificate).is_some_and(|valid| valid.ends > now));
+    let (pair, issuer) = issue::revocable_certificate(cluster, keyspace, now)?;
+    issuers.extend(bundle(&issuer));
+    Ok((pair, issuers))
+}
+
+/// Brings the Secret up to date. `trusted` has the CAs of members, in PEM; `None` without TLS.
+pub(crate) async fn keep_credentials(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    layout: &ShardLayout,
+    url: String,
+    trusted: Option<String>,
+) -> Result<KeyspaceCredentials, Error> {
+    let name = names::keyspace_secret(&layout.name_any());
+    let found = provided::find(context, cluster, &name).await?;
+    let its_owner = found
+        .as_ref()
+        .map(|secret| owner(&secret.metadata, "", layout.uid().as_deref()));
+    if let Some(its_owner) = &its_owner {
+        its_owner.check(format!("Secret {name}"), &cluster.name)?;
+    }
+    let recorded = found
+        .as_ref()
+        .and_then(|secret| secret.annotations().get(ANNOTATION_REVOKED_AT));
+    let revoked_at = layout
+        .spec
+        .tls
+        .as_ref()
+        .and_then(|tls| tls.revoked_at.as_ref())
+        .or(recorded);
+    // An earlier layout of this name may have been another tenant's.
+    let present = found
+        .as_ref()
+        .filter(|_| its_owner == Some(Owner::Cluster) && revoked_at == recorded);
+    let mut entries = BTreeMap::from([(names::ENTRY_ENDPOINT.to_owned(), ByteString(url.into_bytes()))]);
+    let mut issuers = None;
+    if let Some(trusted) = trusted {
+        let made = renewed(cluster, &layout.spec.keyspace, present, now());
+        let (pair, bundle) = made.map_err(|error| Error::Certificate(error.to_string()))?;
+        let files = [
+            (names::ENTRY_AUTHORITIES, trusted.into_bytes()),
+            (names::ENTRY_CERTIFICATE, pair.certificate),
+            (names::ENTRY_KEY, pair.key),
+        ];
+        entries.extend(files.map(|(name, bytes)| (name.to_owned(), ByteString(bytes))));
+        issuers = Some(to_pem(&bundle));
+    }
+    let mut data = entries.clone();
+    data.extend(issuers.clone().map(|pem| (ENTRY_ISSUERS.to_owned(), ByteString(pem))));
+    // The type of a Secret cannot change, and this one has to be usable with TLS and without.
+    for file in OWN {
+        data.entry(file.to_owned()).or_default();
+    }
+    let is_current =
+        |secret: &&Secret| secret.data.as_ref() == Some(&data) && build::has_metadata(cluster, &secret.metadata);
+    let version = if let Some(current) = present.filter(is_current) {
+        current.resource_version()
+    } else {
+        let mut secret = Secret {
+            metadata: build::metadata(cluster, name.clone()),
+            type_: Some(super::secrets::TLS.to_owned()),
+            data: Some(data),
+            ..Secret::default()
+        };
+        secret.metadata.owner_references = layout.owner_ref(&()).map(|owner| vec![owner]);
+        secret
+            .annotations_mut()
+            .extend(revoked_at.map(|at| (ANNOTATION_REVOKED_AT.to_owned(), at.clone())));
+        // One that has changed since it was read stays as it is.
+        secret.metadata.uid = found.as_ref().and_then(ResourceExt::uid);
+        secret.metadata.resource_version = found.as_ref().and_then(ResourceExt::resource_version);
+        let how = PatchParams {
+            force: found.is_some(),
+            ..PatchParams::apply(FIELD_MANAGER)
+        };
+        let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace(cluster));
+        let written = secrets.patch(&name, &how, &Patch::Apply(&secret)).await;
+        written
+            .map_err(Error::kube(format!("write Secret {name}")))?
+            .resource_version()
+    };
+    Ok(KeyspaceCredentials {
+        entries,
+        issuers: issuers.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
+        version: version.unwrap_or_default(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::build::fixtures::cluster;
+
+    #[test]
+    fn a_renewal_keeps_the_former_certificate_valid_and_the_bundle_small() {
+        let (cluster, mut secret) = (cluster(), None::<Secret>);
+        let (mut pairs, mut before) = (0, None::<Pair>);
+        for month in 0..60 {
+            let now = Duration::from_secs(1_800_000_000 + month * 30 * 86400);
+            let (pair, issuers) = renewed(&cluster, "blue", secret.as_ref(), now).unwrap();
+            assert!(issuers.len() <= 2);
+            assert!(
+                before
+                    .iter()
+                    .chain([&pair])
+                    .all(|pair| signed(&pair.chain(), &issuers).is_some())
+            );
+            pairs += usize::from(before.as_ref() != Some(&pair));
+            let data = [
+                (OWN[0], pair.certificate.clone()),
+                (OWN[1], pair.key.clone()),
+                (ENTRY_ISSUERS, to_pem(&issuers)),
+            ];
+            secret = Some(Secret {
+                data: Some(data.map(|(name, bytes)| (name.to_owned(), ByteString(bytes))).into()),
+                ..Secret::default()
+            });
+            before = Some(pair);
+        }
+        assert_eq!(pairs, 7, "every nine months");
+    }
+}

@@ -1,0 +1,83 @@
+//! What a cluster's reconciliation needs of its layouts and their Services. It comes from the watches.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use althing_crds::ValidatedCluster;
+use althing_plan::layout::ownership::{LayoutClaim, owners};
+use althing_plan::model::Ordinal;
+use k8s_openapi::jiff::Timestamp;
+
+use crate::apply::namespace;
+use crate::context::Context;
+use crate::layout::{DeclaredLayout, KeyspaceService};
+use crate::member_sets::{MemberSet, label_changes};
+use crate::observe::ObservedCluster;
+use crate::watch_store::Summaries;
+
+/// For so many seconds, the members of a new keyspace are awaited at short intervals.
+const NEW_SECONDS: i64 = 600;
+
+pub(super) struct ClusterTenants {
+    pub(super) layouts: Summaries<DeclaredLayout>,
+    pub(super) claims: Vec<LayoutClaim>,
+    services: Summaries<KeyspaceService>,
+}
+
+impl ClusterTenants {
+    pub(super) fn of(context: &Context, cluster: &ValidatedCluster) -> Option<Self> {
+        let layouts = context.layouts.of(namespace(cluster), &cluster.name)?;
+        Some(Self {
+            services: context.services.of(namespace(cluster), &cluster.name)?,
+            claims: layouts.values().map(|layout| layout.claim.clone()).collect(),
+            layouts,
+        })
+    }
+
+    /// The layouts with a Service, each with the members of its keyspace if they are known.
+    fn holders(&self, cluster: &str, world: &ObservedCluster) -> Vec<(&LayoutClaim, Option<MemberSet>)> {
+        let keyspaces: BTreeMap<_, _> = world
+            .keyspaces
+            .iter()
+            .map(|keyspace| (&keyspace.name, keyspace))
+            .collect();
+        let served = owners(&self.claims).filter(|claim| self.layouts[&claim.layout].has_service);
+        let members = |claim: &LayoutClaim| MemberSet::of(cluster, keyspaces.get(&claim.keyspace)?);
+        served.map(|claim| (claim, members(claim))).collect()
+    }
+
+    /// See [`label_changes`]: for the sets that Services select, and those that they are to select next.
+    pub(super) fn label_changes(
+        &self,
+        cluster: &str,
+        world: &ObservedCluster,
+    ) -> BTreeMap<Ordinal, BTreeMap<String, Option<&'static str>>> {
+        let selected = self.services.values().filter_map(|service| service.members.clone());
+        let next = self
+            .holders(cluster, world)
+            .into_iter()
+            .filter_map(|(_, members)| members);
+        let sets: BTreeSet<MemberSet> = selected.chain(next).collect();
+        let mut changes = label_changes(&sets, &world.pods);
+        if world.keyspaces.is_empty() {
+            // Without the shard map, it is not known which sets are next.
+            changes
+                .values_mut()
+                .for_each(|labels| labels.retain(|_, value| value.is_some()));
+            changes.retain(|_, labels| !labels.is_empty());
+        }
+        changes
+    }
+
+    /// Whether a new layout waits for its Service.
+    pub(super) fn awaits_members(&self, cluster: &str, world: &ObservedCluster) -> bool {
+        let since = Timestamp::now().as_second() - NEW_SECONDS;
+        let holders = self.holders(cluster, world);
+        let has_service = |claim: &LayoutClaim| {
+            self.services
+                .contains_key(&althing_crds::names::keyspace_service(&claim.layout))
+        };
+        holders
+            .iter()
+            .any(|(claim, _)| claim.born > since && !has_service(claim))
+    }
+}

@@ -1,0 +1,121 @@
+//! What is remembered of layouts between their reconciliations, so that one without changes costs the API server nothing. Losing any
+//! of it only causes requests.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use althing_crds::ValidatedLayout;
+
+use super::snapshot::SnapshotSlot;
+use crate::certificates::KeyspaceCredentials;
+
+/// What was found out at some time, from inputs that this text stands for.
+pub(crate) struct Checked<T> {
+    inputs: String,
+    at: Instant,
+    value: T,
+}
+
+impl<T> Checked<T> {
+    pub(crate) fn new(inputs: String, value: T) -> Self {
+        Self {
+            inputs,
+            at: Instant::now(),
+            value,
+        }
+    }
+
+    /// The value, unless it is older, or the inputs have changed.
+    pub(crate) fn get(&self, inputs: &str, max_age: Duration) -> Option<&T> {
+        (self.inputs == inputs && self.at.elapsed() < max_age).then_some(&self.value)
+    }
+}
+
+/// Of one layout.
+#[derive(Default)]
+pub(super) struct LayoutRecord {
+    /// The resource version that was read last, if the operator has not changed the object since.
+    pub(super) version: Option<String>,
+    /// The layout after all rules, by its uid.
+    pub(super) valid: Option<(Option<String>, ValidatedLayout)>,
+    /// When its last request to the meta group ended.
+    pub(super) stepped_at: Option<Instant>,
+    pub(super) credentials: Option<Checked<KeyspaceCredentials>>,
+    pub(super) delivered: Option<Checked<()>>,
+    /// With `status.passwordsVersion`.
+    pub(super) users: Option<Checked<String>>,
+}
+
+/// Of the layouts of one cluster.
+#[derive(Default)]
+pub(super) struct SharedRecord {
+    pub(super) snapshot: SnapshotSlot,
+    /// Assigned ports, by the layout's name. The shard map may not show them yet.
+    pub(super) ports: Mutex<BTreeMap<String, u16>>,
+}
+
+/// Has at most one entry for each layout, and for each cluster that one names.
+pub(crate) struct LayoutCache {
+    /// By `namespace/layout`, with the record of its cluster.
+    layouts: Mutex<BTreeMap<String, (LayoutRecord, Arc<SharedRecord>)>>,
+    clusters: Mutex<BTreeMap<String, std::sync::Weak<SharedRecord>>>,
+    started: Instant,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl LayoutCache {
+    pub(crate) fn new() -> Self {
+        Self {
+            layouts: Mutex::default(),
+            clusters: Mutex::default(),
+            started: Instant::now(),
+        }
+    }
+
+    /// Takes a layout's record out until [`Self::put`].
+    pub(super) fn take(&self, layout: &str, cluster: &str) -> (LayoutRecord, Arc<SharedRecord>) {
+        let mut clusters = lock(&self.clusters);
+        let shared = clusters
+            .get(cluster)
+            .and_then(std::sync::Weak::upgrade)
+            .unwrap_or_default();
+        clusters.insert(cluster.to_owned(), Arc::downgrade(&shared));
+        let record = lock(&self.layouts).remove(layout).map(|(record, _)| record);
+        (record.unwrap_or_default(), shared)
+    }
+
+    pub(super) fn put(&self, layout: String, record: LayoutRecord, shared: Arc<SharedRecord>) {
+        lock(&self.layouts).insert(layout, (record, shared));
+    }
+
+    /// Forgets a layout that is gone.
+    pub(crate) fn forget(&self, namespace: &str, name: &str) {
+        let removed = lock(&self.layouts).remove(&format!("{namespace}/{name}"));
+        if let Some((_, shared)) = removed {
+            lock(&shared.ports).remove(name);
+        }
+        lock(&self.clusters).retain(|_, shared| shared.strong_count() > 0);
+    }
+
+    /// The time until the next of a cluster's regular checks. They are at the same times for all its layouts, which so share a
+    /// snapshot, and at others for the next cluster.
+    pub(super) fn until_tick(&self, cluster: &str, period: Duration) -> Duration {
+        let mut phase = DefaultHasher::new();
+        cluster.hash(&mut phase);
+        let passed = (self.started.elapsed().as_millis() + u128::from(phase.finish())) % period.as_millis();
+        period.saturating_sub(Duration::from_millis(u64::try_from(passed).unwrap_or_default()))
+    }
+
+    /// As if a second had passed.
+    #[cfg(test)]
+    pub(crate) fn expire_snapshots(&self) {
+        for shared in lock(&self.clusters).values().filter_map(std::sync::Weak::upgrade) {
+            shared.snapshot.expire();
+        }
+    }
+}

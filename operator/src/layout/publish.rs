@@ -1,0 +1,174 @@
+//! Gives the clients of a layout with `spec.service` their way in: a certificate, users, a Service, and copies of the Secret.
+
+use std::time::Duration;
+
+use althing_admin::KeyspaceState;
+use althing_crds::{KeyspaceAuth, names};
+use althing_plan::Reason;
+use althing_plan::layout::Obstacle;
+
+use super::cache::{Checked, LayoutRecord};
+use super::users::{self, KeyspaceUsers};
+use super::{LayoutTurn, delivery, endpoint};
+use crate::apply::namespace_of;
+use crate::certificates::{self, KeyspaceCredentials};
+use crate::error::Error;
+use crate::health::RARELY;
+use crate::member_sets::digest;
+
+/// No watch reports a new password.
+const USERS_MAX_AGE: Duration = Duration::from_secs(60);
+
+fn obstacle(reason: Reason, outcome: Result<Result<(), String>, Error>) -> Option<Obstacle> {
+    let (message, stuck) = match outcome {
+        Ok(Ok(())) => return None,
+        Ok(Err(message)) => (message, true),
+        Err(error) => (
+            error.to_string(),
+            error.is_refusal() || matches!(error, Error::NameTaken { .. }),
+        ),
+    };
+    Some(Obstacle {
+        reason: reason.word(),
+        message,
+        stuck,
+    })
+}
+
+impl LayoutTurn<'_> {
+    /// Keeps the layout's Secret. It comes before the plan, which gives members the CA of its certificate.
+    pub(super) async fn keep_credentials(&self, record: &mut LayoutRecord) -> Result<KeyspaceCredentials, Error> {
+        let pending = || Error::Stale("the cluster has no valid spec or no certificates yet".to_owned());
+        let cluster = self.snapshot.valid.as_ref().ok_or_else(pending)?;
+        let trusted = match &cluster.tls {
+            Some(_) => {
+                let standings = self.context.standings();
+                let standing = standings.get(&format!("{}/{}", namespace_of(&self.raw), cluster.name));
+                let trusted = standing.map(|standing| standing.trusted.clone());
+                Some(trusted.filter(|trusted| !trusted.is_empty()).ok_or_else(pending)?)
+            }
+            None => None,
+        };
+        let scheme = if trusted.is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}", endpoint(&self.raw, &self.layout).unwrap_or_default());
+        let inputs = digest(&format!(
+            "{:?} {trusted:?} {:?} {:?}",
+            self.raw.metadata.uid, self.raw.spec.tls, cluster.inherited_metadata
+        ));
+        if let Some(known) = record.credentials.as_ref().and_then(|known| known.get(&inputs, RARELY)) {
+            return Ok(known.clone());
+        }
+        record.credentials = None;
+        let kept = certificates::keep_credentials(self.context, cluster, &self.raw, url, trusted).await?;
+        record.credentials = Some(Checked::new(inputs, kept.clone()));
+        Ok(kept)
+    }
+
+    /// Returns what is missing for the clients.
+    pub(super) async fn publish(
+        &mut self,
+        record: &mut LayoutRecord,
+        credentials: &KeyspaceCredentials,
+    ) -> Option<Obstacle> {
+        let keyspace = self
+            .keyspace()
+            .filter(|keyspace| keyspace.state == KeyspaceState::Active && !keyspace.loading)?;
+        let (id, is_trusted) = (
+            keyspace.id,
+            self.observed.client_authorities.as_ref() == Ok(&keyspace.client_authorities),
+        );
+        let users = match self.raw.spec.auth.clone() {
+            Some(auth) => obstacle(Reason::UsersRefused, self.keep_users(record, &auth, id).await),
+            None => None,
+        };
+        // A new Service waits for the users, and a present one follows its members in any case.
+        let service = match self.keep_service(users.is_none()).await {
+            Ok(true) => None,
+            Ok(false) => Some(Obstacle {
+                reason: Reason::ServicePending.word(),
+                message: format!(
+                    "Service {} waits for the keyspace's members",
+                    names::keyspace_service(&self.layout.name)
+                ),
+                stuck: false,
+            }),
+            Err(error @ Error::NameTaken { .. }) => obstacle(Reason::NameTaken, Err(error)),
+            Err(error) => obstacle(Reason::StepFailed, Err(error)),
+        };
+        let delivery = if is_trusted || self.raw.spec.deliver_to.is_empty() {
+            self.deliver(record, credentials).await
+        } else {
+            Some(Obstacle {
+                reason: Reason::CertificatePending.word(),
+                message: "the new client certificate is delivered when the members accept it".to_owned(),
+                stuck: false,
+            })
+        };
+        users.or(service).or(delivery)
+    }
+
+    async fn keep_users(
+        &mut self,
+        record: &mut LayoutRecord,
+        auth: &KeyspaceAuth,
+        id: u32,
+    ) -> Result<Result<(), String>, Error> {
+        let snapshot = &self.snapshot;
+        let (Some(cluster), Some(member)) = (&snapshot.valid, &snapshot.listeners.leader) else {
+            return Err(Error::Stale("there is no leader to ask".into()));
+        };
+        if cluster.tls.is_none() {
+            return Ok(Err(format!(
+                "spec.auth needs TLS, and spec.tls.mode of RaftCluster {} is Disabled",
+                cluster.name
+            )));
+        }
+        // A restored keyspace has another id, and the passwords of its backup.
+        let keyspace = format!("{:?} {id}", cluster.uid);
+        let inputs = digest(&format!("{keyspace} {auth:?}"));
+        if let Some(version) = record
+            .users
+            .as_ref()
+            .and_then(|known| known.get(&inputs, USERS_MAX_AGE))
+        {
+            self.passwords_version = Some(version.clone());
+            return Ok(Ok(()));
+        }
+        let passwords = match users::passwords(self.context, &namespace_of(&self.raw), auth).await? {
+            Ok(passwords) => passwords,
+            Err(message) => return Ok(Err(message)),
+        };
+        let version = digest(&format!("{keyspace} {}", passwords.versions));
+        let users = KeyspaceUsers {
+            admin: &snapshot.admin,
+            member,
+            keyspace: &self.layout.keyspace,
+        };
+        users
+            .keep(auth, &passwords, self.passwords_version.as_ref() != Some(&version))
+            .await?;
+        record.users = Some(Checked::new(inputs, version.clone()));
+        self.passwords_version = Some(version);
+        Ok(Ok(()))
+    }
+
+    /// One Secret that is refused does not keep the others from theirs.
+    async fn deliver(&self, record: &mut LayoutRecord, credentials: &KeyspaceCredentials) -> Option<Obstacle> {
+        let targets = &self.raw.spec.deliver_to;
+        let inputs = format!("{} {targets:?}", credentials.version);
+        if record
+            .delivered
+            .as_ref()
+            .is_some_and(|known| known.get(&inputs, RARELY).is_some())
+        {
+            return None;
+        }
+        let (from, mut first) = (format!("{}/{}", namespace_of(&self.raw), self.layout.name), None);
+        for target in targets {
+            let outcome = delivery::deliver(self.context, &from, target, &credentials.entries).await;
+            first = first.or(obstacle(Reason::DeliveryRefused, outcome));
+        }
+        record.delivered = first.is_none().then(|| Checked::new(inputs, ()));
+        first
+    }
+}

@@ -1,0 +1,161 @@
+//! The Service of a keyspace, and the port of the members that it leads to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::PoisonError;
+
+use althing_crds::{ShardLayout, ValidatedCluster, names};
+use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::api::{Patch, PatchParams};
+use kube::runtime::watcher::Event;
+use kube::{Api, Resource, ResourceExt};
+
+use super::LayoutTurn;
+use super::cache::SharedRecord;
+use crate::apply::{exactly, namespace_of};
+use crate::build;
+use crate::context::{Context, FIELD_MANAGER};
+use crate::error::{Error, is_not_found};
+use crate::member_sets::{LABEL_VALUE, MemberSet, digest};
+use crate::ownership::owner;
+use crate::watch_store::Summary;
+
+/// The annotation with the members that it leads to.
+const ANNOTATION_MEMBERS: &str = "althing.dev/members";
+/// The annotation with a digest of all that the operator has applied.
+const ANNOTATION_DIGEST: &str = "althing.dev/digest";
+
+/// What the operator keeps of a keyspace's Service, from its watch.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct KeyspaceService {
+    pub(crate) members: Option<MemberSet>,
+    owner: Option<String>,
+    target_port: Option<u16>,
+    selector: Option<BTreeMap<String, String>>,
+    digest: Option<String>,
+}
+
+impl Summary for KeyspaceService {
+    type Object = Service;
+
+    fn of(service: &Service) -> Option<(String, Self)> {
+        let spec = service.spec.as_ref()?;
+        let target = spec
+            .ports
+            .iter()
+            .flatten()
+            .find_map(|port| match port.target_port.as_ref()? {
+                IntOrString::Int(number) => u16::try_from(*number).ok(),
+                IntOrString::String(_) => None,
+            });
+        let annotation = |key: &str| service.annotations().get(key);
+        let summary = Self {
+            members: annotation(ANNOTATION_MEMBERS).and_then(|text| MemberSet::parse(text)),
+            owner: service.owner_references().first().map(|owner| owner.uid.clone()),
+            target_port: target,
+            selector: spec.selector.clone(),
+            digest: annotation(ANNOTATION_DIGEST).cloned(),
+        };
+        Some((service.labels().get(names::LABEL_KEYSPACE_OF)?.clone(), summary))
+    }
+}
+
+impl LayoutTurn<'_> {
+    fn present_service(&self) -> Option<&KeyspaceService> {
+        self.services.get(&names::keyspace_service(&self.layout.name))
+    }
+
+    /// A port for a keyspace that declares none: the one that it has, or one to which no Service leads.
+    pub(super) fn assign_port(&self, shared: &SharedRecord) -> Option<u16> {
+        let is_assigned = |port: &u16| names::ASSIGNED_PORTS.contains(port);
+        if let Some(port) = self.keyspace().and_then(|keyspace| keyspace.port).filter(is_assigned) {
+            return Some(port);
+        }
+        let mut assigned = shared.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = self.present_service().and_then(|service| service.target_port);
+        let earlier = assigned.remove(&self.layout.name).or(earlier).filter(is_assigned);
+        let port = earlier.filter(|port| !self.snapshot.ports.contains(port)).or_else(|| {
+            let declared = self.layouts.values().filter_map(|layout| layout.claim.port);
+            let published = self.services.values().filter_map(|service| service.target_port);
+            let used: BTreeSet<u16> = declared.chain(published).chain(assigned.values().copied()).collect();
+            let mut all = names::ASSIGNED_PORTS;
+            all.find(|port| !used.contains(port) && !self.snapshot.ports.contains(port))
+        })?;
+        assigned.insert(self.layout.name.clone(), port);
+        Some(port)
+    }
+
+    /// Points the Service at the keyspace's members, once their pods have their label. Returns whether there is a Service.
+    pub(super) async fn keep_service(&self, may_create: bool) -> Result<bool, Error> {
+        let present = self.present_service().filter(|service| service.owner == self.raw.uid());
+        let Some(cluster) = self.snapshot.valid.as_ref().filter(|_| may_create || present.is_some()) else {
+            return Ok(present.is_some());
+        };
+        let holders = self
+            .holders()
+            .filter(|members| members.is_labelled(&self.snapshot.pods));
+        let members = holders.or_else(|| present?.members.clone());
+        // The port that the members serve, never a declared one: another keyspace may still have that.
+        let (Some(members), Some(port)) = (members, self.keyspace().and_then(|keyspace| keyspace.port)) else {
+            return Ok(present.is_some());
+        };
+        let mut wanted = service(cluster, &self.raw, &members, port);
+        if KeyspaceService::of(&wanted).as_ref().map(|(_, wanted)| wanted) == present {
+            return Ok(true);
+        }
+        let (context, name) = (self.context, wanted.name_any());
+        let services: Api<Service> = Api::namespaced(context.client.clone(), &namespace_of(&self.raw));
+        let found = services.get_metadata_opt(&name).await;
+        if let Some(found) = found.map_err(Error::kube(format!("read Service {name}")))? {
+            owner(&found.metadata, "", self.raw.uid().as_deref()).check(format!("Service {name}"), &cluster.name)?;
+            wanted.metadata.uid = found.metadata.uid;
+        }
+        let how = PatchParams {
+            force: wanted.metadata.uid.is_some(),
+            ..PatchParams::apply(FIELD_MANAGER)
+        };
+        let applied = services.patch(&name, &how, &Patch::Apply(&wanted)).await;
+        let applied = applied.map_err(Error::kube(format!("apply Service {name}")))?;
+        context.services.apply(None, &Event::Apply(applied));
+        Ok(true)
+    }
+
+    /// Deletes the Service of a layout that declares none any more.
+    pub(super) async fn delete_service(&self) -> Result<(), Error> {
+        if self
+            .present_service()
+            .is_none_or(|service| service.owner != self.raw.uid())
+        {
+            return Ok(());
+        }
+        let (context, name): (&Context, _) = (self.context, names::keyspace_service(&self.layout.name));
+        let services: Api<Service> = Api::namespaced(context.client.clone(), &namespace_of(&self.raw));
+        match services.delete(&name, &exactly(None)).await {
+            Err(error) if !is_not_found(&error) => Err(Error::kube(format!("delete Service {name}"))(error)),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}
+
+fn service(cluster: &ValidatedCluster, layout: &ShardLayout, members: &MemberSet, port: u16) -> Service {
+    let (name, template) = (names::keyspace_service(&layout.name_any()), layout.spec.service.clone());
+    let mut service = build::client_service(cluster, name, &template.unwrap_or_default());
+    // No controller, as for its Secret: a layout that is declared anew takes it over.
+    service.metadata.owner_references = layout.owner_ref(&()).map(|owner| vec![owner]);
+    service
+        .labels_mut()
+        .insert(names::LABEL_KEYSPACE_OF.to_owned(), cluster.name.clone());
+    let spec = service.spec.get_or_insert_default();
+    spec.selector
+        .get_or_insert_default()
+        .insert(members.label(), LABEL_VALUE.to_owned());
+    for client in spec.ports.iter_mut().flatten() {
+        client.target_port = Some(IntOrString::Int(i32::from(port)));
+    }
+    let digest = digest(&serde_json::json!(service).to_string());
+    service.annotations_mut().extend([
+        (ANNOTATION_MEMBERS.to_owned(), members.text()),
+        (ANNOTATION_DIGEST.to_owned(), digest),
+    ]);
+    service
+}

@@ -1,0 +1,210 @@
+//! One observation of a cluster, which all its layouts share: its pods, its members' answers, and its shard map.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use althing_admin::{LayoutMember, LayoutStatus, MemberState};
+use althing_crds::{RaftCluster, RaftRestore, ValidatedCluster, names};
+use althing_plan::layout::{ClusterSeen, Seen};
+use althing_plan::model::Ordinal;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::core::DeserializeGuard;
+use kube::{Api, Resource};
+use tokio::sync::{Mutex, OnceCell};
+
+use crate::admin::{AdminClient, AdminError};
+use crate::context::Context;
+use crate::error::Error;
+use crate::installation::is_anothers;
+use crate::observe::{Listeners, Objects, has_tls, listeners, read};
+
+/// How long a snapshot is used, unless it took longer to make.
+const MAX_AGE: Duration = Duration::from_secs(1);
+/// The most replicas of a shard: more members make no difference to a layout that does not use them.
+const REPLICAS_MAX: usize = 9;
+
+pub(super) struct ClusterSnapshot {
+    /// It shows the effect of every step that had ended by then.
+    pub(super) began: Instant,
+    expires: Instant,
+    pub(super) cluster: Option<RaftCluster>,
+    pub(super) valid: Option<ValidatedCluster>,
+    pub(super) pods: BTreeMap<Ordinal, Pod>,
+    pub(super) listeners: Listeners,
+    /// Calls the members.
+    pub(super) admin: AdminClient,
+    /// Whether another installation of the operator owns the cluster, and so its layouts.
+    pub(super) anothers: bool,
+    /// Whether members need a certificate of the operator that it has not read since it started.
+    pub(super) unread: bool,
+    map: Seen,
+    /// Places in the map: of keyspaces by name, and of members by id.
+    keyspaces: BTreeMap<String, usize>,
+    members: BTreeMap<String, usize>,
+    /// The ports of all keyspaces.
+    pub(super) ports: BTreeSet<u16>,
+    rollbacks: OnceCell<Vec<RaftRestore>>,
+}
+
+/// The newest snapshot of a cluster. Layouts that ask while one is made wait for it.
+#[derive(Default)]
+pub(super) struct SnapshotSlot(Mutex<Option<Arc<ClusterSnapshot>>>);
+
+impl SnapshotSlot {
+    /// Fails if the API server does not answer.
+    pub(super) async fn get(
+        &self,
+        context: &Context,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Arc<ClusterSnapshot>, Error> {
+        let mut slot = self.0.lock().await;
+        if let Some(snapshot) = slot.as_ref().filter(|snapshot| Instant::now() < snapshot.expires) {
+            return Ok(Arc::clone(snapshot));
+        }
+        let snapshot = Arc::new(ClusterSnapshot::take(context, namespace, name).await?);
+        *slot = Some(Arc::clone(&snapshot));
+        Ok(snapshot)
+    }
+
+    #[cfg(test)]
+    pub(super) fn expire(&self) {
+        *self.0.try_lock().expect("no reconciliation runs") = None;
+    }
+}
+
+impl ClusterSnapshot {
+    async fn take(context: &Context, namespace: &str, name: &str) -> Result<Self, Error> {
+        let (began, key) = (Instant::now(), format!("{namespace}/{name}"));
+        let (cluster, valid, objects) = if let Some(inputs) = context.memory().recall(&key) {
+            (
+                Some(inputs.cluster.clone()),
+                Some(inputs.valid.clone()),
+                inputs.objects.clone(),
+            )
+        } else {
+            let clusters: Api<RaftCluster> = Api::namespaced(context.client.clone(), namespace);
+            let found = clusters.get_opt(name).await;
+            let found = found.map_err(Error::kube(format!("read RaftCluster {name}")))?;
+            let validated = found.as_ref().and_then(|raw| {
+                let present = ValidatedCluster::try_from(raw).ok().map(|valid| (raw.clone(), valid));
+                present.or_else(|| raw.last_valid())
+            });
+            let (effective, valid) = validated.unzip();
+            let cluster = effective.or(found);
+            let objects = match &cluster {
+                Some(cluster) => read(&context.client, cluster).await?,
+                None => Objects::default(),
+            };
+            (cluster, valid, objects)
+        };
+        let unread = objects.pods.values().any(has_tls) && !context.standings().contains_key(&key);
+        let admin = context.admin(&key);
+        let listeners = match &cluster {
+            Some(cluster) => listeners(&admin, cluster, &objects).await,
+            None => Listeners::default(),
+        };
+        let map = shard_map(&admin, listeners.leader.as_deref()).await;
+        let (mut keyspaces, mut members, mut ports) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+        if let Seen::Layout(map) = &map {
+            keyspaces.extend(map.keyspaces.iter().map(|keyspace| keyspace.name.clone()).zip(0..));
+            members.extend(map.members.iter().map(|member| member.id.clone()).zip(0..));
+            ports.extend(map.keyspaces.iter().filter_map(|keyspace| keyspace.port));
+        }
+        Ok(Self {
+            began,
+            expires: Instant::now() + MAX_AGE.max(began.elapsed()),
+            anothers: cluster.as_ref().is_some_and(|cluster| is_anothers(context, cluster)),
+            cluster,
+            valid,
+            pods: objects.pods,
+            listeners,
+            admin,
+            unread,
+            map,
+            keyspaces,
+            members,
+            ports,
+            rollbacks: OnceCell::new(),
+        })
+    }
+
+    /// The part of the shard map that a keyspace's layout depends on.
+    pub(super) fn map_for(&self, keyspace: &str) -> Seen {
+        let Seen::Layout(map) = &self.map else {
+            return self.map.clone();
+        };
+        let find = |name: &str| self.keyspaces.get(name).map(|at| &map.keyspaces[*at]);
+        let own = find(keyspace);
+        let default = find(names::DEFAULT_KEYSPACE).filter(|_| keyspace != names::DEFAULT_KEYSPACE);
+        let shards = own.iter().flat_map(|own| &own.shards);
+        let ids = shards.flat_map(|shard| shard.voters.iter().chain(&shard.leader));
+        let is_active = |(_, member): &(usize, &LayoutMember)| member.state == MemberState::Active;
+        let active = map.members.iter().enumerate().filter(is_active).take(REPLICAS_MAX);
+        let holders = ids.filter_map(|id| self.members.get(id).copied());
+        let members: BTreeSet<usize> = holders.chain(active.map(|(at, _)| at)).collect();
+        Seen::Layout(LayoutStatus {
+            version: map.version,
+            members: members.into_iter().map(|at| map.members[at].clone()).collect(),
+            keyspaces: own.into_iter().chain(default).cloned().collect(),
+            operations: map
+                .operations
+                .iter()
+                .filter(|one| one.keyspace == keyspace)
+                .cloned()
+                .collect(),
+            suggested_splits: map
+                .suggested_splits
+                .iter()
+                .filter(|one| one.keyspace == keyspace)
+                .cloned()
+                .collect(),
+        })
+    }
+
+    /// The cluster's restores that replace a keyspace. They are listed after the map was read, so one that has dropped its keyspace
+    /// is among them.
+    pub(super) async fn rollbacks(
+        &self,
+        context: &Context,
+        namespace: &str,
+        cluster: &str,
+    ) -> Result<&[RaftRestore], Error> {
+        let list = async || {
+            let restores: Api<DeserializeGuard<RaftRestore>> = Api::namespaced(context.client.clone(), namespace);
+            let listed = restores.list(&ListParams::default()).await;
+            let listed = listed.map_err(Error::kube("list each RaftRestore"))?.items.into_iter();
+            let is_rollback = |one: &RaftRestore| one.spec.replace.is_some() && one.spec.cluster_ref.name == cluster;
+            Ok::<_, Error>(listed.filter_map(|one| one.0.ok()).filter(is_rollback).collect())
+        };
+        self.rollbacks.get_or_try_init(list).await.map(Vec::as_slice)
+    }
+}
+
+/// The part of a cluster's state that its keyspaces depend on.
+pub(crate) fn cluster_seen(cluster: &RaftCluster) -> ClusterSeen {
+    ClusterSeen {
+        bootstrapped: cluster.status.as_ref().is_some_and(|status| status.bootstrapped),
+        paused: cluster.spec.paused,
+        deleting: cluster.meta().deletion_timestamp.is_some(),
+        stopped: cluster.spec.members == 0,
+    }
+}
+
+/// Reads the shard map from the leader.
+pub(crate) async fn shard_map(admin: &AdminClient, leader: Option<&str>) -> Seen {
+    let Some(url) = leader else {
+        return Seen::NoLeader;
+    };
+    match admin.layout(url).await {
+        Ok(layout) => Seen::Layout(layout),
+        // A member without this path knows no reason for the refusal either.
+        Err(AdminError::Strange { status: 404, .. }) => Seen::NotServed,
+        Err(error @ (AdminError::Silent { .. } | AdminError::Refused { .. } | AdminError::Strange { .. })) => {
+            tracing::info!(%error, "cannot read the shard map from the leader");
+            Seen::NoLeader
+        }
+    }
+}
