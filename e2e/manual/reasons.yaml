@@ -88,6 +88,9 @@ sections:
       PartitioningDiffers: The existing keyspace has another partitioning, which cannot change.
       ClientCARefused: The Secret of `spec.tls.clientCA` cannot be used.
       PortNotServed: Members do not listen on `spec.port`; another process may have it.
+      ServicePending: The keyspace's Service does not exist yet.
+      DeliveryRefused: A Secret of `spec.deliverTo` is missing, lacks the annotation, or cannot be written.
+      UsersRefused: The users of `spec.auth` cannot be applied; a password's Secret may be missing.
   - title: Backups and restores
     names:
       Waiting Running Complete Failed: The phases of a run; the last two are final.

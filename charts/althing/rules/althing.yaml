@@ -46,6 +46,16 @@ groups:
           description: "Writes and linearizable reads of this shard fail until a majority of its voters can talk to each other."
           runbook_url: RUNBOOKS/AlthingNoLeader.md
           dashboard_url: "GRAFANA/d/althing-shards?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+      - alert: AlthingKeyspaceDown
+        expr: |
+          max by (namespace, althing_cluster, keyspace) (label_join(althing_keyspace_available, "althing_cluster", "", "name")) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.althing_cluster }} is down"
+          description: "One of its shards, or the cluster's meta group, has no quorum or no leader."
+          runbook_url: RUNBOOKS/AlthingKeyspaceDown.md
+          dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
       - alert: AlthingShardsWithoutLeader
         expr: |
           max by (namespace, althing_cluster, pod) (althing_groups_leaderless) > 0

@@ -657,6 +657,23 @@ tests:
               runbook_url: RUNBOOKS/AlthingLayoutNotReady.md
               dashboard_url: GRAFANA/d/althing-operator?var-namespace=n&var-cluster=c
 
+  - name: a stopped tenant is named, and its neighbour is not
+    interval: 15s
+    input_series:
+      - {series: 'althing_keyspace_available{namespace="n",name="c",keyspace="blue"}', values: '1x3 0x20'}
+      - {series: 'althing_keyspace_available{namespace="n",name="c",keyspace="green"}', values: '1x3 0 1x19'}
+    alert_rule_test:
+      - {eval_time: 1m15s, alertname: AlthingKeyspaceDown, exp_alerts: []}
+      - eval_time: 2m
+        alertname: AlthingKeyspaceDown
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: "n", althing_cluster: "c", keyspace: "blue"}
+            exp_annotations:
+              summary: Keyspace blue of n/c is down
+              description: One of its shards, or the cluster's meta group, has no quorum or no leader.
+              runbook_url: RUNBOOKS/AlthingKeyspaceDown.md
+              dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=c&var-keyspace=blue
+
   - name: an hour of normal work with a rollout fires nothing
     interval: 15s
     input_series:
@@ -664,6 +681,7 @@ tests:
       - {series: 'althing_grpc_requests_total{namespace="n",althing_cluster="c",method="etcdserverpb.KV/Put",code="Unavailable"}', values: '0x98 200x141'}
       - {series: 'althing_client_requests_max{namespace="n",althing_cluster="c"}', values: '1000x240'}
       - {series: 'althing_cluster_members_spare{namespace="n",name="c"}', values: '1x98 0x1 1x139'}
+      - {series: 'althing_keyspace_available{namespace="n",name="c",keyspace="default"}', values: '1x98 0x1 1x139'}
       - {series: 'althing_layout_condition{namespace="n",name="c",layout="c",type="Ready",status="False"}', values: '0x90 1x19 0x129'}
       - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-0"}', values: '1x59 0x1 1x178'}
       - {series: 'up{job="althing",namespace="n",althing_cluster="c",pod="c-1"}', values: '1x79 0x1 1x158'}
@@ -720,6 +738,7 @@ tests:
       - {eval_time: 25m, alertname: AlthingRequestsFailing, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingSaturated, exp_alerts: []}
       - {eval_time: 25m, alertname: AlthingLayoutNotReady, exp_alerts: []}
+      - {eval_time: 25m, alertname: AlthingKeyspaceDown, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingMemberDown, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingNoLeader, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingShardsWithoutLeader, exp_alerts: []}
@@ -746,3 +765,4 @@ tests:
       - {eval_time: 60m, alertname: AlthingRequestsFailing, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingSaturated, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingLayoutNotReady, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingKeyspaceDown, exp_alerts: []}

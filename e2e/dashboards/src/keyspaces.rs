@@ -7,11 +7,20 @@ use super::{CLUSTER, MARKS, NAMESPACE};
 const KEYSPACE: Variable = Variable {
     name: "keyspace",
     label: "Keyspace",
-    query: "label_values(althing_keyspace_requests_total{CLUSTER}, keyspace)",
+    query: "label_values(althing_keyspace_backup_timestamp_seconds{DECLARED}, keyspace)",
     several: true,
 };
 
 const QUOTA_USED: &str = "max by (keyspace) (althing_keyspace_quota_used_ratio{KEYSPACES})";
+const AVAILABLE: &str = r#"min by (keyspace) (althing_keyspace_available{DECLARED,keyspace=~"$keyspace"})"#;
+const LATENCY: &str = "histogram_quantile(0.99, sum by (keyspace, le) (rate(althing_keyspace_request_duration_seconds_bucket{KEYSPACES}[RATE])))";
+const FAILED: &str = "sum by (keyspace) (rate(althing_keyspace_failed_total{KEYSPACES}[RATE]))";
+const REFUSED: &str = "sum by (keyspace) (rate(althing_keyspace_refused_total{KEYSPACES}[RATE]))";
+
+/// A graph of a thousand lines shows nothing.
+fn highest(query: &str) -> String {
+    format!("topk(10, {query})")
+}
 
 pub(super) fn dashboard() -> Dashboard {
     Dashboard {
@@ -29,37 +38,32 @@ fn signals() -> Row {
         graph(
             "Latency",
             Unit::Seconds,
-            "Latency of reads and writes in all keyspaces together: 99th percentile. Members do not measure it for each keyspace. The admin page lists slow requests with their keys.",
-            &[(
-                "histogram_quantile(0.99, sum by (le) (rate(althing_grpc_request_duration_seconds_bucket{CLUSTER,REQUESTS}[RATE])))",
-                "all keyspaces together",
-            )],
+            "Latency of reads and writes: 99th percentile, of the ten slowest keyspaces. The admin page lists slow requests with their keys.",
+            &[(&highest(LATENCY), "{{keyspace}}")],
         )
         .see("cluster"),
         graph(
             "Traffic",
             Unit::RequestsPerSecond,
-            "Client requests of each keyspace at all members, refused requests included.",
+            "Client requests of the ten busiest keyspaces at all members, refused requests included.",
             &[(
-                "sum by (keyspace) (rate(althing_keyspace_requests_total{KEYSPACES}[RATE]))",
+                &highest("sum by (keyspace) (rate(althing_keyspace_requests_total{KEYSPACES}[RATE]))"),
                 "{{keyspace}}",
             )],
         ),
         graph(
-            "Errors: refused at a limit",
+            "Errors and throttling",
             Unit::RequestsPerSecond,
-            "Requests, watches, leases and connections that were refused because the keyspace was at a limit.",
-            &[(
-                "sum by (keyspace) (rate(althing_keyspace_refused_total{KEYSPACES}[RATE]))",
-                "{{keyspace}}",
-            )],
+            "Requests that failed because the cluster was unavailable or too slow, and what was refused because the keyspace was at a limit.",
+            &[(&highest(FAILED), "{{keyspace}} failed"), (&highest(REFUSED), "{{keyspace}} throttled")],
         )
+        .runbook("AlthingKeyspaceDown")
         .runbook("AlthingKeyspaceLimited"),
         graph(
             "Saturation: quota used",
             Unit::Share,
             "Share of its quota that each keyspace holds. At the dashed line it refuses puts. A keyspace without a quota stays at zero.",
-            &[(QUOTA_USED, "{{keyspace}}")],
+            &[(&highest(QUOTA_USED), "{{keyspace}}")],
         )
         .limit(1.0)
         .runbook("AlthingFullSoon")
@@ -73,9 +77,10 @@ fn list() -> Row {
         vec![
             table(
                 "Keyspaces",
-                "The busiest first.",
+                "The busiest first. The age of a backup is infinite if no schedule has saved the keyspace.",
                 &[("keyspace", "Keyspace")],
                 &[
+                    ("Available", Look::YesNo, AVAILABLE),
                     (
                         "Takes puts",
                         Look::YesNo,
@@ -87,10 +92,13 @@ fn list() -> Row {
                         Look::Number(Unit::RequestsPerSecond),
                         "sum by (keyspace) (rate(althing_keyspace_requests_total{KEYSPACES}[RATE]))",
                     ),
+                    ("p99", Look::Number(Unit::Seconds), LATENCY),
+                    ("Failed", Look::Number(Unit::RequestsPerSecond), FAILED),
+                    ("Throttled", Look::Number(Unit::RequestsPerSecond), REFUSED),
                     (
-                        "Refused",
-                        Look::Number(Unit::RequestsPerSecond),
-                        "sum by (keyspace) (rate(althing_keyspace_refused_total{KEYSPACES}[RATE]))",
+                        "Backup age",
+                        Look::Number(Unit::Seconds),
+                        r#"time() - (max by (keyspace) (althing_keyspace_backup_timestamp_seconds{DECLARED,keyspace=~"$keyspace"}) > 0) or max by (keyspace) (althing_keyspace_backup_timestamp_seconds{DECLARED,keyspace=~"$keyspace"}) + Inf"#,
                     ),
                     (
                         "Traffic",
@@ -125,9 +133,17 @@ fn usage() -> Row {
         "Usage",
         vec![
             graph(
+                "Availability",
+                Unit::Share,
+                "Whether all shards of a keyspace have a quorum and a leader, as the operator sees it; the ten worst.",
+                &[(&format!("bottomk(10, {AVAILABLE})"), "{{keyspace}}")],
+            )
+            .runbook("AlthingKeyspaceDown")
+            .sized(24, 5),
+            graph(
                 "Bytes",
                 Unit::BytesPerSecond,
-                "Bytes of requests and of their answers.",
+                "Bytes of requests and of their responses.",
                 &[(
                     "sum by (keyspace) (rate(althing_keyspace_bytes_total{KEYSPACES}[RATE]))",
                     "{{keyspace}}",

@@ -11,7 +11,7 @@ pub(super) fn dashboard() -> Dashboard {
         description: "One line for each RaftCluster. Start here.",
         variables: &[NAMESPACES],
         marks: &[],
-        rows: vec![signals(), clusters()],
+        rows: vec![signals(), clusters(), tenants()],
     }
 }
 
@@ -163,6 +163,48 @@ fn clusters() -> Row {
             )
             .sorted("Ready", false)
             .sized(24, 7),
+        ],
+    )
+}
+
+fn tenants() -> Row {
+    let worst = |title: &str, unit: Unit, description: &str, query: &str| {
+        graph(
+            title,
+            unit,
+            description,
+            &[(query, "{{namespace}}/{{althing_cluster}}/{{keyspace}}")],
+        )
+        .see("keyspaces")
+        .sized(6, 8)
+    };
+    open(
+        "The ten worst keyspaces of all clusters",
+        vec![
+            worst(
+                "Availability",
+                Unit::Share,
+                "Share of the last hour in which all shards of a keyspace had a quorum and a leader.",
+                r#"bottomk(10, min by (namespace, althing_cluster, keyspace) (label_join(avg_over_time(althing_keyspace_available{ANY}[1h]), "althing_cluster", "", "name")))"#,
+            ),
+            worst(
+                "Slowest",
+                Unit::Seconds,
+                "Latency of reads and writes: 99th percentile.",
+                "topk(10, histogram_quantile(0.99, sum by (namespace, althing_cluster, keyspace, le) (rate(althing_keyspace_request_duration_seconds_bucket{ANY}[RATE]))))",
+            ),
+            worst(
+                "Failed or throttled",
+                Unit::RequestsPerSecond,
+                "Requests that failed because of the cluster, or were refused at a limit.",
+                "topk(10, sum by (namespace, althing_cluster, keyspace) (rate(althing_keyspace_failed_total{ANY}[RATE]) + rate(althing_keyspace_refused_total{ANY}[RATE])))",
+            ),
+            worst(
+                "Quota used",
+                Unit::Share,
+                "Share of its quota that a keyspace holds.",
+                "topk(10, max by (namespace, althing_cluster, keyspace) (althing_keyspace_quota_used_ratio{ANY}))",
+            ),
         ],
     )
 }

@@ -28,7 +28,7 @@ pub enum Kind {
 pub type Metric = (&'static str, Kind);
 
 /// The metrics that a member exports.
-pub const MEMBER_METRICS: [Metric; 80] = [
+pub const MEMBER_METRICS: [Metric; 82] = [
     ("althing_member_info", Kind::Gauge),
     ("althing_raft_leader", Kind::Gauge),
     ("althing_raft_has_leader", Kind::Gauge),
@@ -72,6 +72,8 @@ pub const MEMBER_METRICS: [Metric; 80] = [
     ("althing_keyspace_full_in_seconds", Kind::Gauge),
     ("althing_keyspace_quota_used_ratio", Kind::Gauge),
     ("althing_keyspace_requests", Kind::Counter),
+    ("althing_keyspace_request_duration_seconds", Kind::Histogram),
+    ("althing_keyspace_failed", Kind::Counter),
     ("althing_keyspace_refused", Kind::Counter),
     ("althing_keyspace_bytes", Kind::Counter),
     ("althing_keyspace_watches", Kind::Gauge),
@@ -112,7 +114,7 @@ pub const MEMBER_METRICS: [Metric; 80] = [
 ];
 
 /// The metrics that the operator exports.
-pub const OPERATOR_METRICS: [Metric; 12] = [
+pub const OPERATOR_METRICS: [Metric; 14] = [
     ("althing_operator_reconcile", Kind::Counter),
     ("althing_operator_reconcile_duration_seconds", Kind::Histogram),
     ("althing_operator_leader", Kind::Gauge),
@@ -120,6 +122,8 @@ pub const OPERATOR_METRICS: [Metric; 12] = [
     ("althing_cluster_members_declared", Kind::Gauge),
     ("althing_cluster_members_spare", Kind::Gauge),
     ("althing_layout_condition", Kind::Gauge),
+    ("althing_keyspace_available", Kind::Gauge),
+    ("althing_keyspace_backup_timestamp_seconds", Kind::Gauge),
     ("althing_cluster_paused", Kind::Gauge),
     ("althing_operator_steps", Kind::Counter),
     ("althing_operator_steps_refused", Kind::Counter),

@@ -287,8 +287,9 @@ impl<'a> Cluster<'a> {
         wait_until(&format!("{name} is Ready with {shards} shards"), CHANGE_LIMIT, || {
             let layout = self.layout(name);
             let current = layout["status"]["currentShards"].as_u64();
+            let is_observed = layout["status"]["observedGeneration"] == layout["metadata"]["generation"];
             match condition_of(&layout, "Ready") {
-                Some((is, _, _)) if is == "True" && current == Some(u64::from(shards)) => Ok(()),
+                Some((is, _, _)) if is == "True" && is_observed && current == Some(u64::from(shards)) => Ok(()),
                 ready => Err(format!(
                     "Ready is {ready:?}, {current:?} shards, doing {}",
                     layout["status"]["operations"]

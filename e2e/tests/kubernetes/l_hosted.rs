@@ -13,7 +13,7 @@ use crate::fixtures::{CHANGE_LIMIT, Cluster, insist, install_operator, kubectl, 
 /// The layouts of the sample, and free ports for their control planes.
 const TENANTS: [(&str, u16); 2] = [("blue", 7443), ("green", 8443)];
 /// All that a keyspace's Secret has.
-const ENTRIES: [&str; 4] = ["endpoint", "ca.crt", "tls.crt", "tls.key"];
+pub(crate) const ENTRIES: [&str; 4] = ["endpoint", "ca.crt", "tls.crt", "tls.key"];
 
 /// Applies the sample.
 fn declare(testbed: &Testbed) -> Cluster<'_> {
@@ -31,9 +31,9 @@ fn declare(testbed: &Testbed) -> Cluster<'_> {
 }
 
 /// A Kubernetes cluster whose state is in a keyspace.
-struct Tenant<'a> {
+pub(crate) struct Tenant<'a> {
     name: &'static str,
-    control_plane: HostedControlPlane<'a>,
+    pub(crate) control_plane: HostedControlPlane<'a>,
     /// kube-apiserver reads its certificate again for each connection.
     _files: TempDir,
 }
@@ -42,6 +42,17 @@ impl<'a> Tenant<'a> {
     /// Starts the control plane with nothing but what the keyspace's Secret has.
     fn start(cluster: &Cluster<'a>, name: &'static str, port: u16) -> Self {
         let files = cluster.secret_files(&format!("{name}-keyspace"), &ENTRIES);
+        let host = format!("{} {}.{}.svc", cluster.address(), cluster.name, cluster.namespace);
+        Self::start_with(cluster.testbed, (name, port), files, &host)
+    }
+
+    /// `host` is the line of `/etc/hosts` for the endpoint in the files.
+    pub(crate) fn start_with(
+        testbed: &'a Testbed,
+        (name, port): (&'static str, u16),
+        files: TempDir,
+        host: &str,
+    ) -> Self {
         let file = |entry: &str| files.path().join(entry).to_string_lossy().into_owned();
         let endpoint = std::fs::read_to_string(file("endpoint")).unwrap();
         let flags = vec![
@@ -50,13 +61,8 @@ impl<'a> Tenant<'a> {
             format!("--etcd-certfile={}", file("tls.crt")),
             format!("--etcd-keyfile={}", file("tls.key")),
         ];
-        let hosts = format!(
-            "127.0.0.1 localhost\n{} {}.{}.svc\n",
-            cluster.address(),
-            cluster.name,
-            cluster.namespace
-        );
-        let control_plane = cluster.testbed.host_control_plane(name, port, &hosts, flags).unwrap();
+        let hosts = format!("127.0.0.1 localhost\n{host}\n");
+        let control_plane = testbed.host_control_plane(name, port, &hosts, flags).unwrap();
         Self {
             name,
             control_plane,
@@ -65,7 +71,7 @@ impl<'a> Tenant<'a> {
     }
 
     /// Writes a ConfigMap with the tenant's name, and the namespace `shop` around it.
-    fn write(&self, object: &str) {
+    pub(crate) fn write(&self, object: &str) {
         let manifest = format!(
             "apiVersion: v1\nkind: Namespace\nmetadata: {{name: shop}}\n---\n\
              apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {object}, namespace: shop}}\ndata: {{tenant: {}}}\n",
@@ -77,7 +83,7 @@ impl<'a> Tenant<'a> {
     }
 
     /// What `kubectl get` prints; nothing if there is no such object.
-    fn get(&self, args: &[&str]) -> String {
+    pub(crate) fn get(&self, args: &[&str]) -> String {
         insist(&format!("{} reads {args:?}", self.name), || {
             let mut kubectl = self.control_plane.kubectl()?;
             run(kubectl.args(["get", "--ignore-not-found"]).args(args))
@@ -85,7 +91,7 @@ impl<'a> Tenant<'a> {
     }
 
     /// The name in a ConfigMap; empty if there is none.
-    fn read(&self, object: &str) -> String {
+    pub(crate) fn read(&self, object: &str) -> String {
         self.get(&["configmap", object, "--namespace=shop", "-o=jsonpath={.data.tenant}"])
     }
 }

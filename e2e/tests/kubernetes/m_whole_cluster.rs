@@ -14,14 +14,14 @@ use crate::m_lost_data::{ALL, ANY_HOST, JUMP, Keyspace, wait_phase, write};
 const TENANTS: u32 = 10;
 /// Of each tenant; fewer than a transaction may have.
 const KEYS: usize = 100;
-const SCHEDULE: &str = "raftbackupschedule/nightly";
+pub(crate) const SCHEDULE: &str = "raftbackupschedule/nightly";
 
-fn object(cluster: &Cluster<'_>, kind: &str, name: &str, spec: &Value) -> Value {
+pub(crate) fn object(cluster: &Cluster<'_>, kind: &str, name: &str, spec: &Value) -> Value {
     let metadata = json!({"name": name, "namespace": cluster.namespace});
     json!({"apiVersion": "althing.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec})
 }
 
-fn apply(cluster: &Cluster<'_>, items: impl IntoIterator<Item = Value>) {
+pub(crate) fn apply(cluster: &Cluster<'_>, items: impl IntoIterator<Item = Value>) {
     let items: Vec<Value> = items.into_iter().collect();
     cluster.apply(&json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string());
 }
@@ -48,7 +48,7 @@ fn layout(cluster: &Cluster<'_>, tenant: u32) -> Value {
 }
 
 /// The namespace with its Secret, the cluster and its schedule.
-fn base(cluster: &Cluster<'_>, s3: &S3Server, restore_from: &Value) -> Vec<Value> {
+pub(crate) fn base(cluster: &Cluster<'_>, s3: &S3Server, restore_from: &Value) -> Vec<Value> {
     let core = |kind: &str, name: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
     let mut namespace = core("Namespace", &cluster.namespace);
     namespace["metadata"]["labels"] = json!({"pod-security.kubernetes.io/enforce": "restricted"});
@@ -83,7 +83,7 @@ fn resources() -> Value {
     json!({"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "1Gi"}})
 }
 
-fn source(s3: &S3Server) -> Value {
+pub(crate) fn source(s3: &S3Server) -> Value {
     let bucket = json!({"bucket": S3Server::BUCKET, "endpoint": s3.endpoint, "secretName": "s3", "caSecretName": "s3"});
     json!({
         "storage": {"s3": bucket, "keySecretName": "s3"},

@@ -24,6 +24,7 @@ mod i_surroundings;
 mod j_storage;
 mod k_certificates;
 mod l_hosted;
+mod l_tenants;
 mod m_charts;
 mod m_lost_data;
 mod m_whole_cluster;

@@ -535,6 +535,15 @@ spec:
                   take turns.
                 nullable: true
                 properties:
+                  allWithinSeconds:
+                    description: >-
+                      With allKeyspaces, each test takes one keyspace. Tests then follow each other
+                      so fast that all are reached within this time.
+                    format: int32
+                    maximum: 31536000.0
+                    minimum: 3600.0
+                    nullable: true
+                    type: integer
                   clusterRef:
                     description: >-
                       The cluster to restore into, in the same namespace; the source cluster if not

@@ -163,9 +163,11 @@ spec:
                       rule: self >= 1 && self <= 10000
                 type: object
               members:
+                default: 3
                 description: |-
                   How many members: an odd number from 1 to 9, any from 11 to 1000, or 0 to stop the cluster for a while.
-                  With 0 no pod runs and every volume is kept; the same members come back with the old number.
+                  With 0 no pod runs and every volume is kept; the same members come back with the old number. If a manifest leaves it out,
+                  `kubectl apply` keeps what `kubectl scale` has set.
                 format: int32
                 maximum: 1000.0
                 minimum: 0.0
@@ -1753,7 +1755,6 @@ spec:
                     type: string
                 type: object
             required:
-            - members
             - storage
             - version
             type: object

@@ -75,7 +75,9 @@ spec:
                 type: string
               keyspace:
                 default: default
-                description: The keyspace to load. It must not have had a key; if there is none, it is made.
+                description: >-
+                  The keyspace to load. Without spec.replace, it must not have had a key. If
+                  there is none, it is made.
                 maxLength: 40
                 minLength: 1
                 type: string
@@ -287,6 +289,26 @@ spec:
                 minLength: 1
                 nullable: true
                 type: string
+              replace:
+                description: "Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address and certificates stay."
+                nullable: true
+                properties:
+                  confirmKeyspace:
+                    description: The name of the keyspace, once more.
+                    maxLength: 40
+                    minLength: 1
+                    type: string
+                  saveAs:
+                    description: >-
+                      A new name in spec.storage for the backup of the replaced keys. As
+                      savedKeyspace of another restore, it undoes this one.
+                    maxLength: 40
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - confirmKeyspace
+                - saveAs
+                type: object
               revision:
                 description: Restores the keys as they were at this revision.
                 format: int64
@@ -527,6 +549,18 @@ spec:
                 spec.test deletes the keyspace afterwards, so spec.keyspace must begin with
                 restore-test-
               rule: "!has(self.test) || !self.test || self.keyspace.startsWith('restore-test-')"
+            - message: >-
+                spec.replace discards the keys of spec.keyspace; to consent, write its name
+                into spec.replace.confirmKeyspace
+              rule: "!has(self.replace) || self.replace.confirmKeyspace == self.keyspace"
+            - message: >-
+                spec.replace is for a whole keyspace other than default, and takes neither
+                spec.prefix nor spec.test
+              rule: "!has(self.replace) || (self.keyspace != 'default' && !has(self.prefix) && (!has(self.test) || !self.test))"
+            - message: >-
+                spec.replace.saveAs must be a name that no keyspace has, such as
+                blue-before-rollback
+              rule: "!has(self.replace) || (self.replace.saveAs != self.keyspace && (!has(self.savedKeyspace) || self.replace.saveAs != self.savedKeyspace))"
           status:
             description: Status of a `RaftBackup` or `RaftRestore`.
             nullable: true

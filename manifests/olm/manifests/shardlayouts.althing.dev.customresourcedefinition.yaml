@@ -53,6 +53,103 @@ spec:
           spec:
             description: One keyspace of a cluster and how it is split into shards.
             properties:
+              auth:
+                description: >-
+                  Enables authentication, with exactly these users and roles. It needs TLS. If it
+                  is removed, they stay as they are.
+                nullable: true
+                properties:
+                  roles:
+                    default: []
+                    description: The roles. root always exists, and may do everything.
+                    items:
+                      description: A role in a keyspace.
+                      properties:
+                        name:
+                          description: The role's name.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: "spec.auth.roles: root always exists, and may do everything"
+                            rule: self != 'root'
+                        permissions:
+                          default: []
+                          description: What it permits.
+                          items:
+                            description: Access to the keys with a prefix.
+                            properties:
+                              access:
+                                description: The kind of access.
+                                enum:
+                                - Read
+                                - Write
+                                - ReadWrite
+                                type: string
+                              prefix:
+                                description: The prefix; empty for all keys.
+                                maxLength: 1024
+                                type: string
+                            required:
+                            - access
+                            - prefix
+                            type: object
+                          maxItems: 32
+                          type: array
+                          x-kubernetes-list-map-keys:
+                          - prefix
+                          x-kubernetes-list-type: map
+                      required:
+                      - name
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  users:
+                    default: []
+                    description: The users. root always exists, and the layout's certificate logs in as root.
+                    items:
+                      description: A user of a keyspace.
+                      properties:
+                        name:
+                          description: The user's name.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: "spec.auth.users: root always exists; give another user the role root"
+                            rule: self != 'root'
+                        passwordSecretName:
+                          description: The Secret with the password, in the entry `password`.
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                          type: string
+                        roles:
+                          default: []
+                          description: The names of the user's roles.
+                          items:
+                            maxLength: 63
+                            minLength: 1
+                            type: string
+                          maxItems: 8
+                          type: array
+                      required:
+                      - name
+                      - passwordSecretName
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
+                x-kubernetes-validations:
+                - message: spec.auth.users names a role that is neither root nor in spec.auth.roles
+                  rule: >-
+                    self.users.all(user, user.roles.all(role, role == 'root' ||
+                    self.roles.exists(known, known.name == role)))
               clusterRef:
                 description: The cluster, in the same namespace.
                 properties:
@@ -74,6 +171,29 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              deliverTo:
+                description: >-
+                  Secrets, also of other namespaces, that get a copy of the endpoint and the
+                  client certificate.
+                items:
+                  description: A Secret that gets the keyspace's endpoint and client certificate.
+                  properties:
+                    namespace:
+                      description: Its namespace.
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    secretName:
+                      description: "Its name. It must exist, with the annotation `althing.dev/accept-from: NAMESPACE/LAYOUT`."
+                      maxLength: 253
+                      pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                      type: string
+                  required:
+                  - namespace
+                  - secretName
+                  type: object
+                maxItems: 16
+                type: array
               keyspace:
                 default: default
                 description: |-
@@ -748,6 +868,58 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.retention must be minutes or hours, such as 30m or 2h
                   rule: self.matches('^([1-9][0-9]{0,3}m|[1-9][0-9]{0,2}h)$')
+              service:
+                description: |-
+                  Gives the keyspace the Service LAYOUT-keyspace, which leads to the members that hold its shards, and a Secret of that name
+                  for its clients. It needs no spec.port; `service: {}` is enough.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations to add.
+                    maxProperties: 32
+                    type: object
+                  ipFamilyPolicy:
+                    description: The IP families of a Service.
+                    enum:
+                    - SingleStack
+                    - PreferDualStack
+                    - RequireDualStack
+                    nullable: true
+                    type: string
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels to add.
+                    maxProperties: 32
+                    type: object
+                  loadBalancerClass:
+                    description: The load balancer implementation.
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: CIDR ranges of the clients that the load balancer admits.
+                    items:
+                      type: string
+                    nullable: true
+                    type: array
+                  type:
+                    default: ClusterIP
+                    description: The Service's type. Add an outside name or address to spec.tls.hosts.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.service.loadBalancerClass and loadBalancerSourceRanges need type
+                    LoadBalancer
+                  rule: >-
+                    self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) ||
+                    has(self.loadBalancerSourceRanges))
               shards:
                 default: 1
                 description: >-
@@ -778,6 +950,14 @@ spec:
                     required:
                     - secretName
                     type: object
+                  revokedAt:
+                    description: |-
+                      Any change revokes the certificates that the operator has issued for spec.service, and issues a new one. Use the current
+                      time, such as 2026-01-31T12:00:00Z.
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
                 type: object
             required:
             - clusterRef
@@ -814,9 +994,15 @@ spec:
             - message: "spec.restoreFrom: the keyspace default is created with its RaftCluster; write restoreFrom there"
               rule: "!has(self.restoreFrom) || self.keyspace != 'default'"
             - message: spec.limits.connections counts those to spec.port; give the keyspace a port
-              rule: "!has(self.limits) || !has(self.limits.connections) || has(self.port)"
+              rule: "!has(self.limits) || !has(self.limits.connections) || has(self.port) || has(self.service)"
             - message: spec.tls.clientCA is for the clients of spec.port; give the keyspace a port
-              rule: "!has(self.tls) || !has(self.tls.clientCA) || has(self.port)"
+              rule: "!has(self.tls) || !has(self.tls.clientCA) || has(self.port) || has(self.service)"
+            - message: "spec.service: the keyspace default has the Service of its RaftCluster; name another keyspace"
+              rule: "!has(self.service) || self.keyspace != 'default'"
+            - message: "spec.deliverTo, spec.auth and spec.tls.revokedAt need a Service; add `service: {}`"
+              rule: >-
+                has(self.service) || !(has(self.deliverTo) || has(self.auth) || (has(self.tls)
+                && has(self.tls.revokedAt)))
           status:
             description: Status of a `ShardLayout`.
             nullable: true
@@ -932,6 +1118,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - id
                 x-kubernetes-list-type: map
+              passwordsVersion:
+                description: >-
+                  Identifies the keyspace and the versions of the password Secrets that were last
+                  applied to it.
+                nullable: true
+                type: string
               retainedBytes:
                 description: Bytes of history that clients have compacted, approximately.
                 format: int64
@@ -1025,6 +1217,8 @@ spec:
         x-kubernetes-validations:
         - message: metadata.name must be at most 40 characters
           rule: size(self.metadata.name) <= 40
+        - message: "with spec.service, metadata.name must be a DNS label that starts with a letter: the Service is named after it"
+          rule: "!has(self.spec.service) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')"
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

@@ -67,10 +67,11 @@ const fn run(alert: &'static str, members: u8, fault: Fault, what: &'static str)
 
 /// At least one run for each alert, in the order of the rules.
 #[rustfmt::skip]
-pub const RUNS: [Run; 27] = [
+pub const RUNS: [Run; 28] = [
     run("AlthingMemberDown", 5, Fault::MembersDown(1), "one of five members is killed"),
     run("AlthingNoLeader", 3, Fault::MembersDown(2), "two of three members are killed"),
     run("AlthingNoLeader", 3, Fault::PodsLost, "all pods are deleted, and new ones find no node"),
+    run("AlthingKeyspaceDown", 3, Fault::MembersDown(2), "two of three members are killed"),
     run("AlthingShardsWithoutLeader", 3, Fault::Unreachable, "the others cannot reach one member"),
     run("AlthingQuorumAtRisk", 3, Fault::MembersDown(1), "one of three members is killed"),
     run("AlthingMembersMissing", 3, Fault::NoRoomToGrow, "two more members find no node"),

@@ -81,7 +81,7 @@ pub(super) fn with_site<T>(
     let files = Files::create_with(&folder, kubernetes.path("kube-apiserver"), &install::user(), Vec::new())?;
     let server = Server::start(&files, &[store.endpoint()], &runtime)?;
     install::define(&server, &runtime)?;
-    let kubeconfig = install::kubeconfig(&files, &server.client)?;
+    let kubeconfig = install::kubeconfig(&files, server.client.url())?;
     let mut controllers = bound();
     controllers
         .arg(kubernetes.path("kube-controller-manager"))

@@ -76,13 +76,13 @@ async fn are_served(client: &Client, resources: &[String]) -> Answer<()> {
 }
 
 /// Writes the kubeconfig of the operator's user, and returns its path.
-pub(crate) fn kubeconfig(files: &Files, client: &Client) -> Result<PathBuf> {
+pub(crate) fn kubeconfig(files: &Files, url: &str) -> Result<PathBuf> {
     // JSON is valid YAML, so this is a valid kubeconfig.
     let text = json!({
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [{"name": "bench", "cluster": {
-            "server": client.url(), "certificate-authority": files.path("ca.crt"),
+            "server": url, "certificate-authority": files.path("ca.crt"),
         }}],
         "users": [{"name": "operator", "user": {"token": TOKEN}}],
         "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "operator"}}],

@@ -7,8 +7,9 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use althing_admin::{
-    AddLearnerRequest, BootstrapRequest, LayoutMember, LayoutStatus, Member, MemberList, MemberState, NodeStatus,
-    PeerProgress, ShardKind, ShardStatus, StorageStatus, paths,
+    AddLearnerRequest, BootstrapRequest, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutMember, LayoutStatus,
+    Member, MemberList, MemberState, NodeStatus, Partitioning, PeerProgress, RevisionSource, ShardInfo, ShardKind,
+    ShardStatus, StorageStatus, paths,
 };
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
@@ -82,6 +83,8 @@ struct Group {
     voters: BTreeSet<Place>,
     learners: BTreeSet<Place>,
     index: u64,
+    /// But for `default`, each with its id. It has one shard, on all members.
+    keyspaces: BTreeMap<String, (u32, KeyspaceRequest)>,
 }
 
 impl Group {
@@ -99,6 +102,13 @@ impl Group {
             ("POST", paths::MEMBERS) => {
                 let request: AddLearnerRequest = serde_json::from_slice(body).ok()?;
                 self.learners.insert(Place::named(&request.name)?);
+            }
+            ("PUT", path) => {
+                let name = path.strip_prefix(paths::KEYSPACES)?.strip_prefix('/')?;
+                let next = u32::try_from(self.keyspaces.len()).ok()? + 1;
+                let entry = self.keyspaces.entry(name.to_owned());
+                entry.or_insert_with(|| (next, KeyspaceRequest::default())).1 = serde_json::from_slice(body).ok()?;
+                return json(&());
             }
             ("POST", path) => {
                 let (before, after) = paths::PROMOTE.split_once("{id}")?;
@@ -122,6 +132,14 @@ impl Group {
         let has_joined = votes || self.learners.contains(&place);
         let meta = has_joined.then(|| self.shard(place, 0, ShardKind::Meta));
         let data = votes.then(|| self.shard(place, 1, ShardKind::Data));
+        let tenants = self
+            .keyspaces
+            .iter()
+            .filter(|_| votes)
+            .map(|(name, (id, _))| ShardStatus {
+                keyspace: Some(name.clone()),
+                ..self.shard(place, u64::from(*id) + 1, ShardKind::Data)
+            });
         let address = place.address();
         NodeStatus {
             name: place.name(),
@@ -139,8 +157,13 @@ impl Group {
             writes_refused: None,
             storage: StorageStatus::default(),
             clients: None,
-            keyspace_ports: None,
-            shards: meta.into_iter().chain(data).collect(),
+            keyspace_ports: Some(
+                self.keyspaces
+                    .values()
+                    .filter_map(|(_, request)| request.port)
+                    .collect(),
+            ),
+            shards: meta.into_iter().chain(data).chain(tenants).collect(),
         }
     }
 
@@ -202,6 +225,49 @@ impl Group {
         }
     }
 
+    fn keyspace(&self, name: &str, id: u32, request: &KeyspaceRequest) -> KeyspaceStatus {
+        let voters: Vec<String> = self.voters.iter().map(|place| place.id()).collect();
+        let shard = ShardInfo {
+            id: u64::from(id) + 1,
+            start: String::new(),
+            end: String::new(),
+            epoch: 0,
+            leader: voters.first().cloned(),
+            replicas: voters.clone(),
+            voters,
+            learners: Vec::new(),
+            keys: 0,
+            bytes: 0,
+            revision: 1,
+            lag: Some(0),
+            hibernating: false,
+            operation: None,
+        };
+        KeyspaceStatus {
+            id,
+            name: name.to_owned(),
+            state: KeyspaceState::Active,
+            source: RevisionSource::Dense,
+            desired_shards: 1,
+            max_shards: Some(1),
+            current_shards: 1,
+            replicas: request.replicas,
+            port: request.port,
+            partitioning: Partitioning::Range { split_keys: Vec::new() },
+            quota_bytes: request.quota_bytes,
+            full: false,
+            full_in_seconds: None,
+            reads: None,
+            limits: request.limits,
+            loading: false,
+            client_authorities: None,
+            retention: None,
+            shards: vec![shard],
+            sequencer: None,
+            message: String::new(),
+        }
+    }
+
     /// The shard map. It has the labels of all members already, so that the operator need not report them.
     fn layout(&self) -> LayoutStatus {
         let members = self.all().map(|place| LayoutMember {
@@ -213,8 +279,14 @@ impl Group {
             leaders: 0,
             bytes: 0,
         });
+        let default = self.keyspace("default", 0, &KeyspaceRequest::default());
+        let tenants = self
+            .keyspaces
+            .iter()
+            .map(|(name, (id, request))| self.keyspace(name, *id, request));
         LayoutStatus {
             version: self.index,
+            keyspaces: tenants.chain([default]).collect(),
             members: members.collect(),
             ..LayoutStatus::default()
         }

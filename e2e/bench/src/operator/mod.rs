@@ -5,14 +5,16 @@
 //! [`report`] is pure.
 
 pub(super) mod install;
+pub mod layouts;
 mod members;
 mod nodes;
 pub mod report;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use althing_harness::apiserver::client::{Answer, Client};
@@ -38,6 +40,7 @@ use install::{Operator, RESOURCES, USER};
 use members::cluster_name;
 use nodes::Nodes;
 use report::{Figures, Report, Sample, Setting};
+use traffic::CountingProxy;
 
 /// Settings of a run.
 #[derive(Clone, Debug)]
@@ -69,11 +72,8 @@ const CALM: Duration = Duration::from_secs(20);
 const TOOK: &str = "althing_operator_reconcile_duration_seconds";
 const OF_CLUSTERS: &str = "kind=\"RaftCluster\"";
 
-/// Declares all clusters at once, and measures the operator until they are Ready, and then while nothing changes.
-///
-/// # Errors
-/// A program cannot be built or does not start, or the clusters are not Ready in time.
-pub fn operator(options: &Options) -> Result<Report> {
+/// Starts a kube-apiserver and the operator, and runs a measurement with them.
+fn with_operator<T>(program: &Path, measure: impl FnOnce(&Measured, &Client, &Runtime) -> Result<T>) -> Result<T> {
     let (etcd, kubernetes) = (Binaries::build_family(ETCD)?, Binaries::build_family(KUBERNETES)?);
     raise_descriptor_limit();
     let folder = Folder::create()?;
@@ -91,20 +91,36 @@ pub fn operator(options: &Options) -> Result<Report> {
     let files = Files::create_with(&folder.0, kubernetes.path("kube-apiserver"), &install::user(), flags)?;
     let server = Server::start(&files, &[store.endpoint()], &runtime)?;
     install::define(&server, &runtime)?;
-    let kubeconfig = install::kubeconfig(&files, &server.client)?;
+    let proxy = runtime.block_on(CountingProxy::start(server.client.url()));
+    let proxy = proxy.map_err(Error::io("start", "a proxy"))?;
+    let kubeconfig = install::kubeconfig(&files, &proxy.url)?;
     let measured = Measured {
-        operator: Operator::start(&options.program, &kubeconfig, &folder.0)?,
+        operator: Operator::start(program, &kubeconfig, &folder.0)?,
         audit,
+        proxy,
         clock: Clock::start(),
     };
     step.done();
+    measure(&measured, &server.client, &runtime)
+}
 
+/// Declares all clusters at once, and measures the operator until they are Ready, and then while nothing changes.
+///
+/// # Errors
+/// A program cannot be built or does not start, or the clusters are not Ready in time.
+pub fn operator(options: &Options) -> Result<Report> {
+    with_operator(&options.program, |measured, client, runtime| {
+        clusters(options, measured, client, runtime)
+    })
+}
+
+fn clusters(options: &Options, measured: &Measured, client: &Client, runtime: &Runtime) -> Result<Report> {
     let step = Step::begin(format!("{} clusters", options.clusters));
     let begin = measured.sample()?;
     let ready = runtime.block_on(async {
         tokio::select! {
-            why = Nodes::new(&server.client).run() => Err(why),
-            ready = declare(&server.client, options, &step) => ready,
+            why = Nodes::new(client).run() => Err(why),
+            ready = declare(client, options, &step) => ready,
         }
     });
     let ready = ready.map_err(|why| measured.operator.blame(&why))?;
@@ -237,6 +253,8 @@ struct Condition {
     kind: String,
     status: String,
     message: String,
+    #[serde(rename = "observedGeneration")]
+    generation: Option<u64>,
 }
 
 impl Cluster {
@@ -255,6 +273,7 @@ struct Measured {
     operator: Operator,
     /// The apiserver's log of its requests.
     audit: PathBuf,
+    proxy: CountingProxy,
     clock: Clock,
 }
 

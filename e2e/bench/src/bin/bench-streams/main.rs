@@ -197,6 +197,9 @@ struct Operator {
     /// Length of the part without changes in seconds.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     idle_seconds: u64,
+    /// Numbers of layouts to measure in place of clusters.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    layouts: Vec<u32>,
     /// Program of the operator.
     #[arg(long)]
     operator: PathBuf,
@@ -466,12 +469,21 @@ fn apiserver(args: Apiserver) -> Result<()> {
 }
 
 fn operator(args: Operator) -> Result<()> {
-    let report = operator::operator(&operator::Options {
+    let options = operator::Options {
         clusters: args.clusters,
         members: args.members,
         idle: Duration::from_secs(args.idle_seconds),
         program: args.operator,
-    })?;
+    };
+    if !args.layouts.is_empty() {
+        let report = operator::layouts::layouts(&options, &args.layouts)?;
+        println!(
+            "\nLayouts with a Service, and the operator's traffic with kube-apiserver:\n{}\n",
+            report.table()
+        );
+        return finish("operator-layouts", &report, &[], &args.out);
+    }
+    let report = operator::operator(&options)?;
     let setting = &report.setting;
     println!(
         "\n{} clusters of {} members without TLS were Ready {:.0} s after the first one was declared, on {} cores with\n\

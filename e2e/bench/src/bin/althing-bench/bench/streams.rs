@@ -131,6 +131,9 @@ pub(crate) struct Operator {
     /// Length of the part without changes in seconds. The operator reads the objects of each cluster anew every five minutes.
     #[arg(long, default_value_t = 300)]
     idle_seconds: u64,
+    /// Measure clusters with so many layouts instead, such as 100,1000.
+    #[arg(long, value_delimiter = ',')]
+    layouts: Vec<u32>,
     /// Path of a built althing-operator, instead of building one.
     #[arg(long)]
     operator: Option<PathBuf>,
@@ -271,12 +274,13 @@ pub(super) fn apiserver(args: Apiserver) -> Result<()> {
 
 pub(super) fn operator(args: Operator) -> Result<()> {
     let operator = args.operator.map_or_else(build_operator, Ok)?;
-    let options = [
+    let mut options = vec![
         format!("--clusters={}", args.clusters),
         format!("--members={}", args.members),
         format!("--idle-seconds={}", args.idle_seconds),
         format!("--operator={}", operator.display()),
     ];
+    options.extend(args.layouts.iter().map(|count| format!("--layouts={count}")));
     start("operator", &options, args.out)
 }
 
