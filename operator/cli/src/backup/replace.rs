@@ -1,7 +1,7 @@
 //! `restore --replace`: empties a keyspace that serves, so that it can be rolled back in place. Nothing is dropped until the backup to
 //! restore has been read whole, and the present keys are saved. An interrupted run begins anew.
 
-use althing_admin::{KeyspaceState, KeyspaceStatus};
+use althing_admin::KeyspaceState;
 use althing_backup::catalog::Point;
 use althing_backup::format::Key;
 use althing_backup::storage::Storage;
@@ -48,12 +48,13 @@ pub(super) async fn make_room(
     let (_, history) = check.run_with(point, None, &Nowhere, options).await?;
     drop(meter);
 
+    let present = target.status().await?;
+    let serving = present
+        .as_ref()
+        .filter(|present| present.state == KeyspaceState::Active && !present.loading);
+    check_name(storage, &target, (&own, serving.map(|present| present.id)), save_as).await?;
     Notes::forget(&target).await?;
-    let Some(present) = target.status().await? else {
-        return Ok(history);
-    };
-    if present.state == KeyspaceState::Active && !present.loading {
-        check_name(storage, &target, (&own, &present), save_as).await?;
+    if serving.is_some() {
         let source = reach.of_keyspace(keyspace).source().await?.without_lost_values();
         let meter = Meter::new("backing up");
         let backups = Backups {
@@ -70,21 +71,25 @@ pub(super) async fn make_room(
         let revision = backups.changes(&mut stored).await?;
         meter.say(&format!("{keyspace} is backed up as {save_as} at revision {revision}"));
     }
-    target.drop_keyspace(present.id).await?;
-    target.close(settings(present)).await?;
+    if let Some(present) = present {
+        target.drop_keyspace(present.id).await?;
+        target.close(settings(present)).await?;
+    }
     Ok(history)
 }
 
-/// Refuses a name that stands for other keys. So a command that is repeated after its success changes nothing.
+/// Refuses a name that stands for other keys. So a command that is repeated after its success changes nothing, nor does one that
+/// is repeated in a restored cluster. `serving` is the keyspace's id, unless an interrupted run has closed it.
 async fn check_name(
     storage: &Storage,
     target: &AdminTarget,
-    (cluster, present): (&str, &KeyspaceStatus),
+    (cluster, serving): (&str, Option<u32>),
     save_as: &str,
 ) -> Result<(), Error> {
     let (listing, unreadable) = storage.list_readable(save_as).await?;
     let mut backups = listing.manifests.iter();
-    let has_others = backups.any(|backup| backup.cluster != cluster || backup.keyspace_id != Some(present.id));
+    let has_others =
+        backups.any(|backup| backup.cluster != cluster || (serving.is_some() && backup.keyspace_id != serving));
     let is_keyspace = target
         .members
         .keyspaces()
@@ -95,7 +100,7 @@ async fn check_name(
         return Err(Error::Data(format!(
             "{save_as} is the name of a keyspace or of other backups, such as those of an earlier rollback; nothing was changed\n  \
              save the present keys of {} under another name",
-            present.name
+            target.keyspace
         )));
     }
     Ok(())
