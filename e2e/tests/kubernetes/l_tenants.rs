@@ -10,7 +10,10 @@ use althing_harness::scrape::Scrape;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::fixtures::{CHANGE_LIMIT, Cluster, condition_of, insist, install_operator, kubectl, testbed, with_files};
+use crate::fixtures::{
+    CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, condition_of, insist, install_operator, kubectl, replace_operator_pods,
+    testbed, with_files,
+};
 use crate::l_hosted::{ENTRIES, Tenant};
 use crate::m_lost_data::{ANY_HOST, wait_phase};
 use crate::m_whole_cluster::{SCHEDULE, apply, base, object, source};
@@ -55,6 +58,18 @@ fn client(cluster: &Cluster<'_>, address: &str, files: &TempDir) -> Command {
     etcdctl
 }
 
+/// The ready pods behind a layout's Service.
+fn endpoints(cluster: &Cluster<'_>, layout: &str) -> BTreeSet<String> {
+    let ready = "-o=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].targetRef.name}";
+    let names = cluster.kubectl(&[
+        "get",
+        "endpointslices",
+        &format!("-l=kubernetes.io/service-name={layout}-keyspace"),
+        ready,
+    ]);
+    names.split_whitespace().map(str::to_owned).collect()
+}
+
 /// Waits until a layout's Service leads to the voters of its shard, and returns them.
 fn wait_endpoints(cluster: &Cluster<'_>, layout: &str, count: usize) -> BTreeSet<String> {
     cluster.wait_object(
@@ -63,17 +78,10 @@ fn wait_endpoints(cluster: &Cluster<'_>, layout: &str, count: usize) -> BTreeSet
         |found| {
             let voters: BTreeSet<String> =
                 serde_json::from_value(found["status"]["shards"][0]["voters"].clone()).unwrap_or_default();
-            let ready = "-o=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].targetRef.name}";
-            let names = cluster.kubectl(&[
-                "get",
-                "endpointslices",
-                &format!("-l=kubernetes.io/service-name={layout}-keyspace"),
-                ready,
-            ]);
-            let endpoints: BTreeSet<String> = names.split_whitespace().map(str::to_owned).collect();
-            (voters.len() == count && voters == endpoints)
+            let found = endpoints(cluster, layout);
+            (voters.len() == count && voters == found)
                 .then_some(voters)
-                .ok_or(names)
+                .ok_or(format!("{found:?}"))
         },
     )
 }
@@ -141,6 +149,38 @@ fn a_tenant_has_declared_users_and_a_certificate_that_is_revoked_alone() {
     for home in homes {
         kubectl(&testbed, &["delete", "namespace", &home.namespace, "--wait=false"]);
     }
+    cluster.delete();
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn a_tenants_service_drops_a_lost_member_while_the_operator_is_down() {
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let cluster = Cluster::create(&testbed, "unattended", 5);
+    apply(&cluster, [layout(&cluster, "blue")]);
+    cluster.wait_layout("blue", 1);
+    let voters = wait_endpoints(&cluster, "blue", 3);
+    let scale = |replicas: u32| {
+        let args = ["scale", "deployment", "--all", &format!("--replicas={replicas}")];
+        testbed.kubectl_in(OPERATOR_NAMESPACE, &args).unwrap();
+    };
+    scale(0);
+    replace_operator_pods(&testbed);
+    cluster.kubectl(&["delete", "pod", voters.first().unwrap(), "--grace-period=1"]);
+    wait_until("the Service has two endpoints", CHANGE_LIMIT, || {
+        let left = endpoints(&cluster, "blue");
+        (left.len() == 2).then_some(()).ok_or(format!("{left:?}"))
+    })
+    .unwrap();
+    let url = format!("http://{}:2379", address(&cluster, "blue"));
+    let put = || run(testbed.etcdctl(&url)?.args(["put", "k", "v"]));
+    insist("the two have a leader", put);
+    for _ in 0..10 {
+        put().unwrap();
+    }
+    scale(2);
+    assert_eq!(wait_endpoints(&cluster, "blue", 3), voters);
     cluster.delete();
 }
 

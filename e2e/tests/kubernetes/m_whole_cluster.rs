@@ -287,7 +287,7 @@ fn long_a_rehearsal_in_the_same_folder_is_never_restored_unasked() {
     write(&production, 1, "production's last");
     // A layout is deleted by mistake, and the index follows.
     let indexes = || {
-        s3.request(&testbed, "GET", "?prefix=_cluster/0")
+        s3.request(&testbed, "GET", "?prefix=_cluster%2F0")
             .unwrap()
             .matches("<Key>")
             .count()
