@@ -72,6 +72,10 @@ pub(super) async fn make_room(
         meter.say(&format!("{keyspace} is backed up as {save_as} at revision {revision}"));
     }
     if let Some(present) = present {
+        if present.loading {
+            // The member that said so may be behind. The leader refuses this for a keyspace that serves.
+            target.close(settings(present.clone())).await?;
+        }
         target.drop_keyspace(present.id).await?;
         target.close(settings(present)).await?;
     }
