@@ -2,6 +2,7 @@
 //! closed, and holds up no other. While any is closed, the same command resumes the restore.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, Partitioning};
 use althing_backup::catalog::{Point, plan_with_key, saved_by};
@@ -22,6 +23,9 @@ use crate::error::Error;
 
 /// Characters of the failures in a report. Kubernetes keeps 4,096 bytes of a pod's last words.
 const REPORTED_CHARS_MAX: usize = 2_000;
+/// Members report their shards every second; these are for five times as long.
+const REPORT_ROUNDS: u32 = 20;
+const REPORT_PAUSE: Duration = Duration::from_millis(250);
 
 /// The history to restore, as of a time. `clusters` are the one that a person has named, and the one that is restored.
 pub(super) async fn history(
@@ -63,6 +67,24 @@ struct PendingLoad {
     point: Result<Point, String>,
 }
 
+/// The cluster's keyspaces. A restore that has just opened `default` and left others closed shows in its revision only after the
+/// next report, so that is awaited.
+async fn present(reach: &Reach) -> Result<Vec<KeyspaceStatus>, Error> {
+    let mut present = Vec::new();
+    for _ in 0..REPORT_ROUNDS {
+        present = reach.target()?.members.keyspaces().await?;
+        present
+            .retain(|keyspace| keyspace.state != KeyspaceState::Dropping && !keyspace.name.starts_with(TEST_KEYSPACE));
+        let may_be_outdated =
+            |one: &KeyspaceStatus| one.name == DEFAULT_KEYSPACE && !one.loading && !is_restored(one, 0);
+        if !(present.iter().any(|keyspace| keyspace.loading) && present.iter().any(may_be_outdated)) {
+            break;
+        }
+        tokio::time::sleep(REPORT_PAUSE).await;
+    }
+    Ok(present)
+}
+
 /// What is left to restore, with `default` last: the keyspaces of the index, and those that are declared here. If none has a backup
 /// that the key opens, that is found before anything changes.
 async fn pending_loads(
@@ -72,8 +94,7 @@ async fn pending_loads(
     reach: &Reach,
     point: Point,
 ) -> Result<Vec<PendingLoad>, Error> {
-    let mut present = reach.target()?.members.keyspaces().await?;
-    present.retain(|keyspace| keyspace.state != KeyspaceState::Dropping && !keyspace.name.starts_with(TEST_KEYSPACE));
+    let present = present(reach).await?;
     let find = |name: &str| present.iter().find(|keyspace| keyspace.name == name);
     let closed = present
         .iter()
