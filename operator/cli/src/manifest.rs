@@ -364,8 +364,13 @@ mod tests {
         refused(
             &CLUSTER.replace("members: 3", "member: 3"),
             &expect![[r#"
-            orders.yaml, document 1 (RaftCluster orders): spec.members: is missing; it must be given (How many members: an odd number from 1 to 9, any from 11 to 1000, or 0 to stop the cluster for a while)
             orders.yaml, document 1 (RaftCluster orders): spec.member: is not a field here; did you mean `members`?
+        "#]],
+        );
+        refused(
+            &CLUSTER.replace("version: 0.1.0, ", ""),
+            &expect![[r#"
+            orders.yaml, document 1 (RaftCluster orders): spec.version: is missing; it must be given (Version of the members' binary, the tag of their image)
         "#]],
         );
         refused(
