@@ -175,7 +175,7 @@ async fn certificates_of_a_keyspaces_own_authority_open_its_port_and_nothing_els
     };
     assert_eq!(reply, None);
 
-    // Another authority takes over, without a restart and without an end of what is open.
+    // Another authority takes over, without a restart. What the former one had opened ends with it.
     let open = app.channel_at(host, BLUE).await.unwrap();
     write(&open).await.unwrap();
     declare(&member, &operator, "blue", &blue(&[&theirs, &next])).await;
@@ -187,5 +187,11 @@ async fn certificates_of_a_keyspaces_own_authority_open_its_port_and_nothing_els
         if answer.is_empty() { Ok(()) } else { Err(answer) }
     })
     .await;
-    write(&open).await.unwrap();
+    eventually("the connection of the former authority ends", || async {
+        match write(&open).await {
+            Err(error) if error.contains("UnknownCA") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
 }
