@@ -18,6 +18,9 @@
 //! leader sends anything, and both when a node falls silent (pitfall P26: silence is checked repeatedly, not only when
 //! it begins). A follower drops its leader at once if the leader's node is silent or has restarted, or if the leader
 //! campaigns: then it no longer leads.
+//!
+//! A group that *quiesces* ([`Raft::quiesce`]) does not wait until it has been idle for a while: the first heartbeat after
+//! its work is the offer, and waking sends nothing but the work. So its messages grow with its requests, not with time.
 
 use crate::ids::{Index, MemberId, Now};
 use crate::io::Role;
@@ -26,12 +29,17 @@ use crate::message::Body;
 use crate::mutant::Mutant;
 use crate::progress::Flow;
 use crate::raft::Raft;
+use crate::roster::ReadMode;
 use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(crate) struct Hibernation {
     /// Set while this member hibernates: it has no timer.
     pub(crate) asleep: bool,
+    /// When it last fell asleep.
+    asleep_since: Now,
+    /// See [`Raft::quiesce`].
+    quiesces: bool,
     /// When this member last had something to do.
     active_at: Now,
     /// At a leader: numbers its idle periods. A follower that agreed to an offer of an earlier period may have woken up
@@ -47,6 +55,8 @@ impl Hibernation {
     pub(crate) fn new(now: Now) -> Self {
         Self {
             asleep: false,
+            asleep_since: now,
+            quiesces: false,
             active_at: now,
             idle_epoch: 0,
             agreed: BTreeSet::new(),
@@ -78,6 +88,29 @@ impl Raft {
         self.hibernation.asleep
     }
 
+    /// Whether it has had nothing to do for [`Config::hibernate_after`](crate::io::Config::hibernate_after) and hibernates.
+    /// Unlike [`Raft::hibernates`], this does not change between the requests of a group that quiesces.
+    #[must_use]
+    pub fn is_idle(&self, now: Now) -> bool {
+        let slept = now.since(self.hibernation.asleep_since);
+        self.hibernates() && (!self.quiesces() || self.config.hibernate_after.is_some_and(|after| slept >= after))
+    }
+
+    /// From now on it hibernates as soon as it has nothing to do, if it may hibernate at all. Members that do not are compatible.
+    pub fn quiesce(&mut self) {
+        self.hibernation.quiesces = true;
+    }
+
+    /// Read leases would lapse between two reads. A leader whose state machine stalls must go on looking for a successor.
+    fn quiesces(&self) -> bool {
+        self.hibernation.quiesces && self.reads_state.spec.mode == ReadMode::ReadIndex && !self.store_stands
+    }
+
+    /// Whether signs of life of the member's node stand for its responses.
+    pub(crate) fn sleeps_with(&self, member: MemberId) -> bool {
+        self.hibernation.asleep && !self.hibernation.absent.contains(&member)
+    }
+
     /// Called when this member has something to do: starts a new idle period and ends hibernation.
     pub(crate) fn wake(&mut self) {
         self.hibernation.active_at = self.now;
@@ -96,22 +129,30 @@ impl Raft {
         }
     }
 
-    /// Starts like a new leadership: all members count as heard just now, and get a heartbeat at once.
+    /// Starts like a new leadership: all members count as heard just now, and get a heartbeat at once. A group that quiesces
+    /// wakes with each request, which must neither cost a heartbeat nor make an absent member look present.
     fn wake_leader(&mut self) {
         Mark::LeaderWoke.hit();
         self.hibernation.asleep = false;
-        let now = self.now;
-        for progress in self.progress.values_mut() {
-            progress.last_heard = now;
-            progress.advanced_at = now;
+        let (now, quiesces) = (self.now, self.quiesces());
+        for (member, progress) in &mut self.progress {
+            if !(quiesces && self.hibernation.absent.contains(member)) {
+                progress.last_heard = now;
+                progress.advanced_at = now;
+            }
         }
         self.quorum_deadline = now.after(self.config.election_timeout);
-        self.broadcast_heartbeat();
+        if quiesces {
+            self.heartbeat_deadline = self.next_beat();
+        } else {
+            self.broadcast_heartbeat();
+        }
     }
 
     fn idle_long_enough(&self) -> bool {
         let idle = self.now.since(self.hibernation.active_at);
-        self.config.hibernate_after.is_some_and(|after| idle >= after)
+        let after = self.config.hibernate_after;
+        after.is_some_and(|after| idle >= after || self.quiesces())
     }
 
     /// Whether nothing is in progress here, except timers.
@@ -181,7 +222,7 @@ impl Raft {
         let agreed = present.is_subset(&self.hibernation.agreed) || Mutant::HibernateUnasked.active();
         if agreed && self.may_hibernate() {
             Mark::Hibernated.hit();
-            self.hibernation.asleep = true;
+            (self.hibernation.asleep, self.hibernation.asleep_since) = (true, self.now);
         }
     }
 
@@ -191,7 +232,7 @@ impl Raft {
         self.heard_leader(from);
         self.hear_commit(from, commit);
         if self.quiet() && (self.commit == commit || Mutant::HibernateWithLaggard.active()) {
-            self.hibernation.asleep = true;
+            (self.hibernation.asleep, self.hibernation.asleep_since) = (true, self.now);
             self.election_deadline = None;
             self.send(from, Body::Hibernating { idle_epoch });
         } else {

@@ -322,7 +322,8 @@ impl Raft {
                 .map(|(&member, progress)| ProgressView {
                     member,
                     matched: progress.matched,
-                    recent_active: progress.heard_within(self.config.election_timeout, self.now),
+                    recent_active: progress.heard_within(self.config.election_timeout, self.now)
+                        || self.sleeps_with(member),
                     snapshot: progress.flow == Flow::Snapshot,
                     refuses_snapshots: progress.refuses_snapshots(),
                     lost: progress.lost.is_some(),

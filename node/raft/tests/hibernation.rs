@@ -435,3 +435,55 @@ fn reads_that_a_sleeping_follower_asks_about_are_asked_again_when_the_question_i
     assert!(net.nodes[&one].reads.iter().any(|(read, _)| *read == request));
     assert!(net.raft(leader.0).view().commit > Index::ZERO);
 }
+
+/// As `sleeping`, and these members quiesce.
+fn quiescing(members: &[u64]) -> (Net, MemberId, MemberId, MemberId) {
+    let (mut net, leader, one, other) = sleeping();
+    for (member, node) in &mut net.nodes {
+        if members.contains(&member.0) {
+            node.raft.as_mut().unwrap().quiesce();
+        }
+    }
+    (net, leader, one, other)
+}
+
+#[test]
+fn a_group_that_quiesces_sleeps_after_the_next_heartbeat_and_counts_as_idle_only_later() {
+    for at in 1..=3 {
+        let (mut net, leader, ..) = quiescing(&[1, 2, 3]);
+        net.propose(id(at), "k=2");
+        let is_heartbeat = |body: &Body| matches!(body, Body::Heartbeat { .. });
+        assert!(!net.mail.iter().any(|message| is_heartbeat(&message.body)));
+        net.settle();
+        net.run(HEARTBEAT * 2);
+        assert_eq!(asleep(&net), [1, 2, 3]);
+        assert!((1..=3).all(|member| net.commands(member).last().map(String::as_str) == Some("k=2")));
+        assert!(!net.raft(leader.0).is_idle(net.now));
+        assert!(net.raft(leader.0).is_idle(net.now.after(IDLE)));
+    }
+}
+
+#[test]
+fn a_group_in_which_only_some_members_quiesce_keeps_its_leader_and_sleeps_later() {
+    for members in [&[1][..], &[2], &[3], &[1, 2], &[2, 3], &[1, 3]] {
+        let (mut net, leader, one, _) = quiescing(members);
+        for _ in 0..20 {
+            net.propose(one, "k=2");
+            net.run(HEARTBEAT * 3);
+        }
+        net.run(IDLE + HEARTBEAT * 2);
+        assert_eq!((asleep(&net), net.leader()), (vec![1, 2, 3], Some(leader)));
+        assert_eq!(net.commands(one.0).len(), 21);
+    }
+}
+
+#[test]
+fn requests_of_a_group_that_quiesces_do_not_make_a_silent_member_look_active() {
+    let (mut net, leader, _, other) = quiescing(&[1, 2, 3]);
+    net.crash(other);
+    net.step(leader, Input::Silent(other));
+    net.run(ELECTION * 2);
+    net.propose(leader, "k=2");
+    let progress = net.raft(leader.0).view().progress;
+    assert!(progress.iter().all(|peer| peer.recent_active == (peer.member != other)));
+}

@@ -167,6 +167,8 @@ pub struct MultiRaft {
     log_stands: bool,
     /// See [`MultiRaft::serving_without_vote`].
     serves_without_vote: bool,
+    /// See [`MultiRaft::with_quiescence`].
+    quiesces: bool,
     /// See [`MultiRaft::set_busy`].
     is_busy: bool,
     log_budget: LogBudget,
@@ -193,6 +195,7 @@ impl MultiRaft {
             store_stands: false,
             log_stands: false,
             serves_without_vote: false,
+            quiesces: false,
             is_busy: false,
             log_budget: LogBudget::new(usize::MAX),
         }
@@ -202,6 +205,14 @@ impl MultiRaft {
     #[must_use]
     pub fn serving_without_vote(mut self) -> Self {
         self.serves_without_vote = true;
+        self
+    }
+
+    /// Lets signs of life stand for the heartbeats of shards between their requests too ([`Raft::quiesce`]), and sends fewer of
+    /// them. The meta group keeps its heartbeats: readiness reads it all the time, and it may have a thousand members.
+    #[must_use]
+    pub fn with_quiescence(mut self) -> Self {
+        self.quiesces = true;
         self
     }
 
@@ -230,7 +241,10 @@ impl MultiRaft {
         );
         let id = start.config.group;
         let (applied, entries) = (start.start.applied.clone(), start.start.entries.clone());
-        let (raft, output) = Raft::new(start.config, start.start, now);
+        let (mut raft, output) = Raft::new(start.config, start.start, now);
+        if self.quiesces && id != GroupId::META {
+            raft.quiesce();
+        }
         let mut group = Group::new(raft, applied, self.log_budget.backlog());
         group.look_for_reshaping(&entries, self.config.cut.behind_removals && id != GroupId::META);
         self.peers_change(now, id, &ConfigState::default(), &group.soft.config);
@@ -312,6 +326,18 @@ impl MultiRaft {
             pending,
             pending_bytes,
         })
+    }
+
+    /// States of all groups, for reports and status pages. There a group hibernates only if it is idle ([`Raft::is_idle`]), or
+    /// each of its requests would change them.
+    #[must_use]
+    pub fn views(&self, now: Now) -> Vec<(GroupId, GroupView)> {
+        let view = |(id, group): (&GroupId, &Group)| {
+            let mut view = self.view(*id)?;
+            view.raft.hibernates = group.raft.is_idle(now);
+            Some((*id, view))
+        };
+        self.groups.iter().filter_map(view).collect()
     }
 
     /// Ids of the groups that have a replica here.

@@ -1,7 +1,7 @@
 //! Liveness of the nodes that share groups with this one.
 //!
-//! Groups that hibernate send nothing. Instead, each node sends a sign of life to each neighbour once per heartbeat
-//! interval: one small message per pair of nodes, whatever the number of groups. A neighbour that is silent for an
+//! Groups that hibernate send nothing. Instead, each node sends a sign of life to each neighbour several times per
+//! election timeout: one small message per pair of nodes, whatever the number of groups. A neighbour that is silent for an
 //! election timeout, or that has restarted and so leads nothing any more, wakes the hibernating groups that rely on it,
 //! a bounded number per turn.
 //!
@@ -226,6 +226,19 @@ impl MultiRaft {
         self.peer_liveness.wakes.extend(wakes);
     }
 
+    /// The time between two signs of life. They leave together with heartbeats.
+    fn alive_interval(&self, silence: Duration) -> Duration {
+        let heartbeat = self.config.heartbeat_interval;
+        let longest = busy_heartbeat_interval(heartbeat, silence);
+        if self.is_busy {
+            longest
+        } else if self.quiesces {
+            heartbeat * u32::try_from(longest.as_nanos() / heartbeat.as_nanos().max(1)).unwrap_or(1)
+        } else {
+            heartbeat
+        }
+    }
+
     /// Sends signs of life, finds silent neighbours, and reports to some of the groups that rely on them.
     pub(super) fn look_around(&mut self, now: Now) {
         let Some(silence) = self.config.silence else { return };
@@ -234,12 +247,7 @@ impl MultiRaft {
                 Mark::NodeSilent.hit();
                 self.tell_groups_of(peer, News::Silent);
             }
-            let interval = self.config.heartbeat_interval;
-            self.peer_liveness.beat_at = now.next_tick(if self.is_busy {
-                busy_heartbeat_interval(interval, silence)
-            } else {
-                interval
-            });
+            self.peer_liveness.beat_at = now.next_tick(self.alive_interval(silence));
             let neighbours: Vec<_> = self.peer_liveness.all.keys().copied().collect();
             for peer in neighbours {
                 self.say_alive(peer);
