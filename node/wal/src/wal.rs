@@ -24,7 +24,7 @@ use althing_raft::entry::{Entry, HardState};
 use althing_raft::ids::{GroupId, Index, LogPosition};
 use althing_raft::mark::Mark;
 use althing_raft::mutant::Mutant;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -119,6 +119,10 @@ pub struct Wal {
     groups: BTreeMap<GroupId, GroupLog>,
     /// Whether segments may have become free since garbage was last collected.
     garbage: bool,
+    /// Whether copying entries may have become worthwhile since that was last decided.
+    may_rewrite: bool,
+    /// The groups with kept entries.
+    keeping: BTreeSet<GroupId>,
     /// See [`WalStats::let_go`].
     let_go: u64,
     failed: Option<String>,
@@ -277,6 +281,8 @@ impl Wal {
             may_grow: Box::new(|_| true),
             groups,
             garbage: true,
+            may_rewrite: true,
+            keeping: BTreeSet::new(),
             let_go: 0,
             failed: None,
             batch: Vec::new(),
@@ -330,6 +336,7 @@ impl Wal {
                 log.last = position.index;
                 log.runs.clear();
                 log.kept.clear();
+                self.keeping.remove(&group);
                 self.garbage = true;
             }
             if let Some(first) = write.entries.first() {
@@ -410,15 +417,21 @@ impl Wal {
         self.latch(result)
     }
 
-    /// Numbers for metrics.
+    /// [`WalStats::bytes`], without a look at the groups.
+    #[must_use]
+    pub fn disk_bytes(&self) -> u64 {
+        let in_use: u64 = self.segments.iter().map(|(_, bytes)| bytes).sum();
+        in_use + self.spares.len() as u64 * self.options.segment_bytes
+    }
+
+    /// Numbers for metrics. It looks at all groups.
     #[must_use]
     pub fn stats(&self) -> WalStats {
-        let in_use: u64 = self.segments.iter().map(|(_, bytes)| bytes).sum();
         let oldest = self
             .oldest_live()
             .filter(|(segment, _)| *segment != self.active_segment());
         WalStats {
-            bytes: in_use + self.spares.len() as u64 * self.options.segment_bytes,
+            bytes: self.disk_bytes(),
             segments: self.segments.len() as u64,
             spares: self.spares.len() as u64,
             records: self.next_seq - 1,

@@ -199,7 +199,7 @@ impl<S: StateStore> Mvcc<S> {
         neighbour: Option<&Self>,
     ) -> Result<Vec<Option<CommandResult>>, StoreError> {
         let mut writer = self.writer();
-        let (mut news, mut results) = self.run(&self.read(), items, applied, is_awaited, writer.closing)?;
+        let (mut news, mut results) = self.run(&self.read(), items, applied, is_awaited, writer.closing, true)?;
         if let Some(deletion) = news.deferred.take() {
             let answer = results[0].as_mut().expect("invariant: the only item was a command");
             let deleted = self.delete_in_steps(&writer, &deletion, news, answer);
@@ -236,7 +236,7 @@ impl<S: StateStore> Mvcc<S> {
     }
 
     /// As `apply_behind`, for a thread that must not wait: `None`, with nothing applied, if another thread holds the
-    /// locks and has not lent them, or the batch ends with a split or merge.
+    /// locks and has not lent them, a command needs a row from the engine, or the batch ends with a split or merge.
     ///
     /// # Errors
     /// As `apply_behind`.
@@ -245,7 +245,20 @@ impl<S: StateStore> Mvcc<S> {
         items: &[ApplyItem],
         applied: SnapshotMeta,
     ) -> Result<Option<Vec<Option<CommandResult>>>, StoreError> {
-        let tried = self.try_as_writer(|closing| self.try_apply(items, applied, closing));
+        self.try_apply_awaited(items, applied, &|_| true)
+    }
+
+    /// As `try_apply_behind`, with `is_awaited` as in [`Mvcc::apply_awaited`].
+    ///
+    /// # Errors
+    /// As `apply_behind`.
+    pub fn try_apply_awaited(
+        &self,
+        items: &[ApplyItem],
+        applied: SnapshotMeta,
+        is_awaited: &dyn Fn(usize) -> bool,
+    ) -> Result<Option<Vec<Option<CommandResult>>>, StoreError> {
+        let tried = self.try_as_writer(|closing| self.try_apply(items, applied, is_awaited, closing));
         tried.unwrap_or(Ok(None))
     }
 
@@ -253,12 +266,16 @@ impl<S: StateStore> Mvcc<S> {
         &self,
         items: &[ApplyItem],
         applied: SnapshotMeta,
+        is_awaited: &dyn Fn(usize) -> bool,
         closing: bool,
     ) -> Result<Option<Vec<Option<CommandResult>>>, StoreError> {
         let Some(state) = free(self.state.try_read()) else {
             return Ok(None);
         };
-        let (news, results) = self.run(&state, items, applied, &|_| true, closing)?;
+        let (news, results) = match self.run(&state, items, applied, is_awaited, closing, false) {
+            Err(StoreError::WouldWait) => return Ok(None),
+            ran => ran?,
+        };
         // A split, a merge or a large deletion takes too long for this thread.
         if news.reshape.is_some() || news.deferred.is_some() {
             return Ok(None);
@@ -281,6 +298,7 @@ impl<S: StateStore> Mvcc<S> {
         applied: SnapshotMeta,
         is_awaited: &dyn Fn(usize) -> bool,
         closing: bool,
+        reads_engine: bool,
     ) -> Result<(News, Vec<Option<CommandResult>>), StoreError> {
         let expected = althing_raft::ids::Index(state.record.meta.position.index.0 + items.len() as u64);
         if applied.position.index != expected {
@@ -300,6 +318,7 @@ impl<S: StateStore> Mvcc<S> {
             return Err(StoreError::Corrupt { group, what });
         }
         let mut exec = Exec::new(&self.store, state, &applied);
+        exec.reads_engine = reads_engine;
         exec.defers = matches!(items, [ApplyItem::Command { command, .. }] if state.is_large_deletion(command));
         let mut members = MemberChanges::new();
         let mut results = Vec::with_capacity(items.len());
@@ -470,6 +489,41 @@ mod tests {
         assert_eq!(mvcc.limited_index_bytes(), 2 * one_key);
         compact();
         assert_eq!(mvcc.limited_index_bytes(), one_key);
+    }
+
+    #[test]
+    fn a_compare_and_put_needs_no_row_of_the_engine_unless_a_client_waits_for_the_conflicting_value() {
+        use crate::ops::{Compare, CompareOp, CompareTarget, Op, Txn};
+        let mvcc = Mvcc::open(MemStore::default(), GroupId::FIRST_SHARD).unwrap();
+        let key = || KeyRange::Single("k".into());
+        let try_write = |target, is_awaited: bool| {
+            let txn = Txn {
+                compares: vec![Compare {
+                    keys: key(),
+                    op: CompareOp::Equal,
+                    target,
+                }],
+                success: vec![Op::Put(Put {
+                    key: "k".into(),
+                    value: Some("v".into()),
+                    lease: Some(0),
+                    prev_kv: false,
+                })],
+                failure: vec![Op::Range(Range::of(key()))],
+            };
+            let (before, items) = (mvcc.applied(), [ApplyItem::unstamped(Command::Txn(txn))]);
+            let results = mvcc.try_apply_awaited(&items, next(&mvcc), &|_| is_awaited).unwrap();
+            assert_eq!(results.is_none(), mvcc.applied() == before);
+            mvcc.write_out().unwrap();
+            let result = results?.remove(0).unwrap().result;
+            Some(matches!(result, Ok(OpResult::Txn { succeeded: true, .. })))
+        };
+        assert_eq!(try_write(CompareTarget::Mod(0), true), Some(true));
+        assert_eq!(try_write(CompareTarget::Mod(2), true), Some(true));
+        assert_eq!(try_write(CompareTarget::Mod(2), false), Some(false));
+        assert_eq!(try_write(CompareTarget::Mod(2), true), None);
+        assert_eq!(try_write(CompareTarget::Value("v".into()), false), None);
+        assert_eq!(mvcc.current_revision(), Revision(3));
     }
 
     #[test]

@@ -13,6 +13,7 @@
 mod search;
 
 use crate::error::StoreError;
+use crate::mvcc::apply::free;
 use crate::mvcc::holds::Holds;
 use crate::mvcc::index::LOOKS_MAX;
 use crate::mvcc::layout::{Row, RowId, RowLocation, Slot};
@@ -239,7 +240,7 @@ impl State {
         // retention, the sweep deletes these values.
         let hides = kept_from < compacted && !query.retained && !holds.keep(after);
         // Once a shard is sealed, another one may have its keys and write them at later revisions.
-        let resolved = if shard.sealed.is_some() { 0 } else { query.resolved.0 };
+        let resolved = if shard.may_be_merged() { 0 } else { query.resolved.0 };
         let newest = record.current.max(resolved);
         let settled = if Mutant::WatchUnsettled.active() {
             newest
@@ -518,6 +519,21 @@ impl<S: StateStore> Mvcc<S> {
         Ok(Err(ChangesEnd::WrongShard))
     }
 
+    /// As `changes`, for a thread that must not wait. `None` unless the changes are in memory and the keys before them are
+    /// cached, and if `changes` would fail.
+    #[must_use]
+    pub fn try_changes(&self, query: &ChangeQuery) -> Option<Changes> {
+        let state = free(self.state.try_read()).filter(|state| query.after.0 >= state.stored())?;
+        let mut reading = state.begin(query, &self.holds).ok()?;
+        reading.revision_bytes_max = query.bytes_max;
+        let state = self.scan(state, &mut reading).ok()??;
+        let engine = self.store.without_waiting();
+        if query.prev_kv && !self.add_previous(state, &mut reading, &engine).ok()? {
+            return None;
+        }
+        reading.answer().ok()
+    }
+
     /// One attempt; `None` if rows were deleted or moved before they were read.
     fn look_for_changes(&self, query: &ChangeQuery, revision_bytes_max: usize) -> Result<Option<Answer>, StoreError> {
         let state = self.read();
@@ -531,7 +547,7 @@ impl<S: StateStore> Mvcc<S> {
         let Some(state) = self.collect(state, &mut reading)? else {
             return Ok(None);
         };
-        if query.prev_kv && !self.add_previous(state, &mut reading)? {
+        if query.prev_kv && !self.add_previous(state, &mut reading, &self.store)? {
             return Ok(None);
         }
         Ok(Some(reading.answer()))
@@ -543,13 +559,14 @@ impl<S: StateStore> Mvcc<S> {
         &'s self,
         mut state: RwLockReadGuard<'s, State>,
         reading: &mut Reading<'_>,
+        engine: &S,
     ) -> Result<bool, StoreError> {
         let mut listed = Listed::default();
         loop {
             let rows = state.previous(reading, &mut listed);
             drop(state);
             for (at, place, found) in rows {
-                let row = found.fetch(&self.store)?;
+                let row = found.fetch(engine)?;
                 if row.is_some() {
                     let (kv, loss) = parse_row(self.group, place, row, true)?;
                     reading.events[at].prev_kv = loss.is_none().then_some(kv);

@@ -91,6 +91,8 @@ pub(crate) struct Exec<'a, S> {
     /// Whether a client waits for the running command's answer. If none does, keys that would only be shown to it are not
     /// read, and the result is [`OpResult::without_keys`]. No state may depend on this.
     pub(crate) awaited: bool,
+    /// Whether rows may be read from the engine. If not, a command that needs one fails with [`StoreError::WouldWait`].
+    pub(super) reads_engine: bool,
     /// A lost value that was to be shown. Only one member notices that, so it changes nothing but the response.
     pub(super) unshown: Cell<Option<OpError>>,
     pub(crate) delta: Delta,
@@ -123,6 +125,7 @@ impl<'a, S: StateStore> Exec<'a, S> {
             late: false,
             newest: None,
             awaited: true,
+            reads_engine: true,
             unshown: Cell::new(None),
             delta: Delta::new(),
             written: Written::default(),
@@ -295,7 +298,17 @@ impl<'a, S: StateStore> Exec<'a, S> {
     pub(super) fn verdict(&self, compare: &Compare) -> Result<Verdict, Fail> {
         let mut verdict = Ok(Verdict::Empty(compare_holds(compare, None)));
         self.view().each_while(&compare.keys, self.current, |_, change| {
-            let kv = self.fetch(change.place(), matches!(compare.target, CompareTarget::Value(_)));
+            let kv = match compare.target {
+                // The index has it, so Kubernetes' writes read no row.
+                CompareTarget::Mod(_) => Ok(KeyValue {
+                    mod_revision: Revision(change.place().id.main),
+                    ..KeyValue::default()
+                }),
+                CompareTarget::Value(_) => self.fetch(change.place(), true),
+                CompareTarget::Version(_) | CompareTarget::Create(_) | CompareTarget::Lease(_) => {
+                    self.fetch(change.place(), false)
+                }
+            };
             let holds = kv.map(|kv| compare_holds(compare, Some(&kv)));
             verdict = holds.map(|holds| if holds { Verdict::Holds } else { Verdict::Fails });
             matches!(verdict, Ok(Verdict::Holds))
@@ -555,7 +568,8 @@ impl<'a, S: StateStore> Exec<'a, S> {
         let here = (place.source == self.state.own).then(|| self.written.get(place));
         match here.flatten().or_else(|| self.state.waiting(place)) {
             Some(row) => Ok(Some(row.clone())),
-            None => self.store.get(&self.state.key_of(place)),
+            None if self.reads_engine => self.store.get(&self.state.key_of(place)),
+            None => Err(StoreError::WouldWait),
         }
     }
 

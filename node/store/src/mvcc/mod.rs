@@ -66,6 +66,7 @@ use retained::{Count, RetainedBytes};
 use row_sources::Source;
 pub use saved_index::IndexSaving;
 use saved_index::{SavedIndex, Saving};
+pub use shard::FREEZE_BIT;
 use shard::Shard;
 pub use slot_refs::{groups, tidy};
 pub use split::CHILD_BIRTH;
@@ -265,7 +266,7 @@ impl State {
     /// Whether a read may be answered now; `owned` says whether the shard owns its keys.
     fn admit_read(&self, owned: impl FnOnce(&Shard) -> bool) -> Result<(), OpError> {
         let shard = &self.record.shard;
-        if shard.sealed.is_some() {
+        if shard.may_be_merged() {
             return Err(OpError::Sealed);
         }
         if !owned(shard) && !Mutant::ForeignKeysRead.active() {
@@ -592,11 +593,7 @@ impl<S: StateStore> Mvcc<S> {
     /// # Errors
     /// If the engine or the disk fails.
     pub fn checkpoint(&self) -> Result<SnapshotMeta, StoreError> {
-        // Read first: entries applied while the engine flushes may or may not be part of the checkpoint.
-        let applied = self.applied();
-        self.write_out()?;
-        self.store.checkpoint()?;
-        Ok(applied)
+        Ok(Self::checkpoint_together(&[self])?.remove(0))
     }
 
     // Poison is ignored: the state is changed only after everything that can fail is done.

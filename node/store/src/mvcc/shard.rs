@@ -33,6 +33,9 @@ pub(crate) struct Shard {
     pub(crate) retained: Option<Revision>,
 }
 
+/// Marks the operation of a seal that only stops writes. No other shard takes over the keys, so they can still be read.
+pub const FREEZE_BIT: u64 = 1 << 63;
+
 /// Stands for the number of loaded rows if there is no load, and something follows it.
 const NO_LOAD: u32 = u32::MAX;
 
@@ -47,6 +50,11 @@ fn put_option(value: Option<u64>, out: &mut impl BufMut) {
 }
 
 impl Shard {
+    /// Whether it is sealed so that another shard may have its keys by now.
+    pub(crate) fn may_be_merged(&self) -> bool {
+        self.sealed.is_some_and(|operation| operation & FREEZE_BIT == 0)
+    }
+
     /// Appends it: `shard range | source | sealed option | last child option | last merge option | merged bool |
     /// drained option | lessor u64 if there was one | loaded rows u32 during a load, after a lessor in any case |
     /// retained i64 if it retains history, after a number of loaded rows in any case`.

@@ -7,11 +7,13 @@
 //! the engine.
 
 use crate::error::StoreError;
+use crate::mvcc::apply::free;
 use crate::mvcc::layout::{RowId, RowLocation};
 use crate::mvcc::txns::TxnChanges;
 use crate::mvcc::{MemberChanges, Mvcc, State, Writer};
 use crate::ops::LeaseId;
 use crate::state::{Batch, StateStore};
+use althing_raft::entry::SnapshotMeta;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +25,8 @@ const LEASE_BYTES: usize = 64;
 const RUN_BYTES_MAX: usize = 512 << 10;
 /// Bytes of late rows and leases that fill a batch. Each takes a row of the engine, which costs much more.
 const SINGLE_BYTES_MAX: usize = crate::BATCH_BYTES / 2;
+/// Groups in one batch. Each changes two or three rows of the engine.
+const BATCH_GROUPS_MAX: usize = 128;
 
 /// New rows of the group's own slot.
 #[derive(Default, Debug)]
@@ -173,6 +177,50 @@ impl<S: StateStore> Mvcc<S> {
         self.write_pending(&self.writer())
     }
 
+    /// As `write_out` for each of these groups, which share an engine, in as few batches as their sizes allow.
+    ///
+    /// # Errors
+    /// As `write_out`.
+    pub fn write_out_together<'m>(groups: impl IntoIterator<Item = &'m Self>) -> Result<(), StoreError> {
+        let (mut groups, mut locked) = (groups.into_iter().peekable(), Vec::new());
+        while groups.peek().is_some() {
+            let (mut batch, mut held, mut sums) = (Batch::default(), Vec::new(), Unflushed::default());
+            while let Some(group) = groups.next_if(|_| held.len() < BATCH_GROUPS_MAX && !sums.is_full()) {
+                // A merge holds two of these locks, so none is waited for beside another one.
+                let Some(writer) = free(group.writer.try_lock()) else {
+                    locked.push(group);
+                    continue;
+                };
+                let state = group.read();
+                if state.pending.dirty {
+                    state.put_pending(&mut batch);
+                    sums.run_bytes += state.pending.run_bytes;
+                    sums.single_bytes += state.pending.single_bytes;
+                    held.push((group, writer));
+                }
+            }
+            if let Some((first, _)) = held.first() {
+                first.store.apply(batch)?;
+            }
+            for (group, _writer) in held {
+                group.write().pending = Unflushed::default();
+            }
+        }
+        locked.into_iter().try_for_each(Self::write_out)
+    }
+
+    /// As [`Mvcc::checkpoint`] for each of these groups, which share an engine, with one flush for all.
+    ///
+    /// # Errors
+    /// If the engine or the disk fails.
+    pub fn checkpoint_together(groups: &[&Self]) -> Result<Vec<SnapshotMeta>, StoreError> {
+        // Read first: entries applied while the engine flushes may or may not be part of the checkpoint.
+        let applied = groups.iter().map(|group| group.applied()).collect();
+        Self::write_out_together(groups.iter().copied())?;
+        groups.first().map_or(Ok(()), |first| first.store.checkpoint())?;
+        Ok(applied)
+    }
+
     /// As `write_out`, for a caller that holds the writer's lock.
     pub(super) fn write_pending(&self, _writer: &Writer<S>) -> Result<(), StoreError> {
         let batch = {
@@ -233,6 +281,46 @@ impl State {
         }
         if pending.needs_log && self.record.needs_log {
             batch.put(slot.needs_log_key(), Bytes::new());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ops::{Command, KeyRange, Put, Range};
+    use crate::{ApplyItem, SledOptions, SledStore};
+    use althing_raft::ids::GroupId;
+
+    #[test]
+    fn many_groups_share_few_batches_and_each_opens_with_its_own_rows() {
+        let dir = tempfile::tempdir().unwrap();
+        let (engine, _) = SledStore::open(dir.path(), SledOptions { cache_bytes: 8 << 20 }).unwrap();
+        let open = |group| Mvcc::open(engine.clone(), GroupId(group)).unwrap();
+        let value = |group: u64| Bytes::from(group.to_string().repeat(300));
+        let groups: Vec<_> = (1..=200).map(open).collect();
+        for group in &groups {
+            let put = Command::Put(Put {
+                key: "k".into(),
+                value: Some(value(group.group.0)),
+                lease: Some(0),
+                prev_kv: false,
+            });
+            let mut next = group.applied();
+            next.position.index = next.position.index.next();
+            group.apply_behind(&[ApplyItem::unstamped(put)], next).unwrap();
+        }
+        let before = engine.work().batches;
+        for _ in 0..2 {
+            let applied = Mvcc::checkpoint_together(&Vec::from_iter(&groups)).unwrap();
+            assert!(applied.iter().eq(&groups.iter().map(Mvcc::applied).collect::<Vec<_>>()));
+            assert_eq!(engine.work().batches - before, 2);
+        }
+        for group in groups {
+            let opened = open(group.group.0);
+            let (_, found) = opened.range(&Range::of(KeyRange::Single("k".into()))).unwrap().unwrap();
+            assert_eq!(found.kvs[0].value, value(group.group.0));
+            assert_eq!((opened.applied(), group.pending_bytes()), (group.applied(), 0));
         }
     }
 }

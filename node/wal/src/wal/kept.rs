@@ -70,7 +70,7 @@ impl Wal {
     /// Whether any entries are kept for other members.
     #[must_use]
     pub fn keeps(&self) -> bool {
-        self.groups.values().any(|log| !log.kept.is_empty())
+        !self.keeping.is_empty()
     }
 
     /// Gives up all entries that are kept for other members. The next `sync` frees their segments.
@@ -80,6 +80,7 @@ impl Wal {
         }
         self.let_go += 1;
         self.groups.values_mut().for_each(|log| log.kept.clear());
+        self.keeping.clear();
         self.garbage = true;
     }
 
@@ -87,12 +88,17 @@ impl Wal {
     pub(super) fn keep_only(&mut self, group: GroupId, keep_after: Index) {
         if let Some(log) = self.groups.get_mut(&group) {
             self.garbage |= !compact_runs(&mut log.kept, keep_after).is_empty();
+            if log.kept.is_empty() {
+                self.keeping.remove(&group);
+            } else {
+                self.keeping.insert(group);
+            }
         }
     }
 
     /// The oldest segment with kept entries.
     pub(super) fn oldest_kept(&self) -> Option<u64> {
-        let kept = self.groups.values().flat_map(|log| &log.kept);
+        let kept = self.keeping.iter().flat_map(|group| &self.groups[group].kept);
         kept.map(|run| run.segment).min()
     }
 
@@ -112,13 +118,18 @@ impl Wal {
             }
             in_use -= bytes;
         }
-        for log in self.groups.values_mut() {
+        self.keeping.retain(|group| {
+            let log = self
+                .groups
+                .get_mut(group)
+                .expect("invariant: a group with kept entries is not forgotten");
             // Entries after a gap are useless to a member that needs those in the gap.
             if let Some(at) = log.kept.iter().rposition(|run| run.segment < keep_from) {
                 log.kept.drain(..=at);
                 self.let_go += 1;
             }
-        }
+            !log.kept.is_empty()
+        });
         self.oldest_kept().map_or(live_from, |kept| kept.min(live_from))
     }
 

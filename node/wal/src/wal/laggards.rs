@@ -43,6 +43,7 @@ impl Wal {
     /// Frees segments from the oldest on, up to the first one that is still needed. Only after a sync, so that the
     /// records that make them free are durable, and only if the active segment begins with the groups' states.
     pub(super) fn collect_garbage(&mut self) -> Result<(), WalError> {
+        self.may_rewrite |= self.garbage;
         if !self.garbage || self.offset == crate::record::SEGMENT_HEADER_BYTES as u64 {
             return Ok(());
         }
@@ -74,7 +75,8 @@ impl Wal {
     /// If the log is long and mostly garbage, copies some live entries out of the oldest segment. The next sync makes
     /// the copies durable, and after it the segment can be freed.
     pub(super) fn rewrite_laggards(&mut self) -> Result<(), WalError> {
-        if self.segments.len() <= LAGGARD_SEGMENTS {
+        // Appends alone add no garbage, and deciding takes a look at all groups.
+        if !std::mem::take(&mut self.may_rewrite) || self.segments.len() <= LAGGARD_SEGMENTS {
             return Ok(());
         }
         let in_use: u64 = self.segments.iter().map(|(_, bytes)| bytes).sum();
@@ -108,7 +110,10 @@ impl Wal {
         match self.reserve(self.groups.len(), entries.iter().map(entry_record_len)) {
             Ok(()) => {}
             // Copying needs space before it frees space. Without it the log keeps its length.
-            Err(WalError::NoSpace { .. }) => return Ok(()),
+            Err(WalError::NoSpace { .. }) => {
+                self.may_rewrite = true;
+                return Ok(());
+            }
             Err(error) => return Err(error),
         }
         let mut copies = VecDeque::new();
