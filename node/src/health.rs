@@ -2,7 +2,7 @@
 
 use althing_shard::map::KeyspaceId;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 
 /// Ready or why not.
@@ -29,6 +29,7 @@ pub(crate) struct Health {
     readiness: RwLock<Readiness>,
     /// Keyspaces with a replica here that does not serve.
     impaired: RwLock<BTreeSet<KeyspaceId>>,
+    changes: AtomicU64,
     has_been_ready: AtomicBool,
     draining: AtomicBool,
 }
@@ -53,7 +54,16 @@ impl Health {
     }
 
     pub(crate) fn set_impaired(&self, keyspaces: BTreeSet<KeyspaceId>) {
-        *self.impaired.write().unwrap_or_else(PoisonError::into_inner) = keyspaces;
+        let mut impaired = self.impaired.write().unwrap_or_else(PoisonError::into_inner);
+        self.changes
+            .fetch_add(u64::from(*impaired != keyspaces), Ordering::Relaxed);
+        *impaired = keyspaces;
+    }
+
+    /// Grows whenever [`Self::serves`] changes for some keyspace.
+    #[must_use]
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Relaxed)
     }
 
     /// Whether this node has served since it started.
@@ -65,10 +75,10 @@ impl Health {
     /// Sets it; says what it was.
     pub(crate) fn set_readiness(&self, readiness: Readiness) -> Readiness {
         self.has_been_ready.fetch_or(readiness.ready, Ordering::AcqRel);
-        std::mem::replace(
-            &mut *self.readiness.write().unwrap_or_else(PoisonError::into_inner),
-            readiness,
-        )
+        let mut present = self.readiness.write().unwrap_or_else(PoisonError::into_inner);
+        self.changes
+            .fetch_add(u64::from(present.ready != readiness.ready), Ordering::Relaxed);
+        std::mem::replace(&mut *present, readiness)
     }
 
     /// A graceful shutdown has begun: the node is not ready any more, but still serves.

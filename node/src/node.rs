@@ -46,6 +46,7 @@ use crate::storage::error::VolumeError;
 use crate::storage::identity::draw;
 use crate::storage::volume_status::VolumeStatus;
 use crate::telemetry::{RequestObserver, Telemetry, Tracer};
+use crate::transport::peer_threads::PeerThreads;
 use crate::transport::rpc::measure_round_trips;
 use crate::transport::{Transport, listener, peer_search};
 use althing_admin::volume::{EXIT_OTHER_RELEASE, EXIT_VOLUME_UNUSABLE};
@@ -319,12 +320,13 @@ impl Node {
         let register = ReplicaRegister::new(volume.retired).with_unused(volume.unused);
         let steps = replicas.steps(volume.engine.clone(), register);
         let connector = Connector::new(tls.calls().filter(|_| !options.calls_in_plain_text));
+        let workers = net.handles().map(|(_, handle)| handle.clone());
         let transport = Transport::new(
             &setup,
             &replicas,
             disk.disk_space.clone(),
             connector,
-            net.first().clone(),
+            PeerThreads::new(workers.collect(), setup.config.raft_threads),
         );
         let rpc = Arc::clone(&transport.rpc);
         let platform = Member::new(
@@ -462,7 +464,7 @@ impl Node {
             tasks.spawn(Arc::clone(&member.takeover).then(password.keep(Arc::clone(&member), Arc::clone(&default))));
         }
         tasks.spawn(probe.run(Arc::clone(&shard_maps), default, clients.health.clone()));
-        tasks.spawn(endpoints.run(Arc::clone(&shard_maps), setup.node.me));
+        tasks.spawn(endpoints.run(Arc::clone(&shard_maps), Arc::clone(&member.health), setup.node.me));
         tasks.spawn(Arc::clone(&disk).watch());
         tasks.spawn(stall_watch::watch(Arc::clone(&replicas.handle), disk));
         tasks.spawn(Arc::clone(&member.defragmenter).keep_in_proportion());

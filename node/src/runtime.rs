@@ -1,8 +1,8 @@
 //! The threads that serve sockets: each a runtime of its own, single-threaded.
 //!
 //! A runtime that spreads tasks over threads moves them between cores for every request; one thread that keeps its connections needs
-//! neither locks nor wake-ups for them, and costs a third less per request. The first thread also runs the first event loop
-//! (`replica/event_loop.rs`) and the streams of peers, so that a request reaches the event loop without leaving its thread.
+//! neither locks nor wake-ups for them, and costs a third less per request. The first threads also run the event loops
+//! (`replica/event_loop.rs`). All take turns at the connections of clients and of peers.
 
 use crate::log_output;
 use std::cell::Cell;

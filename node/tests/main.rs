@@ -17,6 +17,7 @@ mod copied_volumes;
 mod damage;
 mod disk_full;
 mod etcd;
+mod freeze;
 mod healing;
 mod hot_prefix;
 mod identity;

@@ -280,6 +280,16 @@ impl AdminClient {
             .await
     }
 
+    /// Has a keyspace refuse writes, or take them again. Only the meta group's leader does this.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn set_frozen(&self, name: &str, is_frozen: bool) -> Result<KeyspaceStatus, AdminError> {
+        let method = if is_frozen { Method::POST } else { Method::DELETE };
+        self.send(method, &paths::FREEZE.replace("{name}", name), None::<&()>)
+            .await
+    }
+
     /// Drops a keyspace with its data. Only the meta group's leader does this, and never for keyspace `default`.
     ///
     /// # Errors

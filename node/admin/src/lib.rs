@@ -76,6 +76,8 @@ pub mod paths {
     pub const USERS: &str = "/v1/keyspaces/{name}/users";
     /// POST `LoadedRequest`; answers with `KeyspaceStatus`.
     pub const LOADED: &str = "/v1/keyspaces/{name}/loaded";
+    /// POST has the keyspace refuse writes while it can still be read, and DELETE ends that; both answer with `KeyspaceStatus`.
+    pub const FREEZE: &str = "/v1/keyspaces/{name}/freeze";
     /// GET `RevisionAnswer` for a time that the query names, or for all times, see [`retention`](crate::retention).
     pub const REVISION: &str = "/v1/keyspaces/{name}/revision";
     /// DELETE cancels the operation, if it can still be undone; answers with `OperationStatus`.

@@ -154,6 +154,17 @@ impl Batch {
         })
     }
 
+    /// Whether each item writes one key at most, perhaps after one comparison, as Kubernetes does. An event loop may try these itself
+    /// ([`Mvcc::try_apply_awaited`]).
+    #[must_use]
+    pub fn is_quick(&self) -> bool {
+        self.items.iter().all(|item| match item {
+            ApplyItem::Noop => true,
+            ApplyItem::Command { command, .. } => is_quick(command),
+            ApplyItem::Config(_) => false,
+        })
+    }
+
     /// Applies it: readers see it at once, and the engine gets it by the next [`Mvcc::write_out`]. Answers that no request
     /// waits for come without keys. `find` gives this member's other state machines, because a merge takes over the
     /// neighbour's.
@@ -225,6 +236,14 @@ fn is_small(command: &Command) -> bool {
         Command::Txn(txn) => names_its_keys(txn),
         Command::Compact(_) | Command::Shard(_) => false,
     }
+}
+
+fn is_quick(command: &Command) -> bool {
+    let is_short = |ops: &[Op]| matches!(ops, [] | [Op::Range(_) | Op::Put(_) | Op::Delete(_)]);
+    let Command::Txn(txn) = command else {
+        return is_small(command);
+    };
+    txn.compares.len() <= 1 && is_short(&txn.success) && is_short(&txn.failure) && names_its_keys(txn)
 }
 
 fn is_one(keys: &KeyRange) -> bool {
@@ -388,6 +407,26 @@ mod tests {
             .into_iter()
             .map(|result| result.unwrap().result.unwrap().bytes());
         assert_eq!(bytes.collect::<Vec<_>>(), [0, 0, 4]);
+    }
+
+    #[test]
+    fn a_transaction_is_quick_if_each_branch_touches_one_key() {
+        let get = |keys| Op::Range(Range::of(keys));
+        let one = get(KeyRange::Single("a".into()));
+        for (failure, expected) in [
+            (vec![one.clone()], true),
+            (vec![one.clone(), one.clone()], false),
+            (vec![get(KeyRange::From(Bytes::new()))], false),
+            (vec![Op::Txn(Txn::default())], false),
+        ] {
+            let txn = Txn {
+                compares: Vec::new(),
+                success: vec![one.clone()],
+                failure,
+            };
+            assert_eq!(is_quick(&Command::Txn(txn.clone())), expected, "{txn:?}");
+        }
+        assert!(!is_quick(&Command::Compact(Revision(2))));
     }
 
     #[test]

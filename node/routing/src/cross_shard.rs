@@ -11,7 +11,6 @@ use crate::shard_client::ShardClient;
 use crate::shard_map::{ShardMap, ShardMapCache};
 use crate::task::{Task, Work};
 use althing_raft::ids::{GroupId, MemberId, Now};
-use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
 use althing_shard::map::{RouteTable, Sequencer};
 use althing_shard::route::Parts;
@@ -21,7 +20,7 @@ use althing_shard::txn::{
 };
 use althing_store::KeyspaceError;
 use althing_store::ops::{
-    Command, Decision, Op, OpError, OpResult, Range, RangeResult, Revision, ShardCommand, Txn, TxnId,
+    Command, Decision, Op, OpError, OpResult, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn, TxnId,
 };
 use futures::channel::oneshot;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +43,10 @@ const DRIVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a shard may be drained before its leader ends that by itself: longer than any operation that goes on, so it
 /// only ends drains that no scheduler continues.
 const DRAINED_MAX: Duration = Duration::from_secs(15);
+/// A member that leads more groups than this looks for locks in all of them only at every so many looks. In between it
+/// looks at those with a sequencer: the only shard of a keyspace has no locks.
+const FEW_LED_GROUPS: usize = 64;
+const LOOKS_PER_FULL_LOOK: u32 = 16;
 
 /// What becomes of a write: its revision and result.
 pub(crate) type WriteAnswer = Result<(Revision, OpResult), KeyspaceError>;
@@ -479,11 +482,14 @@ impl<P: Platform> CrossShard<P> {
         }
     }
 
-    /// The shards that this member leads.
-    fn led(&self) -> Vec<(GroupId, Arc<Store<P>>)> {
-        let softs = self.platform.softs().into_iter();
-        let led = softs.filter(|(_, soft)| soft.role == Role::Leader);
-        led.filter_map(|(group, _)| Some((group, self.platform.store(group)?)))
+    /// The shards that this member leads, except for some.
+    fn led(&self, except: &BTreeSet<GroupId>) -> Vec<(GroupId, Arc<Store<P>>)> {
+        let led = self
+            .platform
+            .led_groups()
+            .into_iter()
+            .filter(|group| !except.contains(group));
+        led.filter_map(|group| Some((group, self.platform.store(group)?)))
             .collect()
     }
 
@@ -491,10 +497,19 @@ impl<P: Platform> CrossShard<P> {
     /// the task is aborted.
     pub async fn watch_locks(self: Arc<Self>) {
         let mut drained: BTreeMap<(GroupId, u64), Now> = BTreeMap::new();
+        let (mut without_locks, mut looks) = (BTreeSet::new(), 0);
         loop {
             self.platform.sleep(LOCKS_LOOK).await;
             let now = self.platform.now();
-            let led = self.led();
+            looks = (looks + 1) % LOOKS_PER_FULL_LOOK;
+            if looks == 0 {
+                without_locks.clear();
+            }
+            let led = self.led(&without_locks);
+            if led.len() > FEW_LED_GROUPS {
+                let is_alone = |store: &Store<P>| store.source() == RevisionSource::Dense && store.drained().is_none();
+                without_locks.extend(led.iter().filter(|(_, store)| is_alone(store)).map(|(group, _)| *group));
+            }
             drained.retain(|(group, operation), _| {
                 let still =
                     |(led, store): &(GroupId, Arc<Store<P>>)| led == group && store.drained() == Some(*operation);
@@ -542,7 +557,7 @@ impl<P: Platform> CrossShard<P> {
         loop {
             self.platform.sleep(SWEEP_INTERVAL).await;
             let mut now = BTreeSet::new();
-            for (group, store) in self.led() {
+            for (group, store) in self.led(&BTreeSet::new()) {
                 if store.transactions() == 0 {
                     continue;
                 }

@@ -26,7 +26,10 @@ struct Known {
     /// The groups whose leader this member does not know. There are mostly none, so that thousands of streams can ask for
     /// their leaders every second.
     leaderless: BTreeSet<GroupId>,
+    /// Those that this member leads.
+    led: BTreeSet<GroupId>,
     member_removals: u64,
+    changes: u64,
 }
 
 impl Known {
@@ -84,6 +87,18 @@ impl GroupStatus {
         self.known().soft.clone()
     }
 
+    /// The groups that this member leads.
+    #[must_use]
+    pub fn led_groups(&self) -> Vec<GroupId> {
+        self.known().led.iter().copied().collect()
+    }
+
+    /// Grows whenever [`Self::softs`] changes.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.known().changes
+    }
+
     /// Whether this member knows the leaders of all these groups. Those without a replica here count as led while the meta
     /// group is, of which every member has a replica: otherwise this member is cut off.
     #[must_use]
@@ -121,6 +136,12 @@ impl GroupStatus {
         } else {
             known.leaderless.insert(group);
         }
+        if soft.role == Role::Leader {
+            known.led.insert(group);
+        } else {
+            known.led.remove(&group);
+        }
+        known.changes += 1;
         let has_shrunk = |before: &SoftState| !before.config.members().is_subset(&soft.config.members());
         if group == GroupId::META && known.soft.get(&group).is_some_and(has_shrunk) {
             known.member_removals += 1;
@@ -148,7 +169,9 @@ impl GroupStatus {
     pub fn forget_soft(&self, group: GroupId) {
         let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
         known.leaderless.remove(&group);
+        known.led.remove(&group);
         known.soft.remove(&group);
+        known.changes += 1;
     }
 
     /// The state of a group that left is gone.
@@ -179,10 +202,9 @@ impl GroupStatus {
     #[must_use]
     pub fn count(&self) -> GroupCounts {
         let known = self.known();
-        let led = known.soft.values().filter(|soft| soft.role == Role::Leader);
         GroupCounts {
             all: known.soft.len(),
-            led: led.count(),
+            led: known.led.len(),
             leaderless: known.leaderless.len(),
         }
     }

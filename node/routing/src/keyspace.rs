@@ -6,6 +6,7 @@
 
 mod auth;
 pub(crate) mod contention;
+mod freeze;
 mod hash;
 mod headers;
 mod leases;

@@ -157,6 +157,7 @@ impl ShardRequest {
     #[must_use]
     pub fn waits_for_news(&self) -> bool {
         matches!(self, Self::Watch(WatchRequest::Changes(request)) if !request.wait.is_zero())
+            || matches!(self, Self::Watch(WatchRequest::Subscribe(_)))
     }
 }
 

@@ -16,7 +16,7 @@ use crate::tenants::Tenants;
 use crate::watch::Feeds;
 use althing_raft::entry::{ConfigState, ConfigStep, SnapshotMeta};
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now};
-use althing_raft::io::{RequestId, SoftState, Start, Witness};
+use althing_raft::io::{RequestId, Role, SoftState, Start, Witness};
 use althing_raft::roster::{Footprint, ReadSpec};
 use althing_shard::load::MemberCapacity;
 use althing_shard::meta::MetaState;
@@ -59,6 +59,11 @@ pub trait Rpc {
         request: ShardRequest,
         timeout: Duration,
     ) -> impl Future<Output = Result<ShardResponse, CallError>>;
+
+    /// Sends a request to another member without waiting. It may get lost. `false` if it cannot be sent.
+    fn notify(&self, _member: MemberId, _request: ShardRequest) -> bool {
+        false
+    }
 }
 
 /// Why a call has no answer.
@@ -194,6 +199,12 @@ pub trait Replicas: Sized {
 
     /// The same for all groups.
     fn softs(&self) -> BTreeMap<GroupId, SoftState>;
+
+    /// The groups that this member leads, in order.
+    fn led_groups(&self) -> Vec<GroupId> {
+        let led = self.softs().into_iter().filter(|(_, soft)| soft.role == Role::Leader);
+        led.map(|(group, _)| group).collect()
+    }
 
     /// See [`crate::group_status::GroupStatus::member_removals`].
     fn member_removals(&self) -> u64 {

@@ -3,7 +3,7 @@
 use crate::platform::Platform;
 use crate::replica_command::{GroupDto, ViewDto};
 use crate::sequencers;
-use althing_raft::ids::{GroupId, Index, Now};
+use althing_raft::ids::{GroupId, Index, LogPosition, Now, Term};
 use althing_raft::io::Role;
 use althing_shard::map::FeatureLevel;
 use althing_shard::multi_raft::GroupView;
@@ -20,6 +20,11 @@ const RATE_WINDOW: Duration = Duration::from_millis(900);
 const MIDDLE_PART: u64 = 8;
 /// Bytes of a shard below which its middle is looked for at every change: the walk is short.
 const MIDDLE_SMALL_BYTES: u64 = 64 << 10;
+const MIDDLE_QUICK_KEYS: u64 = 2_000;
+/// With more groups than this, one that hibernates and has reported the same twice is left alone for some reports.
+const FEW_GROUPS: usize = 64;
+/// For so many. Without an entry, only a sweep that had paused changes its figures.
+const SKIPPED_REPORTS_MAX: u8 = 15;
 
 /// Looks at groups.
 pub(crate) struct Reporter<P> {
@@ -33,6 +38,36 @@ struct Tracked {
     counted: (Now, Index, u64),
     /// The bytes that the shard had when its middle was looked for, and what it was.
     middle: Option<(u64, Option<Bytes>)>,
+    last: Option<LastReport>,
+}
+
+/// What shows that a hibernating group has done something: its term, last entry and durable entry.
+type IdleMark = (Term, LogPosition, LogPosition);
+
+#[derive(Clone, Copy)]
+struct LastReport {
+    number: u64,
+    /// `None`: it was awake.
+    mark: Option<IdleMark>,
+    /// How often it may still stand for the next one.
+    repeats_left: u8,
+}
+
+impl LastReport {
+    fn after(before: Option<Self>, number: u64, mark: Option<IdleMark>) -> Self {
+        let is_steady = mark.is_some() && before.is_some_and(|before| before.number == number);
+        Self {
+            number,
+            mark,
+            repeats_left: if is_steady { SKIPPED_REPORTS_MAX } else { 0 },
+        }
+    }
+
+    /// Its number, if it stands for the next report to a caller that knows `known`.
+    fn repeat(&mut self, mark: Option<IdleMark>, known: Option<&u64>) -> Option<u64> {
+        self.repeats_left = self.repeats_left.checked_sub(1)?;
+        (self.mark == mark && known == Some(&self.number)).then_some(self.number)
+    }
 }
 
 impl<P: Platform> Reporter<P> {
@@ -50,10 +85,17 @@ impl<P: Platform> Reporter<P> {
         view.features = FeatureLevel::CURRENT;
         let views = self.platform.views().await;
         let mut tracked = self.tracked.lock().await;
-        tracked.retain(|group, _| self.platform.store(*group).is_some());
+        let are_many = views.len() > FEW_GROUPS;
         for (group, seen) in views {
             // No plan needs it, and it lists all members: together the reports would grow with the square of their number.
             if group == GroupId::META && seen.raft.soft.role == Role::Learner {
+                continue;
+            }
+            let mark = (are_many && seen.raft.hibernates)
+                .then(|| (seen.raft.soft.term, seen.raft.last, self.platform.durable(group)));
+            let last = tracked.get_mut(&group).and_then(|tracked| tracked.last.as_mut());
+            if let Some(number) = last.and_then(|last| last.repeat(mark, known.get(&group.0))) {
+                view.groups.insert(group.0, number);
                 continue;
             }
             let Some(seen) = self.look(group, seen, &mut tracked) else {
@@ -63,11 +105,17 @@ impl<P: Platform> Reporter<P> {
             let mut hasher = DefaultHasher::new();
             form.hash(&mut hasher);
             let number = hasher.finish();
+            if let Some(tracked) = tracked.get_mut(&group) {
+                // The age of locks grows by itself.
+                let mark = mark.filter(|_| seen.transactions == 0);
+                tracked.last = Some(LastReport::after(tracked.last, number, mark));
+            }
             view.groups.insert(group.0, number);
             if known.get(&group.0) != Some(&number) {
                 view.changed.push(form);
             }
         }
+        tracked.retain(|group, _| view.groups.contains_key(&group.0) || self.platform.store(*group).is_some());
         view
     }
 
@@ -79,6 +127,7 @@ impl<P: Platform> Reporter<P> {
         let tracked = tracked.entry(group).or_insert_with(|| Tracked {
             counted: (now, applied, 0),
             middle: None,
+            last: None,
         });
         let (since, from, _) = tracked.counted;
         let took = now.since(since);
@@ -99,7 +148,12 @@ impl<P: Platform> Reporter<P> {
                 }
             };
             if stale {
-                let middle = self.platform.blocking(|| store.middle_key());
+                // Leaving the thread costs more than the search in a small shard.
+                let middle = if size.keys <= MIDDLE_QUICK_KEYS {
+                    store.middle_key()
+                } else {
+                    self.platform.blocking(|| store.middle_key())
+                };
                 tracked.middle = Some((size.in_use, middle));
             }
         }
@@ -146,5 +200,23 @@ impl<P: Platform> Reporter<P> {
             writes_per_second: tracked.counted.2,
             middle,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_is_repeated_only_while_its_group_sleeps_unchanged_and_not_for_ever() {
+        let mark = |term| Some((Term(term), LogPosition::default(), LogPosition::default()));
+        let mut first = LastReport::after(None, 7, mark(1));
+        assert_eq!(first.repeat(mark(1), Some(&7)), None);
+        let mut steady = LastReport::after(Some(first), 7, mark(1));
+        for (mark, known) in [(None, Some(&7)), (mark(2), Some(&7)), (mark(1), None)] {
+            assert_eq!({ steady }.repeat(mark, known), None);
+        }
+        let repeats = std::iter::from_fn(|| steady.repeat(mark(1), Some(&7)));
+        assert_eq!(repeats.count(), usize::from(SKIPPED_REPORTS_MAX));
     }
 }

@@ -76,6 +76,7 @@ impl<P: Platform> RequestLayer<P> {
             Arc::clone(&shard_maps),
             Arc::clone(&shard_client),
             Arc::clone(&cross_shard.newest),
+            nonce,
         ));
         let settled_reads = SettledReads::new(
             platform.clone(),

@@ -13,7 +13,7 @@ use crate::queue::within;
 use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, call, capacity_in, parse_report};
 use crate::request_layer::RequestLayer;
 use crate::running_tasks::RunningTasks;
-use crate::shard_map::{ShardMapCache, ShardMapError};
+use crate::shard_map::{ShardMap, ShardMapCache, ShardMapError};
 use crate::step::carry_out;
 use crate::task::{Task, Work};
 use althing_raft::entry::ConfigStep;
@@ -195,11 +195,15 @@ impl<P: Platform> Scheduler<P> {
     /// # Errors
     /// If there is no quorum, or the rows cannot be read.
     pub async fn state(&self) -> Result<MetaState, ShardMapError> {
+        Ok(self.present_map().await?.state.clone())
+    }
+
+    async fn present_map(&self) -> Result<Arc<ShardMap>, ShardMapError> {
         self.platform
             .catch_up(GroupId::META, Footprint::All)
             .await
             .map_err(|error| ShardMapError::Meta(error.to_string()))?;
-        Ok(self.shard_maps.latest()?.state.clone())
+        self.shard_maps.latest()
     }
 
     /// Makes a change of the map, if it is still the one that it was made for.
@@ -222,20 +226,21 @@ impl<P: Platform> Scheduler<P> {
 
     /// One look and what follows from it; says whether something is under way.
     async fn round(&self, memory: &mut Memory) -> Result<bool, ShardMapError> {
-        let state = self.state().await?;
+        let shard_map = self.present_map().await?;
+        let state = &shard_map.state;
         if state.version == 0 {
             self.change(state.initial_map(&self.founders()?)?, 0).await?;
             return Ok(true);
         }
-        self.platform.note(PlatformEvent::Scheduling(Some(&state)));
-        memory.failed_merges.learn(&state, self.platform.now(), &self.limits);
-        let seen = Arc::new(self.look(memory, &state).await);
+        self.platform.note(PlatformEvent::Scheduling(Some(state)));
+        memory.failed_merges.learn(state, self.platform.now(), &self.limits);
+        let seen = Arc::new(self.look(memory, state).await);
         // What comes before the plan may take seconds, and no member was silent meanwhile.
         let now = self.platform.now();
         self.set_seen(Arc::clone(&seen));
-        let moved = self.write_down(&memory.infos).await || self.move_votes(&state, &seen, now).await;
-        let plan = schedule(&state, &seen, now, &self.limits);
-        self.platform.note(PlatformEvent::Planned(&plan, &state));
+        let moved = self.write_down(&memory.infos).await || self.move_votes(state, &seen, now).await;
+        let plan = schedule(state, &seen, now, &self.limits);
+        self.platform.note(PlatformEvent::Planned(&plan, state));
         self.set_pending(plan.pending);
         let begun = self.perform(&mut memory.steps, plan.steps, state.version).await;
         self.forget_old_maps().await;

@@ -74,14 +74,11 @@ fn thousands_of_groups_sleep_and_wake_as_they_are_wanted_and_survive_a_node() {
     );
 
     let written = write_some(&mut cluster, &mut rng, groups, 100, 1);
-    println!("{written} groups written to: {}", cluster.take_sent());
-    for (member, asleep) in cluster.asleep() {
-        assert_eq!(
-            asleep as u64,
-            groups - written as u64,
-            "{member} wakes only the groups that are written to"
-        );
-    }
+    let sent = cluster.take_sent();
+    println!("{written} groups written to: {sent}");
+    // For each follower: the entry, its commit and the offer to sleep, with two responses. A follower forwards it first.
+    assert!(sent.messages - sent.alive <= 12 * written as u64, "{sent}");
+    assert!(cluster.all_asleep(), "a group sleeps again after its write");
     assert_eq!(cluster.behind(), 0);
     within(
         &mut cluster,

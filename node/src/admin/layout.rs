@@ -67,7 +67,7 @@ pub(super) fn check_leads(context: &Context) -> Result<(), ApiError> {
 }
 
 /// Makes a change of the map that is thought out from its newest version. Says what the map is then.
-async fn update_map(
+pub(super) async fn update_map(
     context: &Context,
     think: impl Fn(&MetaState) -> Result<MetaChange, MetaError>,
 ) -> Result<MetaState, ApiError> {
@@ -115,9 +115,10 @@ fn refused(error: &MetaError) -> ApiError {
         | MetaError::Taken { .. }
         | MetaError::Dropping { .. } => ProblemReason::Conflict,
         MetaError::Invalid { .. } => ProblemReason::Invalid,
-        MetaError::Row { .. } | MetaError::Format { .. } | MetaError::Contradiction { .. } => {
-            ProblemReason::Unavailable
-        }
+        MetaError::NotFreezable { .. }
+        | MetaError::Row { .. }
+        | MetaError::Format { .. }
+        | MetaError::Contradiction { .. } => ProblemReason::Unavailable,
     };
     refuse(reason, error.to_string())
 }

@@ -3,6 +3,7 @@
 mod access;
 mod activity;
 mod error;
+mod freeze;
 mod health;
 mod history;
 mod layout;
@@ -116,6 +117,7 @@ fn router(context: Context) -> Router {
             post(load::users).layer(DefaultBodyLimit::max(USERS_BYTES_MAX)),
         )
         .route(paths::LOADED, post(load::loaded))
+        .route(paths::FREEZE, post(freeze::freeze).delete(freeze::thaw))
         .route(paths::REVISION, get(retention::revision))
         .route(paths::OPERATION, delete(layout::cancel))
         .route(paths::SHARDS, get(shards::shards))

@@ -96,6 +96,8 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         load::rows,
         load::users,
         load::loaded,
+        super::freeze::freeze,
+        super::freeze::thaw,
         retention::revision,
         shards::shards,
         shards::transfer_leader,

@@ -14,7 +14,6 @@ use althing_api::PortService;
 use althing_routing::tenants::{Tenant, TenantConnection, Tenants};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::JoinSet;
@@ -43,7 +42,6 @@ pub(crate) async fn accept(
 ) {
     let dealer = Arc::new(Dealer {
         worker_queues,
-        next: AtomicUsize::new(0),
         port_service,
         client_slots: Arc::clone(&client_slots),
         tenants,
@@ -67,8 +65,6 @@ pub(crate) async fn accept(
 /// Deals out the connections of a port.
 struct Dealer {
     worker_queues: Vec<mpsc::Sender<Arrival>>,
-    /// Counts the turns.
-    next: AtomicUsize,
     port_service: PortService,
     client_slots: Arc<ConnectionSlots>,
     tenants: Arc<Tenants>,
@@ -125,7 +121,7 @@ impl Dealer {
                 return;
             }
         };
-        let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.worker_queues.len();
+        let turn = self.client_slots.next_turn() % self.worker_queues.len();
         // Without a receiver the node goes down.
         let _ = self.worker_queues[turn]
             .send((socket, slot, self.port_service.clone().with_address(client)))

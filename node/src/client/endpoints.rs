@@ -7,6 +7,7 @@
 //! Clients of a port reconnect after this member has given up the keyspace's last replica, and after the keyspace's authorities have changed.
 
 use crate::client::connections::{self, Arrival};
+use crate::health::Health;
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::net::socket_options::Caller;
@@ -169,10 +170,16 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
     }
 
     /// Follows the shard map, and keeps the health services up to date, until the task is aborted; that closes the ports.
-    pub(crate) async fn run(mut self, shard_maps: Arc<ShardMapCache>, member: MemberId) {
+    pub(crate) async fn run(mut self, shard_maps: Arc<ShardMapCache>, health: Arc<Health>, member: MemberId) {
+        let mut followed = None;
         loop {
-            let wanted = wanted(&shard_maps.current(), member);
-            self.update(&wanted).await;
+            let shard_map = shard_maps.current();
+            let versions = (shard_map.state.version, health.changes());
+            if followed != Some(versions) {
+                self.update(&wanted(&shard_map, member)).await;
+                followed = (!self.open.values().any(Endpoint::is_waiting)).then_some(versions);
+            }
+            drop(shard_map);
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
     }
@@ -275,6 +282,13 @@ fn tls_for(
 }
 
 impl Endpoint {
+    /// Whether a later update has work for it although the same is wanted.
+    fn is_waiting(&self) -> bool {
+        self.port
+            .as_ref()
+            .map_or(self.refused.is_some(), |port| port.reconnect_at.is_some())
+    }
+
     async fn listen(&mut self, name: &str, number: u16, wanted: &Wanted, config: &EndpointConfig) {
         let authorities = wanted.client_authorities.as_deref();
         let addr = SocketAddr::new(config.ip, number);

@@ -71,6 +71,8 @@ pub(crate) struct ReadinessProbe {
     caught_up: BTreeSet<GroupId>,
     /// Keyspaces with a replica that did not serve at the last look.
     suspects: BTreeSet<KeyspaceId>,
+    /// The version of the shard map and the changes of the groups when a ready member last found that all replicas serve.
+    all_served: Option<(u64, u64)>,
 }
 
 /// What the keyspace lacks before clients may use it.
@@ -103,6 +105,7 @@ impl ReadinessProbe {
             reached: None,
             caught_up: BTreeSet::new(),
             suspects: BTreeSet::new(),
+            all_served: None,
         };
         if let Some(reason) = probe.obstacle() {
             probe.health.set_readiness(Readiness { ready: false, reason });
@@ -251,6 +254,11 @@ impl ReadinessProbe {
     /// The replicas that do not serve. Each is probed until it has answered once: were they all read each time, none could
     /// ever hibernate.
     async fn unserved(&mut self, shard_map: &ShardMap) -> Vec<UnservedReplica> {
+        let is_steady = self.health.readiness().ready && !self.stores.damage.withholds();
+        let versions = is_steady.then(|| (shard_map.state.version, self.status.changes()));
+        if versions.is_some() && versions == self.all_served {
+            return Vec::new();
+        }
         let groups = self.groups(shard_map);
         self.caught_up.retain(|group| groups.contains(group));
         let (mut faults, mut new) = (Vec::new(), Vec::new());
@@ -275,6 +283,7 @@ impl ReadinessProbe {
                 Err(reason) => faults.push((group, (reason, true))),
             }
         }
+        self.all_served = versions.filter(|_| faults.is_empty());
         let unserved = faults.into_iter().filter_map(|(group, (reason, is_led))| {
             let keyspace = shard_map.state.shards.get(&group)?.keyspace;
             // Nobody waits for a keyspace that is being created or dropped.

@@ -20,6 +20,7 @@ use crate::config::{Config, ConfigError, RunArgs, peer_url};
 use crate::formation::FormationError;
 use crate::log_output;
 use crate::node::{Node, NodeError, StartOptions};
+use crate::storage::etcd_guard;
 use crate::storage::identity::{self, Identity};
 use crate::telemetry::Tracer;
 use althing_api::render::ETCD_API_VERSION;
@@ -82,6 +83,9 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     let dir = settings::data_dir(&values);
     // What cannot be read is reported when the volume is opened.
     let has_cluster = matches!(Identity::peek(&dir), Ok(Some((_, _, Some(_)))));
+    if !has_cluster {
+        etcd_guard::check_volume(&dir).map_err(one)?;
+    }
     let etcd_data = takeover::find(&dir, has_cluster).map_err(one)?;
     let machine = Machine {
         address: address(),

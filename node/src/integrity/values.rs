@@ -14,13 +14,14 @@ use bytes::Bytes;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 /// Least time between two rounds: each attempt looks through the key index.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
-/// How often to look for lost values while none is known. A snapshot may bring some.
+/// How often to look for lost values while none is known, beside the search after each snapshot.
 const LOST_SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a replica may take to apply what its peers had applied when they responded.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
@@ -78,7 +79,8 @@ impl IntegrityService {
                     .damage
                     .report(DamageRecord::new(reason, RepairStep::Rebuild));
             }
-            if !damaged.is_empty() || !lost.is_empty() || search_at <= Instant::now() {
+            let has_new_state = self.stores().damage.has_new_state.swap(false, Ordering::AcqRel);
+            if has_new_state || !damaged.is_empty() || !lost.is_empty() || search_at <= Instant::now() {
                 lost = block_in_place(|| self.lost_values());
                 search_at = Instant::now() + LOST_SEARCH_INTERVAL;
             }

@@ -9,7 +9,7 @@ use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -77,6 +77,7 @@ pub(crate) struct ConnectionSlots {
     greetings: Visits,
     /// Clients wait, and the log says so.
     told: AtomicBool,
+    turns: AtomicUsize,
     /// What all connections have carried.
     pub(crate) traffic: Arc<Traffic>,
     /// The open ports of keyspaces, whose connections share these slots.
@@ -92,9 +93,15 @@ impl ConnectionSlots {
             free: Arc::new(Semaphore::new(count)),
             greetings: Visits::default(),
             told: AtomicBool::new(false),
+            turns: AtomicUsize::new(0),
             traffic: Arc::default(),
             keyspace_ports: watch::Sender::default(),
         }
+    }
+
+    /// Counts the connections of all ports together, which take turns at the threads.
+    pub(crate) fn next_turn(&self) -> usize {
+        self.turns.fetch_add(1, Ordering::Relaxed)
     }
 
     /// How many there are.

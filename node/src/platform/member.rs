@@ -298,6 +298,10 @@ impl Rpc for Member {
         }
         self.call_within(member, &request, timeout).await
     }
+
+    fn notify(&self, member: MemberId, request: ShardRequest) -> bool {
+        self.0.rpc.notify(member, request.encode())
+    }
 }
 
 impl Replicas for Member {
@@ -322,6 +326,10 @@ impl Replicas for Member {
 
     fn softs(&self) -> BTreeMap<GroupId, SoftState> {
         self.0.status.softs()
+    }
+
+    fn led_groups(&self) -> Vec<GroupId> {
+        self.0.status.led_groups()
     }
 
     fn has_left(&self) -> bool {

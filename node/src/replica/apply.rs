@@ -1,8 +1,8 @@
 //! Applies committed entries: on the event loop if that is quick, otherwise on the apply thread.
 //!
 //! Handing a put over to a thread and its answer back costs two wake-ups, which take longer than the put. So the event loop applies a few
-//! plain puts itself, if no earlier entry of their group is still under way. It never waits for it: not for the disk (a plain put reads
-//! none), not for a lock.
+//! writes of single keys itself, if no earlier entry of their group is still under way. It never waits for them: what needs the disk or a
+//! lock goes to the thread.
 
 use crate::clock::Clock;
 use crate::mailbox::Mailbox;
@@ -22,8 +22,7 @@ use althing_routing::lock_queues::LockQueues;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::Item;
-use althing_store::ops::Command;
-use althing_store::{ApplyItem, CommandResult};
+use althing_store::CommandResult;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,7 +33,9 @@ use tokio::sync::mpsc;
 const HERE_ITEMS_MAX: usize = 64;
 const HERE_BYTES_MAX: usize = 256 << 10;
 /// Weight that event loops apply between two write-outs. It bounds the memory of all groups while the disk hangs.
-const HERE_UNWRITTEN_MAX: usize = 8 * althing_store::BATCH_BYTES;
+const HERE_UNWRITTEN_MAX: usize = 16 * althing_store::BATCH_BYTES;
+/// The weight at which a write-out begins, so that event loops can go on meanwhile.
+const WRITE_OUT_WEIGHT: usize = HERE_UNWRITTEN_MAX / 2;
 /// Each entry counts so many bytes more towards a checkpoint, for what it takes in the log's memory until then. So a checkpoint
 /// is due after 16,384 entries at most. etcd's `--snapshot-count` is 10,000.
 const ENTRY_WEIGHT: usize = 1 << 10;
@@ -95,18 +96,6 @@ fn decode(applied: SnapshotMeta, items: Vec<Item>) -> Batch {
             "a committed command cannot be read; start a version that knows it",
             &error,
         )
-    })
-}
-
-/// Whether items read nothing and walk over nothing: puts that say everything themselves.
-fn are_plain(items: &[ApplyItem]) -> bool {
-    items.iter().all(|item| match item {
-        ApplyItem::Noop => true,
-        ApplyItem::Command { command, .. } => match command {
-            Command::Put(put) => !put.prev_kv && put.value.is_some() && put.lease.is_some(),
-            Command::Delete(_) | Command::Txn(_) | Command::Compact(_) | Command::Shard(_) => false,
-        },
-        ApplyItem::Config(_) => false,
     })
 }
 
@@ -185,16 +174,18 @@ impl Applier {
             return false;
         }
         let batch = decode(applied, items.to_vec());
-        if !are_plain(&batch.items) {
+        if !batch.is_quick() {
             return false;
         }
         let started = self.clock.instant();
-        match store.try_apply_behind(&batch.items, batch.meta.clone()) {
+        match store.try_apply_awaited(&batch.items, batch.meta.clone(), &|item| batch.waiters[item].is_some()) {
             Ok(Some(results)) => {
                 self.applied(group, &store, &batch, results, started, committed);
-                self.unwritten
-                    .fetch_add(batch.bytes + items.len() * ENTRY_WEIGHT, Ordering::Relaxed);
-                if !self.told.swap(true, Ordering::AcqRel) {
+                self.groups.note_change(group);
+                let weight = batch.bytes + items.len() * ENTRY_WEIGHT;
+                let before = self.unwritten.fetch_add(weight, Ordering::Relaxed);
+                let is_due = before < WRITE_OUT_WEIGHT && before + weight >= WRITE_OUT_WEIGHT;
+                if !self.told.swap(true, Ordering::AcqRel) || is_due {
                     self.mailbox.push(ApplyJob::Behind);
                 }
                 true
@@ -251,10 +242,10 @@ impl Applier {
                     let _ = self.births.send(Birth { parent: group, child });
                 }
                 self.applied(group, store, &batch, results, started, committed);
-                batch
-                    .changed(group)
-                    .into_iter()
-                    .for_each(|group| self.feeds.applied(group));
+                for group in batch.changed(group) {
+                    self.groups.note_change(group);
+                    self.feeds.applied(group);
+                }
             }
             Err(error) => die("committed entries cannot be applied", &error),
         }
@@ -311,6 +302,15 @@ impl Applier {
     pub(super) fn listen_again(&self) {
         self.unwritten.store(0, Ordering::Relaxed);
         self.told.store(false, Ordering::Release);
+    }
+
+    /// Whether event loops have applied something since [`Self::listen_again`]. They do not tell the thread again until then.
+    pub(super) fn has_told(&self) -> bool {
+        self.told.load(Ordering::Acquire)
+    }
+
+    pub(super) fn needs_write_out(&self) -> bool {
+        self.unwritten.load(Ordering::Relaxed) >= WRITE_OUT_WEIGHT
     }
 
     /// Whether enough was applied since the last time.

@@ -1,6 +1,7 @@
 //! The apply thread. It applies the entries that event loops do not apply themselves, or gives them to its pool. It also writes
 //! applied rows to sled, installs snapshots, deletes compacted revisions, and saves the key indexes.
 
+use crate::replica::active_groups::{ActiveGroups, GroupSize};
 use crate::replica::apply::Applier;
 use crate::replica::apply_pool::{ApplyPool, BatchCost};
 use crate::replica::backlog::{Backlog, Ready};
@@ -19,13 +20,13 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
-/// How long applied rows may wait for more before the engine gets them. A batch's cost is then spread over all that was applied meanwhile;
-/// what a crash loses is in the log. Each batch wakes all threads of sled's pool, seven at least.
-const WRITE_OUT_DELAY: Duration = Duration::from_millis(50);
-/// Each shard has a batch of its own, so the delay is multiplied by the number of shards here, up to this one.
-const WRITE_OUT_DELAYS_MAX: usize = 20;
+/// How long applied rows may wait for more before the engine gets them, in one batch for all groups. What a crash loses is in the
+/// log. Each batch is synced, and wakes all threads of sled's pool, seven at least.
+const WRITE_OUT_DELAY: Duration = Duration::from_secs(1);
 /// Applied bytes of all groups that end the delay.
-const PENDING_BYTES_MAX: usize = 8 * althing_store::BATCH_BYTES;
+const PENDING_BYTES_MAX: u64 = 8 * althing_store::BATCH_BYTES as u64;
+/// The keyspaces' shares of the key index are checked whenever it has grown or shrunk by this part of its budget.
+const INDEX_STEP_PARTS: u64 = 256;
 /// While clients write, how often the groups are searched for history to delete.
 const SWEEP_SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 /// With several keyspaces, time after which the thread looks for new entries, although some still wait. Those of a keyspace that writes
@@ -77,7 +78,9 @@ impl ApplyThread {
         let mut pool = ApplyPool::new(self.spare_cpus, move || mailbox.push(ApplyJob::Behind));
         // Groups that were in the pool when a sweep was due.
         let mut unswept = BTreeSet::new();
-        self.measure_indexes();
+        let mut active = ActiveGroups::default();
+        self.take_changes(&mut active);
+        let mut shared_bytes = self.share_indexes(&active);
         loop {
             let mailbox = &self.applier.mailbox;
             let jobs = if backlog.is_empty() {
@@ -109,7 +112,9 @@ impl ApplyThread {
                         if !self.apply_all_of(*group, &mut backlog, &mut pool) {
                             return;
                         }
+                        let group = *group;
                         self.snapshot_job(job);
+                        self.applier.groups.note_change(group);
                     }
                     ApplyJob::Retire { group, reply } => {
                         // What the event loop handed over before it let go.
@@ -134,12 +139,13 @@ impl ApplyThread {
                 idle = false;
                 owes_sweep |= unswept.remove(&group);
             }
-            write_at = self.write_out(idle, write_at, &pool);
+            let has_changes = self.take_changes(&mut active);
+            write_at = self.write_out(write_at, &mut active, &pool);
             if self.applier.checkpoint_due() {
                 // If it is busy it will see what is new by itself.
                 let _ = self.checkpointer.try_send(());
             }
-            applied_at = if idle { applied_at } else { Some(began) };
+            applied_at = if idle && !has_changes { applied_at } else { Some(began) };
             let turn = Turn {
                 began,
                 idle,
@@ -148,27 +154,43 @@ impl ApplyThread {
             if sweep_at.is_none_or(|due| due <= self.applier.clock.instant()) {
                 unswept.extend(pool.running());
             }
-            sweep_at = self.sweep(turn, sweep_at.filter(|_| !owes_sweep), &mut leaving, &pool);
-            // While clients write, that is once for each write-out.
-            if write_at.is_none() {
-                self.measure_indexes();
+            sweep_at = self.sweep(turn, sweep_at.filter(|_| !owes_sweep), &mut leaving, &mut active, &pool);
+            let (limit, bytes) = (&self.applier.memory_limit, active.indexes.sum());
+            limit.set_indexes(bytes);
+            if write_at.is_none() || bytes.abs_diff(shared_bytes) >= limit.index_budget() / INDEX_STEP_PARTS {
+                shared_bytes = self.share_indexes(&active);
             }
         }
     }
 
-    fn measure_indexes(&self) {
-        let (limit, tenants) = (&self.applier.memory_limit, &self.applier.tenants);
-        let indexes = self.applier.groups.index_bytes();
-        limit.set_indexes(indexes.iter().map(|(_, bytes)| bytes).sum());
-        tenants.set_indexes(limit.index_budget(), &indexes);
-        tenants.memory().set_limit(limit.response_bytes_max());
+    /// Measures the groups that have changed; `false` if none has.
+    fn take_changes(&self, active: &mut ActiveGroups) -> bool {
+        let changed = self.applier.groups.take_changed();
+        for group in &changed {
+            let size = self.applier.groups.get(*group).map(|store| GroupSize {
+                unwritten_bytes: store.pending_bytes() as u64,
+                has_full_batch: store.has_full_batch(),
+                index_bytes: store.limited_index_bytes(),
+            });
+            active.changed(*group, size);
+        }
+        !changed.is_empty()
     }
 
-    /// The groups that this thread can write to without waiting for the pool.
-    fn free_stores(&self, pool: &BatchPool) -> Vec<(GroupId, Arc<Store>)> {
-        let mut stores = self.applier.groups.all();
-        stores.retain(|(group, _)| !pool.runs(*group));
-        stores
+    /// Has the memory divided anew among keyspaces and responses. Returns the bytes of all key indexes.
+    fn share_indexes(&self, active: &ActiveGroups) -> u64 {
+        let (limit, tenants) = (&self.applier.memory_limit, &self.applier.tenants);
+        tenants.set_indexes(limit.index_budget(), &Vec::from_iter(active.indexes.iter()));
+        limit.set_indexes(active.indexes.sum());
+        tenants.memory().set_limit(limit.response_bytes_max());
+        active.indexes.sum()
+    }
+
+    /// Those of the groups that this thread can write to without waiting for the pool.
+    fn free_stores(&self, groups: impl Iterator<Item = GroupId>, pool: &BatchPool) -> Vec<(GroupId, Arc<Store>)> {
+        let free = groups.filter(|group| !pool.runs(*group));
+        free.filter_map(|group| Some((group, self.applier.groups.get(group)?)))
+            .collect()
     }
 
     /// As `apply`, and waits for what the pool has of a group.
@@ -223,7 +245,7 @@ impl ApplyThread {
             };
             self.applier.apply(group, &store, items, committed);
             if store.has_full_batch() {
-                self.give(&store);
+                self.give(&[&store]);
             }
             if !pooled.is_empty() {
                 backlog.pause(group);
@@ -254,11 +276,15 @@ impl ApplyThread {
     }
 
     /// Gives the engine what was applied.
-    fn give(&self, store: &Store) {
-        let written = if store.pending_bytes() <= SMALL_BYTES {
-            self.applier.soon(|| store.write_out())
+    fn give(&self, stores: &[&Store]) {
+        if stores.is_empty() {
+            return;
+        }
+        let write = || Store::write_out_together(stores.iter().copied());
+        let written = if stores.iter().all(|store| store.pending_bytes() <= SMALL_BYTES) {
+            self.applier.soon(write)
         } else {
-            store.write_out()
+            write()
         };
         if let Err(error) = written {
             die("applied entries cannot be written", &error);
@@ -293,6 +319,7 @@ impl ApplyThread {
                     .event_loops
                     .tell(Event::Installed { group, meta: installed });
                 self.applier.tell_facts(group, &store);
+                self.applier.groups.damage.has_new_state.store(true, Ordering::Release);
                 self.applier.feeds.applied(group);
             }
             Err(error) => die("a received snapshot cannot be installed", &error),
@@ -300,32 +327,27 @@ impl ApplyThread {
     }
 
     /// Gives the engine what was applied, once it is much or has waited long enough. Says when to come again.
-    fn write_out(&self, idle: bool, due: Option<Instant>, pool: &BatchPool) -> Option<Instant> {
-        let now = self.applier.clock.instant();
-        let stores = self.free_stores(pool);
-        let pending: usize = stores.iter().map(|(_, store)| store.pending_bytes()).sum();
-        let late = due.is_some_and(|due| due <= now) || pending >= PENDING_BYTES_MAX;
-        // One of the groups is the meta group.
-        let delay = WRITE_OUT_DELAY * stores.len().saturating_sub(1).clamp(1, WRITE_OUT_DELAYS_MAX) as u32;
-        let full = stores.iter().any(|(_, store)| store.has_full_batch());
-        if (late || full) && !self.disk_space.takes(pending as u64) {
+    fn write_out(&self, due: Option<Instant>, active: &mut ActiveGroups, pool: &BatchPool) -> Option<Instant> {
+        let (now, pending) = (self.applier.clock.instant(), active.unwritten.sum());
+        let late = due.is_some_and(|due| due <= now) || pending >= PENDING_BYTES_MAX || self.applier.needs_write_out();
+        if (late || !active.full.is_empty()) && !self.disk_space.takes(pending) {
             // The log has it all; `apply` waits for room before it applies more.
             return Some(now + RETRY_INTERVAL);
         }
-        if late {
-            // Before it is written: what comes meanwhile waits for the next time.
+        let stores = if late {
+            // In this order: the thread hears of whatever it does not find now.
             self.applier.listen_again();
-        }
-        for (_, store) in stores {
-            if late || store.has_full_batch() {
-                self.give(&store);
-            }
-        }
-        if late {
-            None
+            self.take_changes(active);
+            self.free_stores(active.unwritten.iter().map(|(group, _)| group), pool)
         } else {
-            due.or((!idle).then(|| now + delay))
+            self.free_stores(active.full.iter().copied(), pool)
+        };
+        self.give(&Vec::from_iter(stores.iter().map(|(_, store)| &**store)));
+        for (group, _) in stores {
+            active.written(group);
         }
+        let is_awaited = !active.unwritten.is_empty() || self.applier.has_told();
+        due.filter(|_| !late).or(is_awaited.then(|| now + WRITE_OUT_DELAY))
     }
 
     /// Whether something waits for the deletion of history: the key indexes need the memory, a keyspace refuses puts until then,
@@ -345,11 +367,15 @@ impl ApplyThread {
         turn: Turn,
         due: Option<Instant>,
         leaving: &mut Vec<Arc<Store>>,
+        active: &mut ActiveGroups,
         pool: &BatchPool,
     ) -> Option<Instant> {
         let now = self.applier.clock.instant();
         if due.is_some_and(|due| due > now) {
             return due;
+        }
+        if active.unswept.is_empty() && leaving.is_empty() {
+            return None;
         }
         let free = self.disk_space.free();
         if !self.disk_space.takes_cleaning(free) {
@@ -361,7 +387,7 @@ impl ApplyThread {
         } else {
             IndexSaving::Never
         };
-        let stores = self.free_stores(pool);
+        let stores = self.free_stores(active.unswept.iter().copied(), pool);
         let rests = turn.clients_write && has_room && !self.sweep_is_urgent(&stores);
         let first = if rests { StepLength::Short } else { StepLength::Long };
         let step = |store: &Arc<Store>, length| match self.applier.soon(|| store.compact_step_with(saving, length)) {
@@ -370,10 +396,12 @@ impl ApplyThread {
         };
         let mut paused = false;
         let mut busy = Vec::new();
-        for (_, store) in stores {
-            match step(&store, first) {
-                Sweep::Done => {}
-                Sweep::More => busy.push(store),
+        for (group, store) in &stores {
+            match step(store, first) {
+                // Without room the key index was not saved.
+                Sweep::Done if !has_room => {}
+                Sweep::Done => drop(active.unswept.remove(group)),
+                Sweep::More => busy.push(Arc::clone(store)),
                 Sweep::Paused => paused = true,
             }
         }
@@ -399,6 +427,9 @@ impl ApplyThread {
                     swept == Sweep::More
                 });
             }
+        }
+        for (group, store) in stores {
+            active.indexes.set(group, store.limited_index_bytes());
         }
         if busy.is_empty() {
             paused

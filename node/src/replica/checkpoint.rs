@@ -3,6 +3,7 @@
 use crate::replica::shared::Shared;
 use crate::runtime::die;
 use crate::storage::disk_space::DiskSpace;
+use crate::storage::groups::Store;
 use althing_raft::ids::{GroupId, LogPosition};
 use althing_shard::Event;
 use std::collections::BTreeMap;
@@ -41,24 +42,27 @@ pub(crate) fn run(kicks: &Receiver<()>, shared: &Shared, disk_space: &DiskSpace)
         };
         // It takes little and lets the log be cut. Without room for that the log keeps what it has; it is the truth.
         let roomy = disk_space.takes_cleaning(disk_space.free());
+        let mut behind = Vec::new();
         for (group, mvcc) in shared.groups.all().into_iter().filter(|_| roomy) {
+            // Some work comes without an entry, such as the remains of an abandoned import.
+            shared.groups.note_change(group);
             let position = mvcc.applied().position;
             if done.is(group, &mvcc, position) {
                 // What the log keeps for members that are behind ends with time, also where nothing is written.
                 shared.event_loops.tell(Event::Checkpointed { group, position });
-                continue;
+            } else {
+                behind.push((group, mvcc));
             }
-            match mvcc.checkpoint() {
-                Ok(meta) => {
-                    let position = meta.position;
-                    let present = shared.groups.get(group);
-                    if present.is_some_and(|present| Arc::ptr_eq(&present, &mvcc)) {
-                        done.0.insert(group, (Arc::downgrade(&mvcc), position));
-                        shared.status.set_durable(group, position);
-                        shared.event_loops.tell(Event::Checkpointed { group, position });
-                    }
-                }
-                Err(error) => die("the state store cannot be made durable", &error),
+        }
+        let stores: Vec<&Store> = behind.iter().map(|(_, mvcc)| &**mvcc).collect();
+        let durable = Store::checkpoint_together(&stores)
+            .unwrap_or_else(|error| die("the state store cannot be made durable", &error));
+        for ((group, mvcc), meta) in behind.into_iter().zip(durable) {
+            let (position, present) = (meta.position, shared.groups.get(group));
+            if present.is_some_and(|present| Arc::ptr_eq(&present, &mvcc)) {
+                done.0.insert(group, (Arc::downgrade(&mvcc), position));
+                shared.status.set_durable(group, position);
+                shared.event_loops.tell(Event::Checkpointed { group, position });
             }
         }
         done.forget_gone();

@@ -129,12 +129,8 @@ pub(crate) async fn run(
             late.into_iter().for_each(|(to, messages)| outbound.send(to, messages));
         }
         for reply in views {
-            let all = multi_raft
-                .groups()
-                .filter_map(|group| Some((group, multi_raft.view(group)?)))
-                .collect();
             // The caller may have given up.
-            let _ = reply.send(all);
+            let _ = reply.send(multi_raft.views(shared.clock.now()));
         }
     }
 }
@@ -175,7 +171,14 @@ impl<O: Outbound> IoLayer for Io<'_, O> {
     }
 
     fn applied(&mut self, groups: Vec<GroupId>) {
-        groups.into_iter().for_each(|group| self.shared.feeds.applied(group));
+        // Under load the task of a feed takes the changes of many turns at once.
+        let (feeds, is_busy) = (&self.shared.feeds, self.shared.load.is_busy());
+        for group in groups {
+            match self.shared.groups.get(group).filter(|_| !is_busy) {
+                Some(store) => feeds.publish_applied(group, &store),
+                None => feeds.applied(group),
+            }
+        }
     }
 
     fn answer(&mut self, answers: Vec<HostAnswer>) {

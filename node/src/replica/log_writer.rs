@@ -205,7 +205,7 @@ impl Writer {
             die("the log cannot be made durable", &error);
         }
         let ended = self.clock.instant();
-        // Clients wait for this, and for nothing below: what is counted there takes longer the more groups there are.
+        // Clients wait for this, and for nothing below.
         for token in last.into_iter().flatten() {
             self.pending_requests.synced(token, started, ended);
             self.event_loops.tell(Event::Written(token));
@@ -224,7 +224,7 @@ impl Writer {
         }
         metrics
             .wal_bytes
-            .set(i64::try_from(self.wal.stats().bytes).unwrap_or(i64::MAX));
+            .set(i64::try_from(self.wal.disk_bytes()).unwrap_or(i64::MAX));
     }
 
     /// Makes the next segment, a little at a time, while no write waits for it.

@@ -4,6 +4,7 @@
 //! Other folders have a handle for each purpose ([`Replicas`]): requests, status, state machines, membership. `start.rs` says in which order
 //! the threads begin and end.
 
+mod active_groups;
 mod apply;
 mod apply_pool;
 mod apply_thread;

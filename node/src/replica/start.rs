@@ -123,12 +123,13 @@ impl Replicas {
         let log_budget = LogBudget::new(shared.budgets.log);
         let (births, born) = unbounded_channel();
         let applier = Arc::new(Applier::new(shared, &volume.store, births));
-        net.first().spawn(Arc::clone(&shared.load).measure(shared.clock));
         let event_loops = net.handles().take(count).map(|(worker, runtime)| {
+            runtime.spawn(Arc::clone(&shared.load).measure(worker.0, shared.clock));
             runtime.spawn(event_loop::run(
                 worker.0,
                 MultiRaft::new(config.clone())
                     .serving_without_vote()
+                    .with_quiescence()
                     .with_log_budget(log_budget.clone()),
                 Arc::clone(shared),
                 Arc::clone(&outbound),
@@ -143,7 +144,7 @@ impl Replicas {
             log_reader::run(&unread, |to, messages| outbound.send(to, messages), &host);
         })?;
         // The writer sets it after each sync, and the first one may take a while to come.
-        let wal_bytes = i64::try_from(wal.stats().bytes);
+        let wal_bytes = i64::try_from(wal.disk_bytes());
         shared.metrics.wal_bytes.set(wal_bytes.unwrap_or(i64::MAX));
         let writer = log_writer::Writer {
             wal,

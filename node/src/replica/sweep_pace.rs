@@ -17,7 +17,7 @@ const REST_TIMES: u64 = 12;
 const REST_MAX: Duration = Duration::from_millis(200);
 
 /// Clients count as writing for so long after the thread has heard of an entry. Of those that the event loop applies, it hears
-/// only once in 50 ms. Without this time, it would not rest between two puts, and the second one would find the processors busy.
+/// only between its steps. Without this time, it would not rest between two puts, and the second one would find the processors busy.
 const WRITING_FOR: Duration = Duration::from_millis(250);
 
 /// Whether the thread must rest between its steps, so long after it has heard of an entry; `None` if it never has.

@@ -1,6 +1,7 @@
-//! Whether this member is short of CPU, judged by the thread that serves its peers.
+//! Whether this member is short of CPU, judged by the busiest thread with an event loop.
 
 use crate::clock::Clock;
+use crate::config::RAFT_THREADS_MAX;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -51,21 +52,22 @@ fn next_cpu_wait(average: Duration, elapsed: Duration) -> Duration {
 
 #[derive(Default)]
 pub(crate) struct ThreadLoad {
-    is_busy: AtomicBool,
-    cpu_wait_micros: AtomicU64,
+    is_busy: [AtomicBool; RAFT_THREADS_MAX],
+    cpu_wait_micros: [AtomicU64; RAFT_THREADS_MAX],
 }
 
 impl ThreadLoad {
     pub(crate) fn is_busy(&self) -> bool {
-        self.is_busy.load(Ordering::Relaxed)
+        self.is_busy.iter().any(|is_busy| is_busy.load(Ordering::Relaxed))
     }
 
     pub(crate) fn cpu_wait(&self) -> Duration {
-        Duration::from_micros(self.cpu_wait_micros.load(Ordering::Relaxed))
+        let waits = self.cpu_wait_micros.iter().map(|micros| micros.load(Ordering::Relaxed));
+        Duration::from_micros(waits.max().unwrap_or(0))
     }
 
-    /// Measures the single-threaded runtime that runs this, until it ends.
-    pub(super) async fn measure(self: Arc<Self>, clock: Clock) {
+    /// Measures the single-threaded runtime that runs this and the event loop of that number, until it ends.
+    pub(super) async fn measure(self: Arc<Self>, number: usize, clock: Clock) {
         let (metrics, mut score) = (tokio::runtime::Handle::current().metrics(), 0);
         let schedstat = File::open(SCHEDSTAT).ok();
         let demand = || {
@@ -74,7 +76,7 @@ impl ThreadLoad {
                 .and_then(cpu_demand)
                 .unwrap_or_else(|| metrics.worker_total_busy_duration(0))
         };
-        let mut before = demand();
+        let (mut before, mut cpu_wait) = (demand(), Duration::ZERO);
         loop {
             let began = clock.now();
             tokio::time::sleep(SAMPLE_INTERVAL).await;
@@ -82,9 +84,10 @@ impl ThreadLoad {
             before += worked;
             let elapsed = clock.now().since(began);
             score = next_score(score, elapsed, worked);
-            self.is_busy.store(score >= BUSY_SCORE, Ordering::Relaxed);
-            let micros = u64::try_from(next_cpu_wait(self.cpu_wait(), elapsed).as_micros()).unwrap_or(u64::MAX);
-            self.cpu_wait_micros.store(micros, Ordering::Relaxed);
+            self.is_busy[number].store(score >= BUSY_SCORE, Ordering::Relaxed);
+            cpu_wait = next_cpu_wait(cpu_wait, elapsed);
+            let micros = u64::try_from(cpu_wait.as_micros()).unwrap_or(u64::MAX);
+            self.cpu_wait_micros[number].store(micros, Ordering::Relaxed);
         }
     }
 }

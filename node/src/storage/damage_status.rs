@@ -44,6 +44,8 @@ pub(crate) struct DamageStatus {
     damaged: Notify,
     /// A request or an entry has met a value that awaits its repair.
     pub(crate) value_needed: Notify,
+    /// A snapshot was installed since the last search for lost values. It may have brought some.
+    pub(crate) has_new_state: AtomicBool,
 }
 
 impl DamageStatus {

@@ -2,10 +2,11 @@
 //!
 //! etcd keeps everything in the directory `member`, and cannot start where that is a plain file.
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags, renameat_with, statx};
 use rustix::io::Errno;
 use std::fs::{self, DirEntry, File};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// etcd's directory, or the file in its place.
@@ -34,6 +35,36 @@ pub(crate) fn has_etcd_data(data_dir: &Path) -> bool {
 /// Whether a takeover has begun and not ended.
 pub(crate) fn has_takeover(data_dir: &Path) -> bool {
     [PLANNED, LOADING].iter().any(|marker| data_dir.join(marker).exists())
+}
+
+/// What leads from this path to another place, if anything does.
+fn redirection(path: &Path) -> Option<&'static str> {
+    let own = path.symlink_metadata().ok()?;
+    if own.is_symlink() {
+        return Some("a symbolic link");
+    }
+    // Before Linux 5.8, only a mount of another file system shows.
+    let is_mount = statx(CWD, path, AtFlags::empty(), StatxFlags::empty())
+        .is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT));
+    (is_mount || own.dev() != path.parent()?.metadata().ok()?.dev()).then_some("a mount point")
+}
+
+/// For a first start in place of etcd. Althing's files lie beside `member`, so they would miss a volume that is there.
+///
+/// # Errors
+/// If etcd would keep its database outside the data directory's own volume.
+pub(crate) fn check_volume(data_dir: &Path) -> Result<(), String> {
+    let member = data_dir.join(MEMBER);
+    let found = [member.clone(), member.join("snap")]
+        .into_iter()
+        .find_map(|path| Some((redirection(&path)?, path)));
+    let Some((kind, path)) = found else { return Ok(()) };
+    Err(format!(
+        "{} is {kind}, and Althing keeps its data beside `member`, outside that volume. Put the volume at {} itself, with \
+         etcd's files, if it has any, in `member/snap` and `member/wal` there. Nothing was changed",
+        path.display(),
+        data_dir.display()
+    ))
 }
 
 fn remove_empty(dir: &Path) -> io::Result<()> {
@@ -71,4 +102,24 @@ pub(crate) fn set_aside(data_dir: &Path) -> io::Result<()> {
     }
     place(data_dir)?;
     File::open(data_dir)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_below_the_data_directory_is_refused() {
+        assert_eq!(redirection(Path::new("/proc")), Some("a mount point"));
+        for linked in ["member", "member/snap"] {
+            let (dir, volume) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+            let link = dir.path().join(linked);
+            fs::create_dir_all(&link).unwrap();
+            assert_eq!(check_volume(dir.path()), Ok(()));
+            fs::remove_dir(&link).unwrap();
+            std::os::unix::fs::symlink(volume.path(), &link).unwrap();
+            let refused = check_volume(dir.path()).unwrap_err();
+            assert!(refused.contains(&format!("{linked} is a symbolic link")), "{refused}");
+        }
+    }
 }

@@ -7,8 +7,8 @@ use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Start;
 use althing_routing::member_info::MemberInfo;
 use althing_store::{Mvcc, SledStore};
-use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 /// The state machine of one group, as this node keeps it.
 pub(crate) type Store = Mvcc<SledStore>;
@@ -20,6 +20,8 @@ pub(crate) type SnapshotImports = althing_routing::snapshot_imports::SnapshotImp
 #[derive(Default)]
 pub(crate) struct Groups {
     stores: RwLock<BTreeMap<GroupId, Arc<Store>>>,
+    /// Those that the apply thread has yet to look at.
+    changed: Mutex<BTreeSet<GroupId>>,
     /// Each [`SweepHurry`] has a clone of it.
     hurries: Arc<()>,
     /// Replicas that started after a loss of states, each with the start of its log and its commit index then.
@@ -59,6 +61,20 @@ impl Groups {
             .write()
             .unwrap_or_else(PoisonError::into_inner)
             .insert(group, store);
+        self.note_change(group);
+    }
+
+    /// A state machine may have something to write out or to sweep, or a key index of another size. To be called after the change.
+    pub(crate) fn note_change(&self, group: GroupId) {
+        self.changed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(group);
+    }
+
+    /// The groups that have come, changed or gone since the last call.
+    pub(crate) fn take_changed(&self) -> BTreeSet<GroupId> {
+        std::mem::take(&mut self.changed.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     #[must_use]
@@ -131,6 +147,7 @@ impl Groups {
             .write()
             .unwrap_or_else(PoisonError::into_inner)
             .remove(&group);
+        self.note_change(group);
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -19,6 +19,7 @@ use althing_shard::frame::{Frame, Hello, HelloReply, Purpose};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 /// Connections whose hello is not answered yet: all members of a large cluster at once.
@@ -57,6 +58,20 @@ pub(crate) async fn run(
     }
 }
 
+/// Serves a connection on a worker thread, until it ends or is not waited for any more.
+async fn serve_on(
+    thread: &Handle,
+    serving: impl Future<Output = Result<(), WireError>> + Send + 'static,
+) -> Result<(), WireError> {
+    let mut task = JoinSet::new();
+    task.spawn_on(serving, thread);
+    match task.join_next().await {
+        Some(Ok(served)) => served,
+        // It ends early with its runtime.
+        Some(Err(_)) | None => Ok(()),
+    }
+}
+
 impl Transport {
     /// Answers a hello.
     async fn greet(
@@ -92,12 +107,12 @@ impl Transport {
                 Purpose::Messages => {
                     let (socket, this) = (socket.detach()?, Arc::clone(&self));
                     let stream = self.handshake.incumbents.register(&hello);
-                    self.on_net(async move { this.messages(socket.attach()?, from, &stream).await })
-                        .await
+                    let serving = async move { this.messages(socket.attach()?, from, &stream).await };
+                    serve_on(self.threads.for_messages(), serving).await
                 }
                 Purpose::Calls => {
                     let (socket, this) = (socket.detach()?, Arc::clone(&self));
-                    self.on_net(async move {
+                    serve_on(self.threads.for_calls(), async move {
                         let membership = &this.handshake.membership;
                         rpc::serve(socket.attach()?, membership, &this.rpc, from).await
                     })
@@ -109,20 +124,6 @@ impl Transport {
         tokio::select! {
             served = serving => served,
             () = connection.lost() => Err(WireError::Refused("another connection of this peer took its place".to_owned())),
-        }
-    }
-
-    /// Runs it where the event loop is, until it ends or is not waited for any more.
-    async fn on_net(
-        &self,
-        serving: impl Future<Output = Result<(), WireError>> + Send + 'static,
-    ) -> Result<(), WireError> {
-        let mut task = JoinSet::new();
-        task.spawn_on(serving, &self.net);
-        match task.join_next().await {
-            Some(Ok(served)) => served,
-            // It ends early with its runtime.
-            Some(Err(_)) | None => Ok(()),
         }
     }
 

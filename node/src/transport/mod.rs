@@ -8,6 +8,7 @@ mod incumbents;
 pub(crate) mod listener;
 mod liveness;
 pub(crate) mod peer_search;
+pub(crate) mod peer_threads;
 mod peers;
 pub(crate) mod rpc;
 mod send_queue;
@@ -22,6 +23,7 @@ use crate::telemetry::metrics::Metrics;
 use althing_routing::group_status::GroupStatus;
 use frame_io::WireError;
 use handshake::{Handshake, Standing};
+use peer_threads::PeerThreads;
 use peers::Peers;
 use rpc::RpcClient;
 use snapshot::{SnapshotReceiver, SnapshotSender};
@@ -41,12 +43,11 @@ pub(crate) struct Transport {
     replicas: Arc<ReplicaHandle>,
     status: Arc<GroupStatus>,
     metrics: Arc<Metrics>,
-    /// Messages and calls are read by tasks of this one, where the event loop is.
-    net: Handle,
+    threads: Arc<PeerThreads>,
 }
 
 impl Transport {
-    /// Without connections. `connector` opens them; `net` runs the event loop. Snapshots wait for the disk, so tasks of the runtime that calls
+    /// Without connections. `connector` opens them. Snapshots wait for the disk, so tasks of the runtime that calls
     /// this send them.
     #[must_use]
     pub(crate) fn new(
@@ -54,8 +55,9 @@ impl Transport {
         replicas: &Replicas,
         disk_space: DiskSpace,
         connector: Connector,
-        net: Handle,
+        threads: PeerThreads,
     ) -> Arc<Self> {
+        let threads = Arc::new(threads);
         let (clock, metrics) = (setup.clock, Arc::clone(&setup.metrics));
         let handshake = Arc::new(Handshake::new(
             Arc::clone(&setup.node),
@@ -70,14 +72,14 @@ impl Transport {
             Arc::clone(&metrics),
             Arc::clone(replicas.tenants.memory()),
             clock,
-            net.clone(),
+            threads.first().clone(),
         ));
         let rpc = RpcClient::new(
             Arc::clone(&handshake),
             Arc::clone(&peers),
             Arc::clone(&metrics),
             clock,
-            net.clone(),
+            Arc::clone(&threads),
         );
         let snapshots = SnapshotSender::new(
             Arc::clone(&handshake),
@@ -104,7 +106,7 @@ impl Transport {
             replicas: Arc::clone(&replicas.handle),
             status: Arc::clone(&replicas.status),
             metrics,
-            net,
+            threads,
         })
     }
 

@@ -393,6 +393,7 @@ impl SnapshotReceiver {
                 self.imports.look_after(group, import, progress)
             });
         }
+        self.stores.note_change(group);
     }
 
     async fn take_chunks(

@@ -241,8 +241,14 @@ async fn the_name_of_a_dropped_keyspace_is_refused_until_it_is_used_again() {
     node.run();
     assert!(first_put(&node, "blue").await.is_err());
     assert_default_is_untouched(&node).await;
-    let refused = first_put(&node, "blue").await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition, "{refused}");
+    // The start may replay the drop, and until the endpoint has followed, the name is unavailable.
+    eventually("the name is refused for good", || async {
+        let refused = first_put(&node, "blue").await.unwrap_err();
+        (refused.code() == Code::FailedPrecondition)
+            .then_some(())
+            .ok_or(refused.to_string())
+    })
+    .await;
 
     create(&[&node], "blue").await;
     becomes(&node, "blue", |found| found.state == KeyspaceState::Active).await;

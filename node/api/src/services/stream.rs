@@ -5,9 +5,10 @@ use crate::errors::status_of;
 use crate::keyspace::{Keyspace, KeyspaceError};
 use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
+use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::{Request, Status};
 
 /// Interval at which a stream that requires a leader looks for one: the default election timeout.
@@ -62,7 +63,7 @@ pub(super) fn closed<M>(request: &Request<M>) -> BoxFuture<'static, Status> {
 /// Runs a call that needs a leader. `None` if there is none for longer than an election takes.
 pub(super) async fn unless_leaderless<T>(keyspace: &dyn Keyspace, call: impl Future<Output = T>) -> Option<T> {
     let leaderless = async {
-        let mut leader = LeaderWatch::new(true);
+        let mut leader = LeaderWatch::new();
         while !leader.is_missed(keyspace.has_leader()) {
             leader.due().await;
         }
@@ -84,19 +85,26 @@ pub(super) struct LeaderWatch {
 
 impl LeaderWatch {
     pub(super) fn of<M>(request: &Request<M>) -> Self {
-        Self::new(requires_leader(request))
-    }
-
-    fn new(is_required: bool) -> Self {
-        let looks = is_required.then(|| {
-            let mut looks = interval(LEADER_INTERVAL);
-            // A client that does not read holds the looks up, and they must not follow each other at once afterwards.
-            looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            // The first one is not now.
-            looks.reset();
+        // The streams of a process look at the same moments, so that a thousand of them wake their thread once.
+        static FIRST_STREAM: LazyLock<Instant> = LazyLock::new(Instant::now);
+        let looks = requires_leader(request).then(|| {
+            let first = *FIRST_STREAM;
+            let intervals = first.elapsed().div_duration_f64(LEADER_INTERVAL).round() + 1.0;
+            let mut looks = interval_at(first + LEADER_INTERVAL.mul_f64(intervals), LEADER_INTERVAL);
+            looks.set_missed_tick_behavior(MissedTickBehavior::Skip);
             looks
         });
         Self { looks, missed: 0 }
+    }
+
+    /// For one call, which begins now.
+    fn new() -> Self {
+        let mut looks = interval_at(Instant::now() + LEADER_INTERVAL, LEADER_INTERVAL);
+        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            looks: Some(looks),
+            missed: 0,
+        }
     }
 
     /// Waits until it is time for the next look.

@@ -142,6 +142,20 @@ impl AdminTarget {
         serde_json::from_slice(&answer).map_err(|error| self.failed(error))
     }
 
+    /// Has the keyspace refuse writes while it can still be read, or take them again.
+    ///
+    /// # Errors
+    /// If the members refuse. Some shards may refuse writes then.
+    pub async fn set_frozen(&self, is_frozen: bool) -> Result<(), BackupError> {
+        let method = if is_frozen {
+            http::Method::POST
+        } else {
+            http::Method::DELETE
+        };
+        let path = self.path(paths::FREEZE);
+        self.call(method, &path, &Bytes::new()).await.map(drop)
+    }
+
     /// Drops the keyspace that has this id, with its keys, and waits until it is gone.
     ///
     /// # Errors

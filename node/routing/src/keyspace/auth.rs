@@ -222,7 +222,9 @@ impl<P: Platform> KeyspaceRouter<P> {
                     return Ok(unchanged.map(|_| ()));
                 }
             };
-            let change = Command::Txn(self.auth_change(&present, &next));
+            let mut change = self.auth_change(&present, &next);
+            change.compares.push(self.while_not_frozen()?);
+            let change = Command::Txn(change);
             let bytes = encoded(&change);
             if bytes.len() > COMMAND_BYTES_MAX {
                 return Err(KeyspaceError::TooLarge);
@@ -441,7 +443,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         Ok(known)
     }
 
-    fn read_meta(&self, meta: &Store<P>, range: &Range) -> Result<(Revision, RangeResult), KeyspaceError> {
+    pub(super) fn read_meta(&self, meta: &Store<P>, range: &Range) -> Result<(Revision, RangeResult), KeyspaceError> {
         let read = meta.range(range).map_err(|error| {
             tracing::error!(%error, "the state store failed a read of the meta group");
             self.platform.note(PlatformEvent::StoreFailed(&error));

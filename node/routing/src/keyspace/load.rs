@@ -24,10 +24,10 @@ use std::sync::Arc;
 
 /// Shards that are told of the beginning or the end of a load at the same time: a keyspace may have a thousand, and all must
 /// have answered within the time of a request.
-const SHARDS_AT_ONCE: usize = 64;
+pub(super) const SHARDS_AT_ONCE: usize = 64;
 
 /// What to do after a failure: loading twice does no harm, so an unknown outcome is none.
-fn repeatable(failure: KeyspaceError) -> KeyspaceError {
+pub(super) fn repeatable(failure: KeyspaceError) -> KeyspaceError {
     match failure {
         KeyspaceError::Timeout | KeyspaceError::LeaderChanged | KeyspaceError::TooManyRequests => {
             KeyspaceError::NoLeader
@@ -69,7 +69,7 @@ fn leases_of(batch: &LoadBatch) -> BTreeSet<LeaseId> {
 
 impl<P: Platform> KeyspaceRouter<P> {
     /// Executes a command of a load at one shard.
-    async fn load_at(
+    pub(super) async fn load_at(
         &self,
         route: &Route,
         command: Command,

@@ -81,6 +81,9 @@ impl<P: Platform> KeyspaceRouter<P> {
 
 /// Raises the rows that are behind, and deletes those of dropped keyspaces. It has no effect if another leader has changed one.
 fn update(map: &ShardMap, seen: &Observed, rows: Vec<KeyValue>) -> Txn {
+    if rows.is_empty() && map.tables().all(|(_, table)| is_everywhere(map, table)) {
+        return Txn::default();
+    }
     let mut rows: BTreeMap<Bytes, KeyValue> = rows.into_iter().map(|row| (row.key.clone(), row)).collect();
     let (leaders, mut txn) = (seen.leaders(|_| true), Txn::default());
     for id in map.state.keyspaces.keys() {

@@ -332,6 +332,10 @@ impl<P: Platform> Lessors<P> {
                 continue;
             }
             looked = time;
+            self.tasks
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .retain(|home, _| self.local.has(*home));
             for home in self.homes() {
                 // If the queue is full, the lessor has begun.
                 self.inputs(home).try_push(LessorInput::Look, REQUESTS_MAX);
@@ -346,6 +350,8 @@ impl<P: Platform> Lessors<P> {
         let homes = serving.map(|(_, table)| home_of_leases(table).group);
         let has_leases = |home: &GroupId| self.local.store(*home).is_ok_and(|store| store.lease_count() > 0);
         let leads = |home: &GroupId| self.local.led_term(*home).is_ok();
+        let led = self.platform.led_groups();
+        let homes = homes.filter(|home| led.binary_search(home).is_ok());
         homes.filter(has_leases).filter(leads).collect()
     }
 
@@ -450,7 +456,9 @@ impl<P: Platform> Lessors<P> {
     pub(super) fn inputs(self: &Arc<Self>, home: GroupId) -> Arc<Queue<LessorInput>> {
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         // A task that has panicked gets a successor.
-        tasks.retain(|home, task| self.local.has(*home) && !task.0.is_closed());
+        if tasks.get(&home).is_none_or(|task| task.0.is_closed()) {
+            tasks.retain(|home, task| self.local.has(*home) && !task.0.is_closed());
+        }
         let task = tasks.entry(home).or_insert_with(|| {
             let inputs = Arc::new(Queue::default());
             self.platform.spawn(Task(Work::Lease(LeaseWork::Lessor {

@@ -1,7 +1,7 @@
 //! The feed of a shard: one task that reads its changes for all watches of this member.
 
 use crate::platform::{ChangesAnswer, Platform};
-use crate::queue::{make_way, within};
+use crate::queue::{Queue, make_way, within};
 use crate::task::{Task, Work};
 use crate::watch::bell::Bell;
 use crate::watch::feeds::RecentBytes;
@@ -11,11 +11,12 @@ use crate::watch::message::ChangesRequest;
 use crate::watch::pace::is_full_read;
 use crate::watch::read::NEWS_WAIT;
 use crate::watch::resolve::Resolving;
+use crate::watch::subscriber::{ActiveSubscription, SubscriptionPace};
 use crate::watch::{Job, RETRY_PAUSE, Watches};
 use althing_raft::ids::{GroupId, Now};
-use althing_shard::watch::{Batch, Hub, Most, News, Place};
+use althing_shard::watch::{Batch, FilterMark, Hub, Most, News, Place};
 use althing_store::ops::{KeyRange, Revision, Span};
-use althing_store::{Changes, ChangesEnd, KeyspaceError};
+use althing_store::{ChangeQuery, Changes, ChangesEnd, KeyspaceError, Mvcc, StateStore};
 use bytes::Bytes;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -32,6 +33,8 @@ pub(super) const TURN: Most = Most {
     events: 1_000,
     bytes: 256 << 10,
 };
+/// Most watches that an event loop rings itself.
+const QUICK_WATCHES_MAX: usize = 1_024;
 /// How long to wait for a new shard map. Without a quorum there is none.
 const MAP_WAIT: Duration = Duration::from_secs(1);
 /// Pause between two attempts to begin: the scheduler writes a split or merge into the shard map a moment after it
@@ -48,20 +51,26 @@ pub(crate) struct Feed {
     pub(super) history: History,
     resolving: Mutex<Resolving>,
     is_leaderless: AtomicBool,
+    hold: Mutex<Hold>,
+    /// Has an item when the subscription must be replaced.
+    pub(super) renewal: Queue<()>,
 }
 
-struct State {
-    hub: Hub<Arc<Bell>>,
+pub(super) struct State {
+    pub(super) hub: Hub<Arc<Bell>>,
     /// The epoch of the shard range that it reads; another one means other keys. `None`: it has yet to begin.
-    epoch: Option<u64>,
+    pub(super) epoch: Option<u64>,
     /// The shard has other keys now: nothing comes any more.
-    ended: bool,
+    pub(super) ended: bool,
     /// Counts the bytes of the hub's recent changes.
     recent: RecentBytes,
+    /// What they may take, as of the last read.
+    recent_bytes_max: usize,
+    pub(super) subscription: Option<ActiveSubscription>,
 }
 
 /// What a read brought.
-enum Taken {
+pub(super) enum Taken {
     News,
     Nothing,
     /// The shard has other keys now.
@@ -78,10 +87,14 @@ impl Feed {
                 epoch: None,
                 ended: false,
                 recent,
+                recent_bytes_max: RECENT_BYTES_MIN,
+                subscription: None,
             }),
             history: History::default(),
             resolving: Mutex::default(),
             is_leaderless: AtomicBool::new(false),
+            hold: Mutex::default(),
+            renewal: Queue::default(),
         }
     }
 
@@ -90,11 +103,15 @@ impl Feed {
         self.is_leaderless.load(Ordering::Relaxed)
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, State> {
+    pub(super) fn hold(&self) -> MutexGuard<'_, Hold> {
+        self.hold.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn read(&self) -> RwLockReadGuard<'_, State> {
         self.state.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
+    pub(super) fn write(&self) -> RwLockWriteGuard<'_, State> {
         self.state.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -131,7 +148,7 @@ impl Feed {
     }
 
     /// Asks for changes after a revision; `None`: after the present one, and only if the shard has exactly these keys.
-    fn request(&self, after: Option<Revision>, prev_kv: bool, wait: Duration) -> ChangesRequest {
+    pub(super) fn request(&self, after: Option<Revision>, prev_kv: bool, wait: Duration) -> ChangesRequest {
         let all = || KeyRange::Part {
             start: Bytes::new(),
             end: None,
@@ -160,7 +177,18 @@ impl Feed {
     }
 
     /// Takes in the answer to a request.
-    fn publish(&self, request: &ChangesRequest, changes: Changes, keep: usize) -> Taken {
+    pub(super) fn publish(&self, request: &ChangesRequest, changes: Changes, keep: usize) -> Taken {
+        self.publish_some(request, changes, None, keep)
+    }
+
+    /// The same for changes that may have passed a filter.
+    pub(super) fn publish_some(
+        &self,
+        request: &ChangesRequest,
+        changes: Changes,
+        filter: Option<FilterMark>,
+        keep: usize,
+    ) -> Taken {
         let after = request.after.unwrap_or_default();
         let concerned = {
             let mut state = self.write();
@@ -173,7 +201,11 @@ impl Feed {
                 upto: changes.upto,
                 prev_kv: request.prev_kv,
             };
-            let concerned = state.hub.publish(news, keep);
+            let concerned = match filter {
+                Some(mark) => state.hub.publish_filtered(news, mark, keep),
+                None => state.hub.publish(news, keep),
+            };
+            state.recent_bytes_max = keep;
             let bytes = state.hub.recent_bytes();
             state.recent.set(bytes);
             concerned
@@ -187,12 +219,43 @@ impl Feed {
             Taken::Nothing
         }
     }
+
+    /// Reads and publishes the newest changes without waiting for the disk. `false` if that leaves work for the feed's task.
+    pub(super) fn try_publish<S: StateStore>(&self, store: &Mvcc<S>) -> bool {
+        let (watches, keep) = {
+            let state = self.read();
+            (state.hub.len(), state.recent_bytes_max)
+        };
+        let request = self.next_request();
+        let after = request.after.unwrap_or_default();
+        if watches > QUICK_WATCHES_MAX || request.resolved.revision > after {
+            return false;
+        }
+        let Some(changes) = store.try_changes(&ChangeQuery {
+            keys: None,
+            after,
+            resolved: Revision(0),
+            prev_kv: request.prev_kv,
+            retained: false,
+            events_max: TURN.events,
+            bytes_max: TURN.bytes,
+        }) else {
+            return false;
+        };
+        let upto = changes.upto;
+        let is_done =
+            !matches!(self.publish(&request, changes, keep), Taken::OtherKeys) && upto >= store.current_revision();
+        if is_done {
+            self.hold().advance(upto);
+        }
+        is_done
+    }
 }
 
 /// A watch's place in the feed of a shard, which it leaves when this is dropped.
 pub(super) struct Seat {
     pub(super) feed: Arc<Feed>,
-    place: Place,
+    pub(super) place: Place,
 }
 
 /// What a watch finds in its feed.
@@ -221,7 +284,10 @@ impl Seat {
 
     /// Has the bell rung once the feed has come to a revision; `true` if it has already.
     pub(super) fn expect(&self, revision: Revision) -> bool {
-        self.feed.write().hub.expect(self.place, revision)
+        let mut state = self.feed.write();
+        let is_reached = state.hub.expect(self.place, revision);
+        self.feed.check_subscription(state);
+        is_reached
     }
 }
 
@@ -251,6 +317,15 @@ impl<P: Platform> Drop for Running<'_, P> {
     }
 }
 
+/// Ends a feed's hold with its task. Watches may keep the feed itself for longer.
+struct Holding<'a>(&'a Feed);
+
+impl Drop for Holding<'_> {
+    fn drop(&mut self) {
+        self.0.hold().release();
+    }
+}
+
 impl<P: Platform> Watches<P> {
     /// A watch joins the feed of a shard, which begins if there is none.
     pub(super) fn join(
@@ -271,7 +346,9 @@ impl<P: Platform> Watches<P> {
             feed
         });
         // With the lock held, so that the feed does not end as one without watches.
-        let place = feed.write().hub.join(keys, prev_kv, Arc::clone(bell));
+        let mut state = feed.write();
+        let place = state.hub.join(keys, prev_kv, Arc::clone(bell));
+        feed.check_subscription(state);
         let feed = Arc::clone(feed);
         Seat { feed, place }
     }
@@ -295,7 +372,7 @@ impl<P: Platform> Watches<P> {
     }
 
     /// What a feed may keep of recent changes.
-    fn recent_bytes(&self) -> usize {
+    pub(super) fn recent_bytes(&self) -> usize {
         (self.platform.feeds().recent_bytes_max() / self.feeds().len().max(1)).max(RECENT_BYTES_MIN)
     }
 
@@ -309,24 +386,24 @@ impl<P: Platform> Watches<P> {
 
     /// Reads the changes of a shard until it has other keys, or no watches.
     pub(super) async fn run_feed(&self, feed: &Arc<Feed>) {
-        let mut hold = Hold::default();
+        let _holding = Holding(feed);
         {
             let _running = Running { watches: self, feed };
-            self.follow(feed, &mut hold).await;
+            self.follow(feed).await;
         }
         // The watches go on from here at other feeds. A hold counts for all shards that get its history.
-        if hold.is_held() {
+        if feed.hold().is_held() {
             self.platform.sleep(HANDOVER).await;
         }
     }
 
-    async fn follow(&self, feed: &Arc<Feed>, hold: &mut Hold) {
+    async fn follow(&self, feed: &Arc<Feed>) {
         let mut empty_since = None;
         loop {
             if self.is_idle(feed, &mut empty_since) || !self.is_routed(feed) {
                 return;
             }
-            if self.begin(feed, hold).await {
+            if self.begin(feed).await {
                 break;
             }
             // No replica answers; or a split or merge is applied and not in the shard map yet, or the other way round.
@@ -334,10 +411,14 @@ impl<P: Platform> Watches<P> {
             self.platform.sleep(ROUTE_PAUSE).await;
         }
         let mut listener = self.platform.feeds().listen(feed.group);
+        let mut pace = SubscriptionPace::default();
         while !self.is_idle(feed, &mut empty_since) {
-            let request = feed.next_request();
             let here = self.replica(feed.group).is_some();
-            let read = self.read(feed, &request, hold).await;
+            if !here && self.subscribe(feed, &mut pace).await {
+                continue;
+            }
+            let request = feed.next_request();
+            let read = self.read(feed, &request).await;
             let round = self
                 .round_length(feed.group)
                 .filter(|_| matches!(&read, Ok(Ok(changes)) if !is_full_read(changes)));
@@ -349,9 +430,7 @@ impl<P: Platform> Watches<P> {
                     },
                     // Another member has waited for changes already.
                     Taken::Nothing if !here => {}
-                    Taken::Nothing => {
-                        within(listener.change(), self.platform.sleep(NEWS_WAIT)).await;
-                    }
+                    Taken::Nothing => listener.park(feed, self.platform.sleep(NEWS_WAIT)).await,
                     Taken::OtherKeys => return,
                 },
                 // Its watches take what is here, and go on at the shards that have their keys now. If this feed was too
@@ -367,21 +446,21 @@ impl<P: Platform> Watches<P> {
     }
 
     /// Finds out where the shard is, and begins a little before. `false` if that is not possible now.
-    async fn begin(&self, feed: &Feed, hold: &mut Hold) -> bool {
+    async fn begin(&self, feed: &Feed) -> bool {
         let first = feed.request(None, false, Duration::ZERO);
         let Ok(Ok(Changes {
             upto: present, epoch, ..
-        })) = self.read(feed, &first, hold).await
+        })) = self.read(feed, &first).await
         else {
             return false;
         };
         // Nothing older is held: clients that ask for compacted history must hear so.
-        hold.begin(present);
+        feed.hold().begin(present);
         for reach in [REACH, 0] {
             let after = Revision((present.0 - reach).max(0));
             let prev_kv = feed.read().hub.wants_prev();
             let request = feed.request(Some(after), prev_kv, Duration::ZERO);
-            match self.read(feed, &request, hold).await {
+            match self.read(feed, &request).await {
                 Ok(Ok(changes)) if changes.epoch == epoch => {
                     {
                         let mut state = feed.write();
@@ -400,21 +479,16 @@ impl<P: Platform> Watches<P> {
     }
 
     /// Reads here or at another member.
-    async fn read(
-        &self,
-        feed: &Feed,
-        request: &ChangesRequest,
-        hold: &mut Hold,
-    ) -> Result<ChangesAnswer, KeyspaceError> {
+    async fn read(&self, feed: &Feed, request: &ChangesRequest) -> Result<ChangesAnswer, KeyspaceError> {
         let found = match self.replica(request.group) {
             Some(store) => {
                 if let Some(after) = request.after {
-                    hold.keep(&store, after, self.platform.now());
+                    feed.hold().keep(&store, after, self.platform.now());
                 }
                 self.look(store, request).await
             }
             None => {
-                hold.release();
+                feed.hold().release();
                 self.changes_elsewhere(request.clone()).await
             }
         };

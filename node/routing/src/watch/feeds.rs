@@ -1,6 +1,9 @@
 //! Tells the tasks that read a shard's changes when there may be new ones.
 
+use crate::queue::within;
+use crate::watch::feed::Feed;
 use althing_raft::ids::GroupId;
+use althing_store::{Mvcc, StateStore};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -55,6 +58,8 @@ struct Listening {
     last: u64,
     /// By their numbers, each with its waker while it waits.
     listeners: BTreeMap<u64, Option<Waker>>,
+    /// Those of them that wait for a feed which has read everything.
+    parked: BTreeMap<u64, Arc<Feed>>,
 }
 
 /// Hears of a shard's changes until it is dropped.
@@ -104,6 +109,16 @@ impl Feeds {
     /// A shard's replica at this member may answer something else than before: it has applied entries, got another
     /// state by a snapshot or a merge, or is gone. To be called after the change.
     pub fn applied(&self, group: GroupId) {
+        self.wake_unless(group, |_| false);
+    }
+
+    /// As [`Self::applied`], after a few writes of single keys. Feeds that wait get the changes on this thread, if that is quick,
+    /// and their tasks sleep on.
+    pub fn publish_applied<S: StateStore>(&self, group: GroupId, store: &Mvcc<S>) {
+        self.wake_unless(group, |feed| feed.try_publish(store));
+    }
+
+    fn wake_unless(&self, group: GroupId, is_served: impl Fn(&Feed) -> bool) {
         // No order is needed: both sides take the lock of the shard's state in between. A listener that is missed here
         // reads that state after the change.
         if self.listeners.load(Ordering::Relaxed) == 0 {
@@ -116,11 +131,28 @@ impl Feeds {
             .get(&group)
             .cloned();
         let Some(listening) = listening else { return };
-        let waiting: Vec<Waker> = {
-            let mut listening = lock(&listening);
-            listening.changes += 1;
-            listening.listeners.values_mut().filter_map(Option::take).collect()
-        };
+        let (mut waiting, mut feeds) = (Vec::new(), Vec::new());
+        {
+            let Listening {
+                changes,
+                listeners,
+                parked,
+                ..
+            } = &mut *lock(&listening);
+            *changes += 1;
+            for (number, waker) in listeners {
+                match parked.get(number) {
+                    Some(feed) => feeds.extend(waker.clone().map(|waker| (Arc::clone(feed), waker))),
+                    None => waiting.extend(waker.take()),
+                }
+            }
+        }
+        waiting.extend(
+            feeds
+                .into_iter()
+                .filter(|(feed, _)| !is_served(feed))
+                .map(|(_, waker)| waker),
+        );
         waiting.into_iter().for_each(Waker::wake);
     }
 
@@ -147,6 +179,13 @@ impl Feeds {
 }
 
 impl Listener<'_> {
+    /// As [`Self::change`], but not woken for changes that [`Feeds::publish_applied`] gives to the feed. Ends with `limit` at the latest.
+    pub(super) async fn park(&mut self, feed: &Arc<Feed>, limit: impl Future<Output = ()>) {
+        lock(&self.listening).parked.insert(self.number, Arc::clone(feed));
+        within(self.change(), limit).await;
+        lock(&self.listening).parked.remove(&self.number);
+    }
+
     /// Waits until the shard has changed since this was called last, or since the listener began.
     pub(super) async fn change(&mut self) {
         let (listening, number, heard) = (&self.listening, self.number, &mut self.heard);
@@ -168,6 +207,7 @@ impl Drop for Listener<'_> {
         let mut shards = self.feeds.shards.write().unwrap_or_else(PoisonError::into_inner);
         let left = {
             let mut listening = lock(&self.listening);
+            listening.parked.remove(&self.number);
             listening.listeners.remove(&self.number);
             listening.listeners.len()
         };

@@ -44,6 +44,14 @@ impl Hold {
         held.advance(self.position);
     }
 
+    /// The feed has read all that there is, up to this revision.
+    pub(super) fn advance(&mut self, position: Revision) {
+        (self.position, self.behind) = (self.position.max(position), None);
+        if let Some(held) = &mut self.held {
+            held.advance(self.position);
+        }
+    }
+
     /// Later changes stay, as long as it is held.
     pub(super) fn position(&self) -> Revision {
         self.position

@@ -4,6 +4,7 @@
 //! request  := Changes (1) : group u64 | flags u8 | after i64 | revision i64 | index u64 | milliseconds u32 |
 //!                           command (a transaction with one range: the keys; without one: all of the shard)
 //!             Resolve (2) : group u64 | witness
+//!             Push (3)    : group u64 | id u64 | after i64 | the body of the response Changes
 //! response := Changes (1) : epoch u64 | count u32 | flags u8 for each event |
 //!                           answer (a range: the key of each event, followed by the previous one if it has any)
 //!             Compacted (2) : revision i64
@@ -11,14 +12,19 @@
 //!             Resolved (4) : index u64 | revision i64
 //! ```
 //!
+//! A subscription is a request for changes with one more flag, so that earlier releases take it for a poll. Its transaction has the
+//! ranges in the other branch, and a comparison whose key is `member u64 | id u64 | replaces u64 | epoch u64 | progress i64`.
+//!
 //! Little-endian. Commands and answers are as everywhere.
 
 use crate::message::{ShardMessageError, decode_witness, encode_witness};
-use althing_raft::ids::{GroupId, Index};
+use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Witness;
 use althing_store::answer::{decode_answer, encode_answer};
 use althing_store::codec::{decode_command, encode_command};
-use althing_store::ops::{Command, KeyRange, Op, OpResult, Range, RangeResult, Revision, Txn};
+use althing_store::ops::{
+    Command, Compare, CompareOp, CompareTarget, KeyRange, Op, OpResult, Range, RangeResult, Revision, Txn,
+};
 use althing_store::watch::Event;
 use althing_store::{Changes, ChangesEnd, CommandResult};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -52,6 +58,33 @@ pub struct ChangesRequest {
     pub wait: Duration,
 }
 
+/// Asks a replica to push the changes of some keys.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Subscription {
+    /// The poll that it stands for.
+    pub(super) request: ChangesRequest,
+    /// Disjoint.
+    pub(super) ranges: Vec<KeyRange>,
+    pub(super) member: MemberId,
+    pub(super) id: u64,
+    /// The id of the subscription that ends with it.
+    pub(super) replaces: u64,
+    /// Of the shard range that the member reads.
+    pub(super) epoch: u64,
+    /// Up to this revision it wants to hear how far the shard is, also without changes of its keys.
+    pub(super) progress_upto: Revision,
+}
+
+/// The next changes of a [`Subscription`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PushedChanges {
+    pub(super) group: GroupId,
+    pub(super) id: u64,
+    /// Where the push before it ended.
+    pub(super) after: Revision,
+    pub(super) changes: Changes,
+}
+
 /// A request on behalf of watches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchRequest {
@@ -65,6 +98,10 @@ pub enum WatchRequest {
         /// The member that asks.
         witness: Witness,
     },
+    /// To any voter, which responds when it stops pushing.
+    Subscribe(Box<Subscription>),
+    /// To the member that has subscribed, without a response.
+    Push(PushedChanges),
 }
 
 /// The answer to a [`WatchRequest`].
@@ -84,6 +121,7 @@ pub enum WatchResponse {
 const PREV_KV: u8 = 1;
 const AFTER: u8 = 2;
 const RETAINED: u8 = 4;
+const SUBSCRIBES: u8 = 8;
 
 const DELETED: u8 = 1;
 const HAS_PREV: u8 = 2;
@@ -92,24 +130,79 @@ fn flag(set: bool, bit: u8) -> u8 {
     if set { bit } else { 0 }
 }
 
+impl ChangesRequest {
+    fn encode(&self, subscription: Option<&Subscription>, out: &mut BytesMut) {
+        out.put_u8(1);
+        out.put_u64_le(self.group.0);
+        let flags = flag(self.prev_kv, PREV_KV) | flag(self.after.is_some(), AFTER);
+        out.put_u8(flags | flag(self.retained, RETAINED) | flag(subscription.is_some(), SUBSCRIBES));
+        out.put_i64_le(self.after.unwrap_or_default().0);
+        out.put_i64_le(self.resolved.revision.0);
+        out.put_u64_le(self.resolved.index.0);
+        out.put_u32_le(u32::try_from(self.wait.as_millis()).unwrap_or(u32::MAX));
+        let keys = self.keys.clone().map(|keys| Op::Range(Range::of(keys)));
+        let txn = Txn {
+            success: keys.into_iter().collect(),
+            ..subscription.map(Subscription::to_txn).unwrap_or_default()
+        };
+        encode_command(&Command::Txn(txn), out);
+    }
+}
+
+impl Subscription {
+    fn to_txn(&self) -> Txn {
+        let progress = self.progress_upto.0.cast_unsigned();
+        let numbers = [self.member.0, self.id, self.replaces, self.epoch, progress];
+        let compare = Compare {
+            keys: KeyRange::Single(numbers.into_iter().flat_map(u64::to_le_bytes).collect()),
+            op: CompareOp::Equal,
+            target: CompareTarget::Mod(0),
+        };
+        Txn {
+            compares: vec![compare],
+            success: Vec::new(),
+            failure: self
+                .ranges
+                .iter()
+                .map(|keys| Op::Range(Range::of(keys.clone())))
+                .collect(),
+        }
+    }
+
+    fn from_txn(request: ChangesRequest, mut txn: Txn) -> Option<Self> {
+        let KeyRange::Single(mut numbers) = txn.compares.pop()?.keys else {
+            return None;
+        };
+        let keys = |op| {
+            if let Op::Range(range) = op {
+                Some(range.keys)
+            } else {
+                None
+            }
+        };
+        Some(Self {
+            request,
+            ranges: txn.failure.into_iter().map(keys).collect::<Option<_>>()?,
+            member: MemberId(numbers.try_get_u64_le().ok()?),
+            id: numbers.try_get_u64_le().ok()?,
+            replaces: numbers.try_get_u64_le().ok()?,
+            epoch: numbers.try_get_u64_le().ok()?,
+            progress_upto: Revision(numbers.try_get_i64_le().ok()?),
+        })
+    }
+}
+
 impl WatchRequest {
     pub(crate) fn encode(&self, out: &mut BytesMut) {
         match self {
-            Self::Changes(request) => {
-                out.put_u8(1);
-                out.put_u64_le(request.group.0);
-                let flags = flag(request.prev_kv, PREV_KV) | flag(request.after.is_some(), AFTER);
-                out.put_u8(flags | flag(request.retained, RETAINED));
-                out.put_i64_le(request.after.unwrap_or_default().0);
-                out.put_i64_le(request.resolved.revision.0);
-                out.put_u64_le(request.resolved.index.0);
-                out.put_u32_le(u32::try_from(request.wait.as_millis()).unwrap_or(u32::MAX));
-                let keys = request.keys.clone().map(|keys| Op::Range(Range::of(keys)));
-                let txn = Txn {
-                    success: keys.into_iter().collect(),
-                    ..Txn::default()
-                };
-                encode_command(&Command::Txn(txn), out);
+            Self::Changes(request) => request.encode(None, out),
+            Self::Subscribe(subscription) => subscription.request.encode(Some(subscription), out),
+            Self::Push(push) => {
+                out.put_u8(3);
+                out.put_u64_le(push.group.0);
+                out.put_u64_le(push.id);
+                out.put_i64_le(push.after.0);
+                encode_changes(&push.changes, out);
             }
             Self::Resolve { group, witness } => {
                 out.put_u8(2);
@@ -139,7 +232,7 @@ impl WatchRequest {
                     Some(Op::Range(range)) => Some(range.keys),
                     Some(_) => return Err(ShardMessageError::NoRead),
                 };
-                Ok(Self::Changes(ChangesRequest {
+                let request = ChangesRequest {
                     group,
                     keys,
                     after: (flags & AFTER != 0).then_some(after),
@@ -147,8 +240,19 @@ impl WatchRequest {
                     retained: flags & RETAINED != 0,
                     resolved,
                     wait: Duration::from_millis(wait.into()),
-                }))
+                };
+                if flags & SUBSCRIBES == 0 {
+                    return Ok(Self::Changes(request));
+                }
+                let subscription = Subscription::from_txn(request, txn).ok_or(ShardMessageError::NoRead)?;
+                Ok(Self::Subscribe(Box::new(subscription)))
             }
+            3 => Ok(Self::Push(PushedChanges {
+                group: GroupId(bytes.try_get_u64_le().map_err(|_| short.clone())?),
+                id: bytes.try_get_u64_le().map_err(|_| short.clone())?,
+                after: Revision(bytes.try_get_i64_le().map_err(|_| short)?),
+                changes: decode_changes(bytes)?,
+            })),
             2 => Ok(Self::Resolve {
                 group: GroupId(bytes.try_get_u64_le().map_err(|_| short.clone())?),
                 witness: decode_witness(&mut bytes).ok_or(short)?,
@@ -268,7 +372,7 @@ impl WatchResponse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use althing_raft::ids::{MemberId, Term};
+    use althing_raft::ids::Term;
     use althing_store::ops::{KeyValue, Span};
 
     fn key_value(value: &'static str) -> KeyValue {
@@ -317,6 +421,33 @@ mod tests {
             request.encode(&mut out);
             assert_eq!(WatchRequest::decode(out.freeze()), Ok(request));
         }
+    }
+
+    #[test]
+    fn a_subscription_comes_back_and_is_a_poll_for_a_release_that_does_not_know_its_flag() {
+        let request = ChangesRequest {
+            group: GroupId(7),
+            keys: None,
+            after: Some(Revision(5)),
+            prev_kv: true,
+            retained: false,
+            resolved: Resolved::default(),
+            wait: Duration::from_secs(5),
+        };
+        let subscribe = WatchRequest::Subscribe(Box::new(Subscription {
+            request: request.clone(),
+            ranges: vec![KeyRange::Between(Bytes::new(), "b".into()), KeyRange::From("c".into())],
+            member: MemberId(u64::MAX),
+            id: 2,
+            replaces: 1,
+            epoch: 3,
+            progress_upto: Revision(i64::MAX),
+        }));
+        let mut out = BytesMut::new();
+        subscribe.encode(&mut out);
+        assert_eq!(WatchRequest::decode(out.clone().freeze()), Ok(subscribe));
+        out[9] &= !SUBSCRIBES;
+        assert_eq!(WatchRequest::decode(out.freeze()), Ok(WatchRequest::Changes(request)));
     }
 
     #[test]

@@ -18,6 +18,7 @@
 //! | `hold`, `remote_feeds` | keep what a feed, here or at another member, has yet to read |
 //! | `resolve` | how far a shard without writes is, for watches over several shards |
 //! | `pace` | rounds in which the feeds of a busy member read |
+//! | `subscriber`, `pusher` | a member without a replica gets the changes of its watches' keys pushed |
 //! | `read`, `message` | reads here or at another member |
 //! | `memory` | keeps events within the member's memory |
 //! | `present` | the present revision of a keyspace |
@@ -33,16 +34,18 @@ mod memory;
 mod message;
 mod pace;
 mod present;
+mod pusher;
 mod read;
 mod remote_feeds;
 mod resolve;
 mod session;
+mod subscriber;
 #[cfg(test)]
 mod tests;
 mod turns;
 
 pub use feeds::Feeds;
-pub use message::{ChangesRequest, Resolved, WatchRequest, WatchResponse};
+pub use message::{ChangesRequest, PushedChanges, Resolved, Subscription, WatchRequest, WatchResponse};
 pub use present::SEARCH_MAX;
 pub use session::{PROGRESS_INTERVAL, WatchSession};
 
@@ -58,9 +61,10 @@ use althing_store::ops::{Revision, Span};
 use feed::Feed;
 use futures::channel::oneshot;
 use present::RevisionBounds;
+use pusher::ServedSubscriptions;
 use remote_feeds::RemoteFeeds;
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -76,6 +80,9 @@ pub(crate) struct Watches<P> {
     /// By shard and its partition keys: a shard that was split has another feed.
     feeds: Mutex<BTreeMap<(GroupId, Span), Arc<Feed>>>,
     remote_feeds: RemoteFeeds,
+    served: ServedSubscriptions,
+    /// Begins at random, so that pushes for an earlier process of this member match no subscription.
+    last_subscription: AtomicU64,
     /// The last revision of each replica that was too large for a feed.
     left_out: Mutex<BTreeMap<GroupId, Revision>>,
     /// Shards that are being asked how far they are.
@@ -132,6 +139,7 @@ impl<P> Watches<P> {
         shard_maps: Arc<ShardMapCache<P>>,
         shard_client: Arc<ShardClient<P>>,
         newest: Arc<NewestRevisions<P>>,
+        nonce: u64,
     ) -> Self {
         Self {
             platform,
@@ -140,6 +148,8 @@ impl<P> Watches<P> {
             newest,
             feeds: Mutex::default(),
             remote_feeds: RemoteFeeds::default(),
+            served: ServedSubscriptions::default(),
+            last_subscription: AtomicU64::new(nonce.rotate_left(32)),
             left_out: Mutex::default(),
             resolving: AtomicUsize::new(0),
         }

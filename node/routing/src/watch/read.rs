@@ -14,7 +14,7 @@ use althing_raft::mutant::Mutant;
 use althing_shard::Done;
 use althing_shard::watch::Most;
 use althing_store::ops::Revision;
-use althing_store::{ChangeQuery, ChangesEnd, KeyspaceError};
+use althing_store::{ChangeQuery, Changes, ChangesEnd, KeyspaceError};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(super) const NEWS_WAIT: Duration = Duration::from_secs(5);
 /// election takes. Then another replica is asked.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
 /// Longest time that another member may take to answer, beside the wait.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most entries that a replica may lack when a read waits for it. Under load a leader is ahead of its followers by far
 /// fewer. A replica that lacks more has been away, and may need minutes.
 const LACKS_MAX: u64 = 16_384;
@@ -53,7 +53,7 @@ impl<P: Platform> Watches<P> {
         self.platform.is_voter(group).then_some(store)
     }
 
-    fn replicas(&self, group: GroupId) -> Vec<MemberId> {
+    pub(super) fn replicas(&self, group: GroupId) -> Vec<MemberId> {
         let shard_map = self.shard_maps.current();
         let shard = shard_map.state.shards.get(&group);
         shard.map(|shard| shard.replicas.clone()).unwrap_or_default()
@@ -152,7 +152,7 @@ impl<P: Platform> Watches<P> {
         }
     }
 
-    async fn ask(
+    pub(super) async fn ask(
         &self,
         group: GroupId,
         replicas: &[MemberId],
@@ -228,7 +228,7 @@ impl<P: Platform> Watches<P> {
     }
 
     /// Has history kept for a feed of another member.
-    fn keep_for(self: &Arc<Self>, request: &ChangesRequest) {
+    pub(super) fn keep_for(self: &Arc<Self>, request: &ChangesRequest) {
         // Watches that are behind read their own keys.
         let (None, Some(after)) = (&request.keys, request.after) else {
             return;
@@ -249,6 +249,10 @@ impl<P: Platform> Watches<P> {
         }
     }
 
+    pub(super) fn is_cut_off(&self, group: GroupId) -> bool {
+        self.platform.soft(group).is_some_and(|soft| soft.leader.is_none())
+    }
+
     /// The changes for another member, or for a watch of this one.
     ///
     /// # Errors
@@ -256,15 +260,11 @@ impl<P: Platform> Watches<P> {
     async fn changes_for(self: &Arc<Self>, mut request: ChangesRequest) -> Result<ChangesAnswer, KeyspaceError> {
         self.keep_for(&request);
         let group = request.group;
-        let cut_off = || {
-            let soft = self.platform.soft(group);
-            soft.is_some_and(|soft| soft.leader.is_none())
-        };
-        if cut_off() {
+        if self.is_cut_off(group) {
             request.wait = request.wait.min(LEADER_WAIT);
         }
         let found = self.changes_here(&request).await?;
-        if has_none(&found, &request) && cut_off() {
+        if has_none(&found, &request) && self.is_cut_off(group) {
             return Err(KeyspaceError::NoLeader);
         }
         Ok(found)
@@ -275,6 +275,19 @@ impl<P: Platform> Watches<P> {
         let answer = match request {
             WatchRequest::Changes(request) => self.changes_for(request).await.map(WatchResponse::Changes),
             WatchRequest::Resolve { group, witness } => self.resolve_here(group, witness).await,
+            WatchRequest::Subscribe(subscription) => {
+                let last = self.push_changes(&subscription).await;
+                last.map(|changes| WatchResponse::Changes(Ok(changes)))
+            }
+            WatchRequest::Push(push) => {
+                let (upto, epoch) = (push.changes.upto, push.changes.epoch);
+                self.take_push(push);
+                Ok(WatchResponse::Changes(Ok(Changes {
+                    events: Vec::new(),
+                    upto,
+                    epoch,
+                })))
+            }
         };
         answer.map_or_else(ShardResponse::Failure, ShardResponse::Watch)
     }

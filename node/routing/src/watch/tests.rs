@@ -1,6 +1,7 @@
 //! Streams of watches on state machines in memory.
 
 mod member;
+mod pushes;
 mod settled_reads;
 
 use crate::keyspace::KeyspaceRouter;

@@ -68,8 +68,10 @@ impl FeatureLevel {
     pub const BATCHES: Self = Self(1);
     /// Forwarded batches also have ranges, and writes whose responses have keys.
     pub const BATCHED_RANGES: Self = Self(2);
+    /// Keyspaces can be frozen ([`KeyspaceRecord::frozen`]).
+    pub const FREEZE: Self = Self(3);
     /// That of this release.
-    pub const CURRENT: Self = Self::BATCHED_RANGES;
+    pub const CURRENT: Self = Self::FREEZE;
 
     fn is_first(&self) -> bool {
         *self == Self::default()
@@ -133,6 +135,10 @@ pub struct KeyspaceRecord {
     /// no state, because older members cannot read a map with a state that they do not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub loading: bool,
+    /// While it refuses writes and can still be read: the operation that its shards are sealed with, which has
+    /// [`FREEZE_BIT`](althing_store::FREEZE_BIT). They are neither split nor merged then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub frozen: Option<u64>,
     /// The authorities of its own clients, in PEM; `None`: those of the cluster's clients alone.
     #[serde(default)]
     pub client_authorities: Option<String>,

@@ -78,6 +78,14 @@ pub enum MetaError {
         /// Name of that keyspace.
         other: String,
     },
+    /// The keyspace cannot be frozen now.
+    #[error("keyspace {name:?} cannot be frozen now: {why}")]
+    NotFreezable {
+        /// Its name.
+        name: String,
+        /// Why not.
+        why: &'static str,
+    },
     /// The keyspace is being dropped.
     #[error("keyspace {name:?} ({keyspace}) is being dropped; wait until it is gone")]
     Dropping {

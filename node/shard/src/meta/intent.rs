@@ -252,6 +252,7 @@ impl MetaState {
             reads: None,
             limits: KeyspaceLimits::default(),
             loading: false,
+            frozen: None,
             client_authorities: None,
             retained: None,
             state: KeyspaceState::Active,
@@ -321,6 +322,7 @@ impl MetaState {
             reads: spec.reads.clone(),
             limits: spec.limits,
             loading: spec.loading || present.is_some_and(|(_, record)| record.loading),
+            frozen: present.and_then(|(_, record)| record.frozen),
             client_authorities: spec.client_authorities.clone(),
             retained: spec.retention_seconds.map(|seconds| {
                 let past = present.and_then(|(_, record)| record.retained.clone());

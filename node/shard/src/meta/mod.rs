@@ -10,6 +10,7 @@
 
 mod change;
 mod error;
+mod freeze;
 mod intent;
 pub(crate) mod rows;
 mod state;
@@ -22,4 +23,6 @@ pub use intent::{
 };
 pub use rows::{FORMAT, printable, unprintable};
 pub use state::increment::MapIncrement;
-pub use state::{MetaState, VERSION_KEY, auth_key, auth_rows, dropped_name_key, map_rows, term_key, term_rows};
+pub use state::{
+    MetaState, VERSION_KEY, auth_key, auth_rows, dropped_name_key, keyspace_key, map_rows, term_key, term_rows,
+};

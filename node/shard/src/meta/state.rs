@@ -34,7 +34,9 @@ pub(crate) fn member_key(id: MemberId) -> Bytes {
     Bytes::from(format!("{MEMBERS}{id}"))
 }
 
-pub(crate) fn keyspace_key(id: KeyspaceId) -> Bytes {
+/// The key of a keyspace's row in the map.
+#[must_use]
+pub fn keyspace_key(id: KeyspaceId) -> Bytes {
     Bytes::from(format!("{KEYSPACES}{id}"))
 }
 

@@ -174,13 +174,21 @@ impl<'a> PlanBuilder<'a> {
         true
     }
 
-    fn keyspace_of(&self, record: &ShardRecord) -> Option<&'a KeyspaceRecord> {
+    pub(super) fn keyspace_of(&self, record: &ShardRecord) -> Option<&'a KeyspaceRecord> {
         self.state.keyspaces.get(&record.keyspace)
     }
 
     /// Begins splits or merges until a keyspace has as many shards as wanted. Returns whether it has, and nothing is
     /// under way.
     fn reshape(&mut self, id: KeyspaceId, keyspace: &KeyspaceRecord) -> bool {
+        if keyspace.frozen.is_some() {
+            let reason = format!(
+                "it is frozen for a rollback, and refuses writes; if none runs, send DELETE /v1/keyspaces/{}/freeze",
+                keyspace.name
+            );
+            self.wait(Subject::Keyspace(id), reason);
+            return true;
+        }
         let mut planned = self.shards_of(id).len();
         let mut quiet = true;
         for operation in self

@@ -6,6 +6,7 @@ use crate::scheduler::plan_builder::PlanBuilder;
 use crate::scheduler::view::Leader;
 use crate::scheduler::{Action, CloseGuard, GroupReport, Subject};
 use althing_raft::ids::{GroupId, MemberId};
+use althing_store::FREEZE_BIT;
 use althing_store::ops::ShardCommand;
 use althing_store::partition::RevisionSource;
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,9 +113,15 @@ impl<'a> PlanBuilder<'a> {
     /// Ends a seal or a drain that came late, for an operation that is over. Ids of operations are never reused, so an
     /// id that was taken and has no row is over for ever. An id that is not taken yet belongs to a newer map.
     fn tend_seal(&mut self, group: GroupId, leader: Leader<'_>) {
+        let keyspace = self
+            .state
+            .shards
+            .get(&group)
+            .and_then(|record| self.keyspace_of(record));
+        let frozen = keyspace.and_then(|keyspace| keyspace.frozen);
         let is_over = |operation: &u64| {
-            let known = self.state.operations.contains_key(&OperationId(*operation));
-            !known && *operation < self.state.counters.next_operation
+            let known = self.state.operations.contains_key(&OperationId(*operation)) || frozen == Some(*operation);
+            !known && *operation & !FREEZE_BIT < self.state.counters.next_operation
         };
         let sealed = leader.seen.sealed.filter(is_over);
         let drained = leader.seen.drained.filter(is_over);

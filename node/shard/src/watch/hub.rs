@@ -1,6 +1,6 @@
 //! The watches of one shard, and the changes that they have yet to take.
 
-use crate::watch::keys::{KeyIndex, Keys};
+use crate::watch::keys::{KeyIndex, Keys, disjoint_ranges};
 use crate::watch::recent::{Batch, Most, Recent};
 use althing_raft::mutant::Mutant;
 use althing_store::ops::{KeyRange, Revision};
@@ -21,6 +21,8 @@ pub struct Hub<W> {
     upto: Revision,
     /// Changes up to here may lack their previous keys.
     without_prev: Revision,
+    /// Changes up to here may be missing if they were of no watch's keys.
+    filtered: Revision,
     recent: Recent,
     index: KeyIndex,
     interests: BTreeMap<u64, Interest>,
@@ -41,7 +43,13 @@ struct Interest {
     matched: VecDeque<(u64, Revision)>,
     /// Every later change is in `matched`.
     after: Revision,
+    /// Changes of its keys up to here may be missing from the recent ones.
+    filtered: Revision,
 }
+
+/// Stands for the keys that a [`Hub`] had watches of at some moment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FilterMark(u64);
 
 struct Watch<W> {
     bell: W,
@@ -85,6 +93,7 @@ impl<W> Default for Hub<W> {
         Self {
             upto: Revision(0),
             without_prev: Revision(0),
+            filtered: Revision(0),
             recent: Recent::default(),
             index: KeyIndex::default(),
             interests: BTreeMap::new(),
@@ -115,6 +124,27 @@ impl<W> Hub<W> {
         self.interests.is_empty()
     }
 
+    /// The number of watches.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.watches.len()
+    }
+
+    /// Disjoint ranges with the keys of all watches; `None` if these have more than `ranges_max` different ones.
+    #[must_use]
+    pub fn filter(&self, ranges_max: usize) -> Option<(Vec<KeyRange>, FilterMark)> {
+        let keys = self.interests.values().map(|interest| &interest.keys);
+        (self.interests.len() <= ranges_max).then(|| (disjoint_ranges(keys), FilterMark(self.last)))
+    }
+
+    /// Whether no watch of other keys has come since a filter was made.
+    #[must_use]
+    pub fn is_covered_by(&self, mark: FilterMark) -> bool {
+        self.interests
+            .last_key_value()
+            .is_none_or(|(newest, _)| *newest <= mark.0)
+    }
+
     /// Whether the next changes are to be read with their previous keys.
     #[must_use]
     pub fn wants_prev(&self) -> bool {
@@ -143,6 +173,7 @@ impl<W> Hub<W> {
             } else {
                 self.upto
             },
+            filtered: self.filtered,
         });
         let (place, expects) = (Place { interest, watch }, None);
         self.watches.insert(place, Watch { bell, prev_kv, expects });
@@ -239,6 +270,22 @@ impl<W> Hub<W> {
         Some(concerned)
     }
 
+    /// As [`Hub::publish`], for changes of the keys of a [`Hub::filter`] alone. Watches of keys that have come since then read
+    /// these revisions from history.
+    pub fn publish_filtered(&mut self, news: News, mark: FilterMark, keep: usize) -> Option<Concerned> {
+        let known = self.upto;
+        let mut concerned = self.publish(news, keep)?;
+        if self.upto > known {
+            self.filtered = self.upto;
+            for (number, interest) in self.interests.range_mut(mark.0 + 1..) {
+                interest.matched.clear();
+                (interest.after, interest.filtered) = (self.upto, self.upto);
+                concerned.interests.push(*number);
+            }
+        }
+        Some(concerned)
+    }
+
     /// The first changes of a watch after a revision. `None`: they are not here any more, so they must be read from the
     /// shard's history.
     #[must_use]
@@ -253,7 +300,7 @@ impl<W> Hub<W> {
             let first = interest.matched.partition_point(|(_, revision)| *revision <= after);
             let left = interest.matched.range(first..);
             most.of(left.filter_map(|(number, _)| self.recent.get(*number)), self.upto)
-        } else if after >= self.recent.after() {
+        } else if after >= self.recent.after().max(interest.filtered) {
             let own = self.recent.since(after).filter(|event| interest.concerns(event));
             most.of(own, self.upto)
         } else {

@@ -36,6 +36,28 @@ impl Keys {
     }
 }
 
+/// The fewest ranges that have all these keys and no other, in order.
+pub(super) fn disjoint_ranges<'k>(all: impl Iterator<Item = &'k Keys>) -> Vec<KeyRange> {
+    let bounds = |keys: &Keys| match keys {
+        Keys::One(key) => (key.clone(), Some(Bytes::from([&key[..], &[0]].concat()))),
+        Keys::Range(start, end) => (start.clone(), end.clone()),
+    };
+    let mut ranges: Vec<(Bytes, Option<Bytes>)> = all.map(bounds).collect();
+    ranges.sort();
+    ranges.dedup_by(|(start, end), (_, earlier_end)| {
+        let touches = earlier_end.as_ref().is_none_or(|earlier_end| *start <= *earlier_end);
+        if touches {
+            *earlier_end = earlier_end.take().zip(end.take()).map(|(one, other)| one.max(other));
+        }
+        touches
+    });
+    let range = |(start, end)| match end {
+        Some(end) => KeyRange::Between(start, end),
+        None => KeyRange::From(start),
+    };
+    ranges.into_iter().map(range).collect()
+}
+
 /// Numbers of different [`Keys`].
 #[derive(Default)]
 pub(super) struct KeyIndex {
@@ -68,5 +90,34 @@ impl KeyIndex {
     pub(super) fn find(&self, key: &Bytes, found: &mut Vec<u64>) {
         found.extend(self.numbers.get(&Keys::One(key.clone())));
         self.ranges.find(key, found);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn key(byte: u8) -> Bytes {
+        vec![byte].into()
+    }
+
+    proptest! {
+        #[test]
+        fn each_watched_key_is_in_one_range_of_a_filter_and_no_other_key_in_any(
+            drawn in proptest::collection::vec((0..20_u8, 0..6_u8), 0..8),
+        ) {
+            let keys = |&(start, length): &(u8, u8)| match length {
+                0 => Keys::One(key(start)),
+                5 => Keys::Range(key(start), None),
+                _ => Keys::Range(key(start), Some(key(start + length))),
+            };
+            let all: Vec<Keys> = drawn.iter().map(keys).collect();
+            let ranges = disjoint_ranges(all.iter());
+            for key in (0..26).flat_map(|byte| [vec![byte], vec![byte, 0]]) {
+                let found = ranges.iter().filter(|range| range.contains(&key)).count();
+                prop_assert_eq!(found, usize::from(all.iter().any(|keys| keys.contains(&key))));
+            }
+        }
     }
 }

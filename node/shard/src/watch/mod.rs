@@ -17,7 +17,7 @@ mod merge;
 mod ranges;
 mod recent;
 
-pub use hub::{Concerned, Hub, News, Place};
+pub use hub::{Concerned, FilterMark, Hub, News, Place};
 pub use keys::Keys;
 pub use merge::Merge;
 pub use recent::{Batch, Most, event_bytes};

@@ -102,6 +102,7 @@ pub(crate) fn conditions(scene: Scene, cast: Cast) -> Conditions {
         clock_drift_ppm: 0,
         snapshot_time: (0, 0),
         hibernate_after: None,
+        quiescing: 0,
         leases: (scene == Scene::Leases).then_some(leases),
         chaos_time: 0,
         fault_every: 0,

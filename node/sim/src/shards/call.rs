@@ -97,6 +97,17 @@ impl World {
 }
 
 impl Node {
+    /// Sends a request to another node, as a call for whose response nobody waits.
+    pub(crate) fn send_notification(&self, member: MemberId, request: ShardRequest) -> bool {
+        let target = self.simulation.world.borrow().machine_of(member);
+        let Some(target) = target.filter(|target| *target != self.number) else {
+            return false;
+        };
+        let mut world = self.simulation.world.borrow_mut();
+        world.send_call(self.number, target, request, promise().0);
+        true
+    }
+
     /// Sends a request to another node, or to this one.
     pub(crate) async fn send_request(
         &self,

@@ -166,6 +166,10 @@ impl Rpc for Node {
     ) -> Result<ShardResponse, CallError> {
         self.send_request(member, request, nanos(timeout)).await
     }
+
+    fn notify(&self, member: MemberId, request: ShardRequest) -> bool {
+        self.send_notification(member, request)
+    }
 }
 
 impl Replicas for Node {

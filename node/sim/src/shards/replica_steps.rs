@@ -9,7 +9,7 @@ use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, LogPosition};
 use althing_raft::io::Start;
 use althing_routing::lifecycle::{LifecycleError, ReplicaRegister};
-use althing_routing::platform::{Lifecycle, Replicas};
+use althing_routing::platform::{Env, Lifecycle, Replicas};
 use althing_routing::replica_command::ViewDto;
 use althing_shard::GroupStart;
 use althing_shard::map::ZONE_LABEL;
@@ -53,12 +53,8 @@ impl Lifecycle for Node {
     }
 
     async fn views(&self) -> Vec<(GroupId, GroupView)> {
-        let views = self.with(|process| {
-            let groups = process.multi_raft.groups();
-            groups
-                .filter_map(|group| Some((group, process.multi_raft.view(group)?)))
-                .collect()
-        });
+        let now = self.now();
+        let views = self.with(|process| process.multi_raft.views(now));
         views.unwrap_or_default()
     }
 

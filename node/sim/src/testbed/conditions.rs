@@ -96,6 +96,9 @@ pub(crate) struct Conditions {
     /// Idle time after which a group hibernates; `None` if it never does.
     #[serde(default)]
     pub(crate) hibernate_after: Option<Duration>,
+    /// A bit for each member whose groups quiesce, by its id modulo 64. The others behave as earlier releases do.
+    #[serde(default)]
+    pub(crate) quiescing: u64,
     /// What read leases add; `None` if they are not used.
     #[serde(default)]
     pub(crate) leases: Option<LeaseConditions>,
@@ -210,6 +213,7 @@ impl Conditions {
         let mut rng = Rng::split(seed, "hibernation", 0);
         let spell = drawn.heartbeat_interval * u32::try_from(rng.between(1, 20)).expect("invariant: small");
         drawn.hibernate_after = rng.chance(600).then_some(spell);
+        drawn.quiescing = if rng.chance(600) { u64::MAX } else { rng.below(1 << 16) };
         let mut rng = Rng::split(seed, "size of the state", 0);
         if rng.chance(300) {
             drawn.snapshot_time = (100 * MS, rng.between(200, 5_000) * MS);
@@ -415,6 +419,7 @@ impl Conditions {
             snapshot_time: (0, 0),
 
             hibernate_after: None,
+            quiescing: 0,
             leases: None,
 
             chaos_time: rng.between(10_000, 30_000) * MS,

@@ -206,7 +206,12 @@ impl World {
         }
         let mut events = Vec::new();
         batch.announce(group, &store, &locks, |event| events.push(event));
-        batch.changed(group).into_iter().for_each(|group| feeds.applied(group));
+        if number.is_multiple_of(2) && batch.is_quick() {
+            // As the event loop of a member does.
+            feeds.publish_applied(group, &store);
+        } else {
+            batch.changed(group).into_iter().for_each(|group| feeds.applied(group));
+        }
         if reshapes {
             self.look_at_shard_ranges();
         }

@@ -241,6 +241,9 @@ pub(crate) fn start(
         readable: althing_store::codec::is_command,
     })
     .serving_without_vote();
+    if conditions.quiescing >> (machine.member.0 % 64) & 1 == 1 {
+        multi_raft = multi_raft.with_quiescence();
+    }
     let states = recover::open_states(&engine)?;
     let unused = recover::unused_logs(&recovered.groups);
     let mut all = recover::judge_all::<_, NoStart>(&engine, states, recovered.groups)?;

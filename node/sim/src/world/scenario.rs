@@ -454,6 +454,7 @@ impl Scenario {
             heartbeat_interval: HEARTBEAT,
             election_timeout: ELECTION,
             hibernate_after: Some(HIBERNATE_AFTER),
+            quiescing: u64::MAX,
             checkpoint_every: 10_000 * MS,
             segment_bytes: 512 << 10,
             ..staged.conditions

@@ -79,6 +79,7 @@ fn the_document_names_every_path_of_the_contract() {
         paths::ROWS,
         paths::USERS,
         paths::LOADED,
+        paths::FREEZE,
         paths::REVISION,
         paths::OPERATION,
         paths::SHARDS,

@@ -1,7 +1,7 @@
 //! The connection to one peer, from the caller's side.
 
 use super::chunks::{Gathering, RpcMessage, Says, write};
-use super::{ANSWER_BYTES_MAX, CALL_BYTES_MAX, CALLS_MAX, CallKind, RpcError, WAITS_MAX};
+use super::{ANSWER_BYTES_MAX, CALL_BYTES_MAX, CALLS_MAX, CallKind, NOTIFICATION_BIT, RpcError, WAITS_MAX};
 use crate::clock::Clock;
 use crate::mailbox::Mailbox;
 use crate::telemetry::metrics::{Metrics, Peer};
@@ -24,7 +24,7 @@ type Reply = oneshot::Sender<Result<Bytes, RpcError>>;
 
 /// A call on its way to the connection.
 struct Sending {
-    /// Moves to [`Awaited`] when the first byte is written.
+    /// Moves to [`Awaited`] when the first byte is written. A notification has none.
     reply: Option<Reply>,
     /// Held until the last byte is written.
     _place: Arc<Place>,
@@ -126,6 +126,21 @@ impl Link {
         self.queue.try_push(parcel, CALLS_MAX + WAITS_MAX).map_err(|_| busy())?;
         answer.await.unwrap_or(Err(RpcError::Broken(self.peer)))
     }
+
+    /// `false` if too much is under way.
+    pub(super) fn notify(&self, body: Bytes) -> bool {
+        Place::take(&self.load, CallKind::Prompt, body.len()).is_some_and(|place| {
+            let parcel = RpcMessage {
+                id: 0,
+                body: Ok(body),
+                with: Sending {
+                    reply: None,
+                    _place: place,
+                },
+            };
+            self.queue.try_push(parcel, CALLS_MAX + WAITS_MAX).is_ok()
+        })
+    }
 }
 
 impl Drop for Link {
@@ -149,8 +164,13 @@ impl Awaited {
         if self.replies.len() >= 2 * (CALLS_MAX + WAITS_MAX) {
             self.replies.retain(|_, reply| !reply.is_closed());
         }
+        let id = self.next_id();
+        self.replies.insert(id, reply);
+        id
+    }
+
+    fn next_id(&mut self) -> u64 {
         self.next += 1;
-        self.replies.insert(self.next, reply);
         self.next
     }
 }
@@ -234,11 +254,12 @@ impl Connection {
         };
         let sent = self.metrics.peer_sent.get_or_create_owned(&label);
         let before = |parcel: &mut RpcMessage<Sending>| {
-            let reply = parcel.with.reply.take().filter(|reply| !reply.is_closed());
-            reply.is_some_and(|reply| {
-                parcel.id = lock(&awaited).add(reply);
-                true
-            })
+            parcel.id = match parcel.with.reply.take() {
+                Some(reply) if reply.is_closed() => return false,
+                Some(reply) => lock(&awaited).add(reply),
+                None => lock(&awaited).next_id() | NOTIFICATION_BIT,
+            };
+            true
         };
         // Both at once, or two nodes that wait for each other to read would wait for ever.
         tokio::select! {

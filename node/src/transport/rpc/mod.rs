@@ -20,6 +20,7 @@ pub(crate) use server::serve;
 use crate::clock::Clock;
 use crate::telemetry::metrics::{Call, CallOutcome, Metrics};
 use crate::transport::handshake::Handshake;
+use crate::transport::peer_threads::PeerThreads;
 use crate::transport::peers::Peers;
 use althing_raft::ids::MemberId;
 use async_trait::async_trait;
@@ -28,7 +29,6 @@ use client::{Connection, Link};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
-use tokio::runtime::Handle;
 
 /// Calls under way to one peer: what a node's clients may ask of another node's shards at one time, with as many again to spare.
 pub(crate) const CALLS_MAX: usize = 8_192;
@@ -41,6 +41,9 @@ pub(crate) const ANSWER_BYTES_MAX: usize = 512 << 20;
 /// Longest time that a call may take: longer than any request of a client. A connection on which nothing comes for longer although
 /// something is awaited is dead.
 pub(crate) const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(20);
+
+/// Set in the id of a call that wants no answer.
+const NOTIFICATION_BIT: u64 = 1 << 63;
 
 /// When a call is answered. Each kind has places of its own, so that calls which wait for news never keep others out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -116,8 +119,7 @@ pub(crate) struct RpcClient {
     peers: Arc<Peers>,
     metrics: Arc<Metrics>,
     clock: Clock,
-    /// Where connections are served.
-    runtime: Handle,
+    threads: Arc<PeerThreads>,
     /// Weak, because the handler holds the client.
     answerer: OnceLock<Weak<dyn RpcHandler>>,
     links: Mutex<Links>,
@@ -130,21 +132,21 @@ struct Links {
 }
 
 impl RpcClient {
-    /// Without connections, and answering nothing yet. Connections are served by tasks of `runtime`.
+    /// Without connections, and answering nothing yet.
     #[must_use]
     pub(super) fn new(
         handshake: Arc<Handshake>,
         peers: Arc<Peers>,
         metrics: Arc<Metrics>,
         clock: Clock,
-        runtime: Handle,
+        threads: Arc<PeerThreads>,
     ) -> Self {
         Self {
             handshake,
             peers,
             metrics,
             clock,
-            runtime,
+            threads,
             answerer: OnceLock::new(),
             links: Mutex::default(),
         }
@@ -199,6 +201,12 @@ impl RpcClient {
         result
     }
 
+    /// Sends a call that is not answered, and may get lost. `false` if it cannot be sent.
+    pub(crate) fn notify(&self, to: MemberId, body: Bytes) -> bool {
+        self.peers.need(to);
+        to != self.me() && self.link(to).is_ok_and(|link| link.notify(body))
+    }
+
     fn count(&self, result: &Result<Bytes, RpcError>, started: Instant) {
         let metrics = &self.metrics;
         let outcome = match result {
@@ -231,7 +239,10 @@ impl RpcClient {
         }
         // A new peer is a good time to forget those that left.
         links.all.retain(|peer, _| self.peers.address(*peer).is_some());
-        let link = Arc::new(Link::open(self.connection(to, CALL_TIMEOUT_MAX), &self.runtime));
+        let link = Arc::new(Link::open(
+            self.connection(to, CALL_TIMEOUT_MAX),
+            self.threads.for_calls(),
+        ));
         links.all.insert(to, Arc::clone(&link));
         Ok(link)
     }

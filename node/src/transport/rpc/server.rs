@@ -1,7 +1,7 @@
 //! The connection of one peer, from the side that answers.
 
 use super::chunks::{Gathering, PIECE_BYTES, RpcMessage, Says, write};
-use super::{ANSWER_BYTES_MAX, CALL_BYTES_MAX, CALLS_MAX, RpcClient, WAITS_MAX};
+use super::{ANSWER_BYTES_MAX, CALL_BYTES_MAX, CALLS_MAX, NOTIFICATION_BIT, RpcClient, WAITS_MAX};
 use crate::mailbox::Mailbox;
 use crate::net::connection::Connection;
 use crate::replica::membership::Membership;
@@ -91,6 +91,10 @@ async fn take(
                 Some(answerer) => fitting(answerer.answer(from, body).await),
                 None => Err("the node is starting, or going down".to_owned()),
             };
+            answered.inc();
+            if id & NOTIFICATION_BIT != 0 {
+                return;
+            }
             let bytes = answer.as_ref().map_or(0, Bytes::len);
             let bytes = if bytes > PIECE_BYTES {
                 bytes.min(GATHERED_BYTES_MAX)
@@ -98,7 +102,6 @@ async fn take(
                 0
             };
             let share = (place, acquire(&room, bytes).await);
-            answered.inc();
             answers.push(RpcMessage {
                 id,
                 body: answer,

@@ -92,7 +92,8 @@ impl Node {
         let setup = Setup::new(config, Clock::start(), node);
         let replicas = Replicas::new(&setup, 0);
         let connector = Connector::default();
-        let transport = Transport::new(&setup, &replicas, disk_space, connector, runtime.handle().clone());
+        let threads = PeerThreads::new(vec![runtime.handle().clone()], 1);
+        let transport = Transport::new(&setup, &replicas, disk_space, connector, threads);
         runtime.spawn(listener::run(
             acceptor,
             Arc::clone(&transport),
@@ -216,6 +217,16 @@ async fn calls_under_way_together_are_answered_in_any_order_and_each_caller_gets
     for call in calls {
         call.await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_notification_arrives_and_calls_go_on_after_it() {
+    let (a, b) = pair().await;
+    let together = Arc::new(Together(Barrier::new(2)));
+    b.transport.rpc.answer_by(&together);
+    assert!(a.transport.rpc.notify(B, "news".into()));
+    assert_eq!(a.call(B, "x").await, Ok(echoed(A, b"x")));
+    assert!(!a.transport.rpc.notify(A, "news".into()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ use crate::request_layer::RequestLayer;
 use crate::stand_in::{common_replicas, fixed_replicas};
 use crate::task::Task;
 use crate::tenants::Tenants;
-use crate::watch::{Feeds, WatchSession};
+use crate::watch::{Feeds, WatchRequest, WatchSession};
 use althing_raft::entry::{ConfigState, SnapshotMeta};
 use althing_raft::ids::{GroupId, LogPosition, MemberId, Now, Term};
 use althing_raft::io::{Role, SoftState, Start};
@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -68,6 +68,11 @@ pub(super) struct World {
     /// No replica knows a leader.
     leaderless: AtomicBool,
     busy: AtomicBool,
+    /// The members without replicas, which get pushes.
+    subscribers: Mutex<Vec<Weak<RequestLayer<Member>>>>,
+    pub(super) loses_pushes: AtomicBool,
+    pub(super) calls: AtomicUsize,
+    pub(super) pushed_events: AtomicUsize,
     /// Answers calls.
     voter: OnceLock<Arc<RequestLayer<Member>>>,
 }
@@ -106,8 +111,25 @@ impl Env for Member {
 }
 
 impl Rpc for Member {
+    fn notify(&self, _: MemberId, request: ShardRequest) -> bool {
+        let ShardRequest::Watch(WatchRequest::Push(push)) = request else {
+            unused()
+        };
+        if !self.world.loses_pushes.load(Ordering::Relaxed) && !self.world.silent.load(Ordering::Relaxed) {
+            self.world
+                .pushed_events
+                .fetch_add(push.changes.events.len(), Ordering::Relaxed);
+            let subscribers = self.world.subscribers.lock().unwrap().clone();
+            for layer in subscribers.iter().filter_map(Weak::upgrade) {
+                layer.watches.take_push(push.clone());
+            }
+        }
+        true
+    }
+
     async fn call(&self, member: MemberId, request: ShardRequest, _: Duration) -> Result<ShardResponse, CallError> {
         assert_eq!(member, VOTER);
+        self.world.calls.fetch_add(1, Ordering::Relaxed);
         if self.world.silent.load(Ordering::Relaxed) {
             return Err(CallError::NotSent("silent".to_owned()));
         }
@@ -218,7 +240,7 @@ impl Platform for Member {
 
 /// A cluster, and what runs its tasks.
 pub(super) struct Cluster {
-    world: Arc<World>,
+    pub(super) world: Arc<World>,
     pool: LocalPool,
     pub(super) map: MetaState,
 }
@@ -246,7 +268,10 @@ impl Cluster {
     /// The request layer of a member with all replicas, or with none.
     pub(super) fn layer(&self, votes: bool) -> Arc<RequestLayer<Member>> {
         let world = Arc::clone(&self.world);
-        RequestLayer::new(Member { world, votes }, 1)
+        let mut subscribers = self.world.subscribers.lock().unwrap();
+        let layer = RequestLayer::new(Member { world, votes }, 1 + subscribers.len() as u64);
+        subscribers.extend((!votes).then(|| Arc::downgrade(&layer)));
+        layer
     }
 
     pub(super) fn change_map(&mut self, change: MetaChange) {
@@ -279,6 +304,21 @@ impl Cluster {
     /// The sequencer allocates all revisions up to this one, and no write uses them.
     pub(super) fn give_out(&self, revision: i64) {
         self.world.newest.fetch_max(revision, Ordering::Relaxed);
+    }
+
+    /// Puts a key as an event loop does, and runs no task.
+    pub(super) fn put_quickly(&self, group: GroupId, key: &str) {
+        let store = self.store(group);
+        let mut meta = store.applied();
+        meta.position.index = meta.position.index.next();
+        let put = Command::Put(Put {
+            key: Bytes::copy_from_slice(key.as_bytes()),
+            value: Some(Bytes::new()),
+            lease: Some(0),
+            prev_kv: false,
+        });
+        store.apply_behind(&[ApplyItem::unstamped(put)], meta).unwrap();
+        self.world.feeds.publish_applied(group, &store);
     }
 
     /// Applies a command, with a revision of the sequencer if the shard needs one.
