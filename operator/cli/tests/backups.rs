@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
 
 use crate::local::{Harness, yaml};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const PORT: u16 = 29_379;
 
@@ -181,4 +182,23 @@ fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_und
     assert!(value().contains("mistake"));
     restore("--replace third").unwrap();
     assert!(value().contains("later"));
+
+    // A writer runs through the rollback, until its first failure. Whatever was acknowledged is saved, or came after the rollback.
+    let is_over = AtomicBool::new(false);
+    let acknowledged = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let write = |number: &usize| blue(&format!("kv put w/{number} written")).is_ok();
+            (0..)
+                .take_while(|number| !is_over.load(Ordering::Relaxed) && write(number))
+                .count()
+        });
+        let restored = restore("--replace fourth");
+        is_over.store(true, Ordering::Relaxed);
+        restored.unwrap();
+        writer.join().unwrap()
+    });
+    let written = || blue("kv get w/ --prefix").unwrap().matches("written").count();
+    let since = written();
+    restore("--name fourth --replace fifth").unwrap();
+    assert!(acknowledged > 0 && written() + since >= acknowledged, "{acknowledged}");
 }

@@ -1,5 +1,5 @@
 //! `restore --replace`: empties a keyspace that serves, so that it can be rolled back in place. Nothing is dropped until the backup to
-//! restore has been read whole, and the present keys are saved. An interrupted run begins anew.
+//! restore has been read whole, and the keyspace is frozen and saved up to its last write. An interrupted run begins anew.
 
 use althing_admin::KeyspaceState;
 use althing_backup::catalog::Point;
@@ -15,7 +15,7 @@ use super::args::Restore;
 use super::meter::Meter;
 use super::notes::Notes;
 use super::reach::Reach;
-use super::save::now;
+use super::save::{now, warn_of_lost_keys};
 use crate::error::Error;
 
 /// Leaves the keyspace empty and closed, with its settings. Returns the history to restore from.
@@ -55,6 +55,8 @@ pub(super) async fn make_room(
     check_name(storage, &target, (&own, serving.map(|present| present.id)), save_as).await?;
     Notes::forget(&target).await?;
     if serving.is_some() {
+        // An interrupted run may have left it frozen.
+        target.set_frozen(false).await?;
         let source = reach.of_keyspace(keyspace).source().await?.without_lost_values();
         let meter = Meter::new("backing up");
         let backups = Backups {
@@ -67,8 +69,20 @@ pub(super) async fn make_room(
         };
         let mut stored = backups.stored().await?;
         backups.full(&mut stored).await?;
-        // Clients have gone on meanwhile.
-        let revision = backups.changes(&mut stored).await?;
+        // Clients have gone on meanwhile, and should not wait while all of that is saved.
+        backups.changes(&mut stored).await?;
+        let rest = async {
+            target.set_frozen(true).await?;
+            backups.changes(&mut stored).await
+        };
+        let saved = rest.await;
+        if saved.is_err()
+            && let Err(error) = target.set_frozen(false).await
+        {
+            meter.say(&format!("warning: {keyspace} may still refuse writes: {error}"));
+        }
+        let revision = saved?;
+        warn_of_lost_keys(&source, &meter);
         meter.say(&format!("{keyspace} is backed up as {save_as} at revision {revision}"));
     }
     if let Some(present) = present {

@@ -137,7 +137,7 @@ async fn lacks_users(source: &dyn Source, meter: &Meter) -> Result<bool, Error> 
     Ok(lacks)
 }
 
-fn warn_of_lost_keys(source: &dyn Source, meter: &Meter) {
+pub(super) fn warn_of_lost_keys(source: &dyn Source, meter: &Meter) {
     for key in source.lost_keys() {
         meter.say(&format!(
             "warning: the backup lacks key \"{}\": its value is lost",
