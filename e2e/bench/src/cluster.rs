@@ -257,10 +257,8 @@ impl Cluster {
         Ok(self.usage()?.iter().map(|usage| usage.cpu).sum())
     }
 
-    /// Forms a cluster of our members: bootstraps the first one, adds the others as learners and promotes them.
-    fn form(&self) -> Result<()> {
-        let statuses = self
-            .members
+    fn statuses(&self) -> Result<Vec<Value>> {
+        self.members
             .iter()
             .map(|member| {
                 wait_until("a member answers", READY_LIMIT, || {
@@ -269,7 +267,12 @@ impl Cluster {
             })
             .map(|answer| parse(&answer?))
             .collect::<Result<Vec<Value>>>()
-            .map_err(|error| self.blame(error))?;
+            .map_err(|error| self.blame(error))
+    }
+
+    /// Forms a cluster of our members: bootstraps the first one, adds the others as learners and promotes them.
+    fn form(&self) -> Result<()> {
+        let statuses = self.statuses()?;
         let cluster = json!({"clusterId": CLUSTER}).to_string();
         wait_until("the first member makes a cluster", READY_LIMIT, || {
             self.call("POST", self.members[0].admin, "/v1/bootstrap", &cluster)
@@ -360,6 +363,16 @@ impl Cluster {
                 .ok_or_else(|| layout["operations"].to_string())
         });
         settled.map_err(|error| self.blame(error))
+    }
+
+    /// For each of our members, whether it votes in the first shard of a keyspace.
+    pub(super) fn holders(&self, keyspace: &str) -> Result<Vec<bool>> {
+        let layout = wait_until("the leader tells the layout", READY_LIMIT, || self.layout())?;
+        let mut keyspaces = layout["keyspaces"].as_array().into_iter().flatten();
+        let found = keyspaces.find(|other| other["name"] == keyspace);
+        let voters = found.and_then(|found| found["shards"][0]["voters"].as_array());
+        let holds = |status: &Value| voters.is_some_and(|voters| voters.contains(&status["memberId"]));
+        Ok(self.statuses()?.iter().map(holds).collect())
     }
 
     /// Waits until there is a shard map.

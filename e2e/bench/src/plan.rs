@@ -56,7 +56,7 @@ pub enum Kind {
     WatchLatency,
     /// Renews one lease, in a stream of its own.
     LeaseKeepalive,
-    /// What kube-apiserver asks for: transactions that compare revisions, lists in pages, and a watch of everything.
+    /// What kube-apiserver asks for: transactions that compare revisions, consistent lists, and a watch of each resource.
     Kubernetes,
 }
 
@@ -231,9 +231,8 @@ impl Case {
     /// Most requests of a run.
     fn total_max(self) -> u64 {
         match self.kind {
-            Kind::Put | Kind::TxnPut | Kind::TxnMixed | Kind::Kubernetes => {
-                TOTAL_MAX.min((WRITTEN_MAX / self.value_bytes.max(1)) as u64)
-            }
+            Kind::Put | Kind::TxnPut | Kind::TxnMixed => TOTAL_MAX.min((WRITTEN_MAX / self.value_bytes.max(1)) as u64),
+            Kind::Kubernetes => (WRITTEN_MAX / self.value_bytes.max(crate::kubernetes::plan::WRITTEN_BYTES)) as u64,
             Kind::RangeLinearizable
             | Kind::RangeLeaderLease
             | Kind::RangeSerializable

@@ -171,11 +171,13 @@ fn a_member_answers_the_calls_of_an_apiserver_and_finds_its_objects_again() {
             connections: 2,
             target_leader,
             total: 402,
+            rate: target_leader.then_some(400.0),
             value_bytes: 100,
             tls: None,
         })
         .unwrap();
         assert_eq!(measured.latency.count, 402);
+        assert!(!target_leader || measured.seconds >= 1.0, "{measured:?}");
     }
 }
 
@@ -251,6 +253,8 @@ fn members_under_a_quota_serve_each_workload_and_their_costs_are_counted() {
         ],
         cores_per_member: Some(0.5),
         clients_per_member: 4,
+        rate: None,
+        at_holders: true,
         rounds: 1,
         seconds: 0.2,
         node: node(),

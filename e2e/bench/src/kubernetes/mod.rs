@@ -1,12 +1,13 @@
 //! Asks a cluster as kube-apiserver does. etcd's `benchmark` has no such case, so `bench-streams` has it, and takes the
 //! flags of `benchmark`.
 //!
-//! An apiserver reads all objects of a kind and watches them from there on. Its requests are transactions that compare an
-//! object's revision, and lists in pages. [`plan`] says how often each comes.
+//! An apiserver watches the prefix of each resource, on a connection of its own. It writes by transactions that compare an
+//! object's revision, and lists from its cache. [`plan`] says how often each comes.
 
 pub mod plan;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -17,24 +18,31 @@ use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
 use althing_proto::etcdserverpb::request_op::Request as Operation;
 use althing_proto::etcdserverpb::watch_client::WatchClient;
+use althing_proto::etcdserverpb::watch_request::RequestUnion;
 use althing_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest,
-    WatchCreateRequest, WatchResponse,
+    Compare, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, ResponseHeader, TxnRequest, WatchCreateRequest,
+    WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use bytes::Bytes;
+use futures::channel::mpsc;
 use futures::future::try_join_all;
+use tokio::sync::watch;
 use tonic::transport::{Channel, ClientTlsConfig};
 use tonic::{Status, Streaming};
 
 use super::beside::clients::Files;
 use super::load::latency::Latency;
 use super::load::{self, Clock, connect_with, failed};
-use plan::{OBJECTS, OBJECTS_PER_LEASE, Objects, PREFIX, PREFIX_END, Request};
+use plan::{Call, OBJECTS, OBJECTS_PER_LEASE, RESOURCES, Resource};
 
 /// Time to live of leases in seconds: how long kube-apiserver keeps events.
 const LEASE_TTL: i64 = 3_600;
 /// Seed of all draws. Every run asks for the same.
 const SEED: u64 = 1;
+const APISERVERS: usize = 2;
+/// How often kube-apiserver asks for progress while a list waits, and how long it waits.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+const PROGRESS_REQUESTS_MAX: usize = 300;
 
 /// Settings of a run.
 #[derive(Clone, Debug)]
@@ -49,7 +57,9 @@ pub struct Options {
     pub target_leader: bool,
     /// Number of requests.
     pub total: usize,
-    /// Size of an object.
+    /// Requests per second; `None`: as many as are answered.
+    pub rate: Option<f64>,
+    /// Least size of an object.
     pub value_bytes: usize,
     /// `None`: plain text.
     pub tls: Option<Files>,
@@ -75,7 +85,7 @@ impl fmt::Display for Measured {
     }
 }
 
-/// Makes sure that each client has some objects, watches them all at each member, and makes the requests.
+/// Makes sure that each client has some objects, opens the watches of two apiservers, and makes the requests.
 ///
 /// # Errors
 /// A request fails, or a watch ends.
@@ -84,47 +94,46 @@ pub fn run(options: &Options) -> Result<Measured> {
     let (tls, clock) = (tls.as_ref(), Clock::start());
     load::runtime()?.block_on(async {
         let channels = connect(options, tls).await.map_err(failed("connecting"))?;
-        let store = Store {
-            value: vec![b'.'; options.value_bytes].into(),
-            created: Cell::new(0),
-            lease: Cell::new(0),
-        };
-        let (objects, revision) = list_all(channels[0].clone(), options.clients)
+        let (objects, revision) = list_all(channels[0].clone())
             .await
             .map_err(failed("listing all objects"))?;
-        let clients = objects.into_iter().enumerate().map(|(number, objects)| Client {
+        let places = options.endpoints.iter().cycle().zip(RESOURCES.iter().cycle());
+        let watches = places.take(APISERVERS * RESOURCES.len());
+        let watches = watches.map(|(address, resource)| WatchCache::open(tls, address, resource, revision + 1));
+        let watches = try_join_all(watches).await.map_err(failed("creating watches"))?;
+        let (caches, streams): (Vec<_>, Vec<_>) = watches.into_iter().unzip();
+        let value = |resource: &Resource| vec![b'.'; resource.bytes.max(options.value_bytes)].into();
+        let store = Store {
+            values: RESOURCES.iter().map(value).collect(),
+            objects: RefCell::new(objects),
+            caches,
+            created: Cell::new(revision.unsigned_abs() * OBJECTS_PER_LEASE),
+            lease: Cell::new(0),
+        };
+        let clients = (0..options.clients).map(|number| Client {
             store: &store,
             number,
             channel: channels[number % channels.len()].clone(),
-            objects,
-            rng: Rng::split(SEED, "client", number as u64),
         });
-        let mut clients: Vec<Client<'_>> = clients.collect();
-        let filled = try_join_all(clients.iter_mut().map(Client::fill)).await;
-        filled.map_err(failed("creating objects"))?;
-        let watches = options
-            .endpoints
-            .iter()
-            .map(|address| watch(tls, address, revision + 1));
-        let watches = try_join_all(watches).await.map_err(failed("creating watches"))?;
-
-        let begun = clock.now();
-        let share =
-            |number: usize| options.total / options.clients + usize::from(number < options.total % options.clients);
-        let asking = try_join_all(
-            clients
-                .iter_mut()
-                .map(|client| client.ask_often(share(client.number), clock)),
-        );
-        let reading = try_join_all(watches.into_iter().map(load::read_all));
-        let latencies = tokio::select! {
-            latencies = asking => latencies.map_err(failed("a request as of kube-apiserver"))?,
-            Err(status) = reading => return Err(failed("reading a watch")(status)),
+        let clients: Vec<Client<'_>> = clients.collect();
+        let asking = async {
+            try_join_all(clients.iter().map(Client::fill)).await?;
+            let begun = clock.now();
+            let latencies = try_join_all(clients.iter().map(|client| client.ask_often(options, clock, begun))).await?;
+            Ok(Measured {
+                seconds: (clock.now() - begun).as_secs_f64(),
+                latency: Latency::of(latencies.into_iter().flatten()),
+            })
         };
-        Ok(Measured {
-            seconds: (clock.now() - begun).as_secs_f64(),
-            latency: Latency::of(latencies.into_iter().flatten()),
-        })
+        let reading = store
+            .caches
+            .iter()
+            .zip(streams)
+            .map(|(cache, stream)| cache.follow(stream));
+        tokio::select! {
+            measured = asking => measured.map_err(failed("a request as of kube-apiserver")),
+            Err(status) = try_join_all(reading) => Err(failed("reading a watch")(status)),
+        }
     })
 }
 
@@ -139,43 +148,83 @@ async fn connect(options: &Options, tls: Option<&ClientTlsConfig>) -> std::resul
     try_join_all(places.map(|address| connect_with(tls, address))).await
 }
 
-/// The objects of each client that earlier runs have left, and the revision of the list.
-async fn list_all(channel: Channel, clients: usize) -> std::result::Result<(Vec<Objects>, i64), Status> {
-    let request = RangeRequest {
-        key: Bytes::from_static(PREFIX.as_bytes()),
-        range_end: Bytes::from_static(PREFIX_END.as_bytes()),
-        keys_only: true,
-        ..RangeRequest::default()
-    };
+/// The revisions of the objects that earlier runs have left, and the present one.
+async fn list_all(channel: Channel) -> std::result::Result<(BTreeMap<Bytes, i64>, i64), Status> {
     let mut kv = KvClient::new(channel).max_decoding_message_size(usize::MAX);
-    let found = kv.range(request).await?.into_inner();
-    let mut objects = vec![Objects::default(); clients];
-    for kv in &found.kvs {
-        if let Some((client, object)) = plan::parse(&kv.key)
-            && let Some(objects) = objects.get_mut(client)
-        {
-            objects.learn(object, kv.mod_revision);
-        }
+    let (mut objects, mut present) = (BTreeMap::new(), 0);
+    for (start, end) in RESOURCES
+        .iter()
+        .filter(|resource| resource.is_updated())
+        .map(Resource::range)
+    {
+        let request = RangeRequest {
+            key: start.into(),
+            range_end: end.into(),
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        let found = kv.range(request).await?.into_inner();
+        objects.extend(found.kvs.into_iter().map(|kv| (kv.key, kv.mod_revision)));
+        present = revision(found.header);
     }
-    Ok((objects, revision(found.header)))
+    Ok((objects, present))
 }
 
-/// Watches all objects, as kube-apiserver does for its cache.
-async fn watch(
-    tls: Option<&ClientTlsConfig>,
-    address: &str,
-    start_revision: i64,
-) -> std::result::Result<Streaming<WatchResponse>, Status> {
-    let create = WatchCreateRequest {
-        key: Bytes::from_static(PREFIX.as_bytes()),
-        range_end: Bytes::from_static(PREFIX_END.as_bytes()),
-        start_revision,
-        progress_notify: true,
-        prev_kv: true,
-        ..WatchCreateRequest::default()
-    };
-    let mut client = WatchClient::new(connect_with(tls, address).await?).max_decoding_message_size(usize::MAX);
-    load::watch(&mut client, vec![create]).await
+/// An apiserver's watch of one resource.
+struct WatchCache {
+    requests: mpsc::UnboundedSender<WatchRequest>,
+    /// It has all changes up to here.
+    revision: watch::Sender<i64>,
+}
+
+impl WatchCache {
+    async fn open(
+        tls: Option<&ClientTlsConfig>,
+        address: &str,
+        resource: &Resource,
+        start_revision: i64,
+    ) -> std::result::Result<(Self, Streaming<WatchResponse>), Status> {
+        let (start, end) = resource.range();
+        let create = WatchCreateRequest {
+            key: start.into(),
+            range_end: end.into(),
+            start_revision,
+            progress_notify: true,
+            prev_kv: true,
+            ..WatchCreateRequest::default()
+        };
+        let mut client = WatchClient::new(connect_with(tls, address).await?).max_decoding_message_size(usize::MAX);
+        let (requests, later) = mpsc::unbounded();
+        let stream = load::watch_with(&mut client, vec![create], later).await?;
+        let revision = watch::Sender::new(start_revision - 1);
+        Ok((Self { requests, revision }, stream))
+    }
+
+    async fn follow(&self, mut stream: Streaming<WatchResponse>) -> std::result::Result<(), Status> {
+        while let Some(response) = stream.message().await?.filter(|response| !response.canceled) {
+            let last = response.events.last().and_then(|event| event.kv.as_ref());
+            self.revision
+                .send_replace(last.map_or(revision(response.header), |kv| kv.mod_revision));
+        }
+        Err(load::stream_ended())
+    }
+
+    async fn reach(&self, revision: i64) -> std::result::Result<(), Status> {
+        let mut reached = self.revision.subscribe();
+        for _ in 0..PROGRESS_REQUESTS_MAX {
+            if *reached.borrow() >= revision {
+                return Ok(());
+            }
+            let request_union = Some(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+            self.requests
+                .unbounded_send(WatchRequest { request_union })
+                .map_err(|_| load::stream_ended())?;
+            drop(tokio::time::timeout(PROGRESS_INTERVAL, reached.wait_for(|reached| *reached >= revision)).await);
+        }
+        Err(Status::deadline_exceeded(
+            "a watch does not reach the revision of a list",
+        ))
+    }
 }
 
 fn revision(header: Option<ResponseHeader>) -> i64 {
@@ -184,23 +233,27 @@ fn revision(header: Option<ResponseHeader>) -> i64 {
 
 /// What all clients share.
 struct Store {
-    /// The content of each object.
-    value: Bytes,
-    /// Number of objects that were created, and the lease of the next one.
+    /// The content of each resource's objects.
+    values: Vec<Bytes>,
+    /// The revision of each object that is written again.
+    objects: RefCell<BTreeMap<Bytes, i64>>,
+    /// By apiserver and resource.
+    caches: Vec<WatchCache>,
+    /// The number of the next new object, beyond those of earlier runs, and its lease.
     created: Cell<u64>,
     lease: Cell<i64>,
 }
 
 impl Store {
-    /// The lease for a new object. Those that are created while a lease is granted get the one before, if there is one.
-    async fn lease(&self, channel: &Channel) -> std::result::Result<i64, Status> {
+    /// The number and the lease of a new object. Those that are created while a lease is granted get the one before, if there is one.
+    async fn next_object(&self, channel: &Channel) -> std::result::Result<(u64, i64), Status> {
         let created = self.created.replace(self.created.get() + 1);
         if created.is_multiple_of(OBJECTS_PER_LEASE) {
             let request = LeaseGrantRequest { ttl: LEASE_TTL, id: 0 };
             let granted = LeaseClient::new(channel.clone()).lease_grant(request).await?;
             self.lease.set(granted.into_inner().id);
         }
-        Ok(self.lease.get())
+        Ok((created, self.lease.get()))
     }
 }
 
@@ -209,94 +262,97 @@ struct Client<'a> {
     store: &'a Store,
     number: usize,
     channel: Channel,
-    objects: Objects,
-    rng: Rng,
 }
 
 impl Client<'_> {
-    async fn fill(&mut self) -> std::result::Result<(), Status> {
-        while self.objects.are_few() {
-            self.ask(self.objects.create()).await?;
+    async fn fill(&self) -> std::result::Result<(), Status> {
+        for (at, resource) in RESOURCES
+            .iter()
+            .enumerate()
+            .filter(|(_, resource)| resource.is_updated())
+        {
+            for object in 0..OBJECTS {
+                let is_there = self
+                    .store
+                    .objects
+                    .borrow()
+                    .contains_key(resource.key(self.number, object).as_bytes());
+                if !is_there {
+                    self.ask(at, Call::Update, object).await?;
+                }
+            }
         }
         Ok(())
     }
 
-    /// Makes so many requests one after another, and returns their latencies.
-    async fn ask_often(&mut self, requests: usize, clock: Clock) -> std::result::Result<Vec<Duration>, Status> {
-        let mut latencies = Vec::with_capacity(requests);
-        for _ in 0..requests {
-            let request = self.objects.next_request(&mut self.rng);
-            let begun = clock.now();
-            self.ask(request).await?;
+    /// Makes its share of the requests one after another, and returns their latencies.
+    async fn ask_often(
+        &self,
+        options: &Options,
+        clock: Clock,
+        begun: Duration,
+    ) -> std::result::Result<Vec<Duration>, Status> {
+        let (mut rng, mut latencies) = (Rng::split(SEED, "client", self.number as u64), Vec::new());
+        for request in (self.number..options.total).step_by(options.clients) {
+            let due = options
+                .rate
+                .map(|rate| begun + Duration::from_secs_f64(request as f64 / rate));
+            let ((at, call), begun) = (plan::draw(&mut rng), clock.begin(due).await);
+            self.ask(at, call, rng.below(OBJECTS)).await?;
             latencies.push(clock.now() - begun);
         }
         Ok(latencies)
     }
 
-    async fn ask(&mut self, request: Request) -> std::result::Result<(), Status> {
-        let key = |object: u64| Bytes::from(plan::key(self.number, object));
-        let put = |object: u64, lease: i64| {
-            Operation::RequestPut(PutRequest {
-                key: key(object),
-                value: self.store.value.clone(),
-                lease,
-                ..PutRequest::default()
-            })
+    async fn ask(&self, at: usize, call: Call, object: u64) -> std::result::Result<(), Status> {
+        let (store, resource) = (self.store, &RESOURCES[at]);
+        let key = |object: u64| Bytes::from(resource.key(self.number, object));
+        let put = |object: u64, lease: i64| PutRequest {
+            key: key(object),
+            value: store.values[at].clone(),
+            lease,
+            ..PutRequest::default()
         };
-        let (revision, next_page) = match request {
-            Request::Get { object } => self.range(key(object), Bytes::new(), 0).await?,
-            Request::List { page } => {
-                let end = plan::end(self.number).into();
-                self.range(key(page.first), end, page.revision).await?
+        match call {
+            Call::Get => drop(self.get(key(object)).await?),
+            Call::List => {
+                let present = self.get(resource.range().0.into()).await?;
+                store.caches[self.number % APISERVERS * RESOURCES.len() + at]
+                    .reach(present)
+                    .await?;
             }
-            Request::Create { object } => {
-                let lease = self.store.lease(&self.channel).await?;
-                self.change(key(object), 0, put(object, lease)).await?
+            Call::Create => {
+                let (object, lease) = store.next_object(&self.channel).await?;
+                self.change(put(object, lease), 0).await?;
             }
-            Request::Update { object, revision } => self.change(key(object), revision, put(object, 0)).await?,
-            Request::Delete { object, revision } => {
-                let delete = DeleteRangeRequest {
-                    key: key(object),
-                    ..DeleteRangeRequest::default()
-                };
-                let delete = Operation::RequestDeleteRange(delete);
-                self.change(key(object), revision, delete).await?
+            Call::Update => {
+                let since = store.objects.borrow().get(&key(object)).copied();
+                let revision = self.change(put(object, 0), since.unwrap_or(0)).await?;
+                store.objects.borrow_mut().insert(key(object), revision);
             }
-        };
-        self.objects.answered(request, revision, next_page);
+        }
         Ok(())
     }
 
-    /// Reads an object or a page of a list. Returns the revision, and the object that the next page begins with.
-    async fn range(
-        &self,
-        key: Bytes,
-        range_end: Bytes,
-        at_revision: i64,
-    ) -> std::result::Result<(i64, Option<u64>), Status> {
+    /// Reads a key, and returns the present revision.
+    async fn get(&self, key: Bytes) -> std::result::Result<i64, Status> {
         let request = RangeRequest {
             key,
-            range_end,
-            limit: OBJECTS as i64,
-            revision: at_revision,
             ..RangeRequest::default()
         };
-        let page = KvClient::new(self.channel.clone()).range(request).await?.into_inner();
-        let last = page.kvs.last().filter(|_| page.more);
-        let next = last
-            .and_then(|last| plan::parse(&last.key))
-            .map(|(_, object)| object + 1);
-        Ok((revision(page.header), next))
+        Ok(revision(
+            KvClient::new(self.channel.clone())
+                .range(request)
+                .await?
+                .into_inner()
+                .header,
+        ))
     }
 
-    /// Changes an object that nothing has changed since this revision. If it has another one, the answer has the object, as
-    /// kube-apiserver asks for.
-    async fn change(
-        &self,
-        key: Bytes,
-        since: i64,
-        change: Operation,
-    ) -> std::result::Result<(i64, Option<u64>), Status> {
+    /// Writes an object that nothing has changed since this revision, and returns the new one. Otherwise the response has the
+    /// object, as kube-apiserver asks for.
+    async fn change(&self, put: PutRequest, since: i64) -> std::result::Result<i64, Status> {
+        let key = put.key.clone();
         let read = RangeRequest {
             key: key.clone(),
             ..RangeRequest::default()
@@ -310,12 +366,12 @@ impl Client<'_> {
                 target_union: Some(TargetUnion::ModRevision(since)),
                 ..Compare::default()
             }],
-            success: vec![operation(change)],
+            success: vec![operation(Operation::RequestPut(put))],
             failure: vec![operation(Operation::RequestRange(read))],
         };
         let answer = KvClient::new(self.channel.clone()).txn(request).await?.into_inner();
         if answer.succeeded {
-            Ok((revision(answer.header), None))
+            Ok(revision(answer.header))
         } else {
             Err(Status::aborted("another client has changed the object"))
         }

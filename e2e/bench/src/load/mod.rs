@@ -61,7 +61,7 @@ impl Clock {
 
     /// Waits until a request is due, and returns when it began. If earlier requests delayed it, that is when it was due:
     /// the wait is a part of its latency.
-    async fn begin(self, due: Option<Duration>) -> Duration {
+    pub(super) async fn begin(self, due: Option<Duration>) -> Duration {
         let Some(due) = due else {
             return self.now();
         };
@@ -107,13 +107,22 @@ pub(super) async fn watch(
     client: &mut WatchClient<Channel>,
     watches: Vec<WatchCreateRequest>,
 ) -> std::result::Result<Streaming<WatchResponse>, Status> {
+    // The stream of requests stays open, as those of etcd's clients do.
+    watch_with(client, watches, stream::pending()).await
+}
+
+/// The same, with the requests that follow.
+pub(super) async fn watch_with(
+    client: &mut WatchClient<Channel>,
+    watches: Vec<WatchCreateRequest>,
+    later: impl Stream<Item = WatchRequest> + Send + 'static,
+) -> std::result::Result<Streaming<WatchResponse>, Status> {
     let count = watches.len();
     let requests = watches.into_iter().map(|watch| WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(watch)),
     });
     let requests: Vec<WatchRequest> = requests.collect();
-    // The stream of requests stays open, as those of etcd's clients do.
-    let requests = stream::iter(requests).chain(stream::pending());
+    let requests = stream::iter(requests).chain(later);
     let mut responses = client.watch(requests).await?.into_inner();
     let mut created = 0;
     while created < count {

@@ -42,6 +42,10 @@ pub struct Options {
     pub cores_per_member: Option<f64>,
     /// Puts or reads under way at each member.
     pub clients_per_member: usize,
+    /// Requests per second of the workloads `kubernetes` and `put`; `None`: as many as are answered.
+    pub rate: Option<u32>,
+    /// Whether tenants connect to the members with their shard, as their Services have it, and not to all.
+    pub at_holders: bool,
     /// Runs of each workload on each cluster.
     pub rounds: usize,
     /// Approximate length of a run.
@@ -63,6 +67,8 @@ pub fn scale(options: &Options) -> Result<ScaleReport> {
         place: place(filesystem(&folder.0)?),
         cores_per_member: options.cores_per_member,
         clients_per_member: options.clients_per_member,
+        rate: options.rate,
+        at_holders: options.at_holders,
         rounds: options.rounds,
         seconds: options.seconds,
         etcd: Binaries::version(ETCD),
@@ -125,8 +131,11 @@ impl MeasuredCluster<'_> {
             System::Etcd => self.cluster.endpoints(),
             System::Althing => self.lay_out(workload, clients)?,
         };
-        let sample =
-            move |requests: u64| self.sample(&generator, &workload.arguments(&endpoints, clients, requests), requests);
+        let sample = move |requests: u64| {
+            let mut arguments = workload.arguments(&endpoints, clients, requests);
+            arguments.extend(options.rate.map(|rate| format!("--rate={rate}")));
+            self.sample(&generator, &arguments, requests)
+        };
         let fewest = clients as u64 * REQUESTS_PER_CLIENT_MIN;
         // The first trial is too short for a steady rate.
         let trial = fewest.max((sample(fewest)?.run.rate * options.seconds / 2.0) as u64);
@@ -150,14 +159,21 @@ impl MeasuredCluster<'_> {
                 declare("default", crate::plan::split_keys(shards), None)?
             }
             Workload::Kubernetes => {
-                let first_key =
-                    |shard: u32| kubernetes::plan::key(clients * shard as usize / shards as usize, shard.into());
-                declare("kubernetes", (1..shards).map(first_key).collect(), Some(free_port()?))?
+                let split_keys = kubernetes::plan::split_keys(shards as usize, clients);
+                declare("kubernetes", split_keys, Some(free_port()?))?
             }
             Workload::Tenants => {
-                let tenants =
-                    (0..shards).map(|tenant| declare(&format!("tenant-{tenant}"), Vec::new(), Some(free_port()?)));
-                tenants.collect::<Result<Vec<_>>>()?.concat()
+                let names: Vec<String> = (0..shards).map(|tenant| format!("tenant-{tenant}")).collect();
+                let tenants = names.iter().map(|name| declare(name, Vec::new(), Some(free_port()?)));
+                let mut tenants = tenants.collect::<Result<Vec<_>>>()?;
+                if self.options.at_holders {
+                    cluster.wait_until_settled(LAYOUT_LIMIT)?;
+                    for (name, endpoints) in names.iter().zip(&mut tenants) {
+                        let mut holds = cluster.holders(name)?.into_iter();
+                        endpoints.retain(|_| holds.next() == Some(true));
+                    }
+                }
+                tenants.concat()
             }
         };
         cluster.wait_until_settled(LAYOUT_LIMIT)?;

@@ -67,7 +67,7 @@ pub enum Workload {
     Get,
     /// Transactions that all put the same two keys, of the first shard and the last.
     Contended,
-    /// The requests of kube-apiserver, with a watch of all keys at every member.
+    /// The requests of kube-apiserver, with two watches of each resource.
     Kubernetes,
     /// Puts to as many keyspaces as the cluster has shards, with one shard each.
     Tenants,

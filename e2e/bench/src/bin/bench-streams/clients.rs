@@ -1,5 +1,6 @@
 //! What `cargo xtask bench etcd` starts: clients for a cluster that is already there.
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use althing_bench::beside::Kept;
@@ -40,7 +41,10 @@ pub(crate) struct Kubernetes {
     /// Number of requests.
     #[arg(long)]
     total: u64,
-    /// Size of an object.
+    /// Requests per second [default: as many as are answered].
+    #[arg(long)]
+    rate: Option<NonZeroU32>,
+    /// Least size of an object.
     #[arg(long)]
     val_size: u64,
     /// Send all requests to the leader.
@@ -92,6 +96,7 @@ pub(crate) fn kubernetes(args: Kubernetes) -> Result<()> {
         connections: count(args.conns),
         target_leader: args.target_leader,
         total: count(args.total),
+        rate: args.rate.map(|rate| rate.get().into()),
         value_bytes: count(args.val_size),
         tls: args.certificate.files(),
     })?;

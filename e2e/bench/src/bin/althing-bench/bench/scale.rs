@@ -22,6 +22,12 @@ pub(crate) struct Args {
     /// Concurrent requests at each member; a tenth of them for `kubernetes` and `contended`.
     #[arg(long, default_value_t = 300)]
     clients: usize,
+    /// Requests per second, for the workloads `kubernetes` and `put` [default: as many as are answered].
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
+    /// Tenants connect to all members, and not only to those with their shard.
+    #[arg(long)]
+    all_members: bool,
     /// Runs of each combination.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
@@ -51,11 +57,20 @@ pub(super) fn run(args: Args) -> Result<()> {
             "see --help",
         ));
     }
+    let has_rate = |workload: &Workload| matches!(workload, Workload::Kubernetes | Workload::Put);
+    if args.rate.is_some() && !args.workloads.iter().all(has_rate) {
+        return Err(Error::refused(
+            "--rate is for the workloads kubernetes and put",
+            "name them in --workloads",
+        ));
+    }
     let report = scale::scale(&Options {
         shapes: args.clusters,
         workloads: args.workloads,
         cores_per_member,
         clients_per_member: args.clients,
+        rate: args.rate,
+        at_holders: !args.all_members,
         rounds: args.rounds,
         seconds: args.seconds,
         node: args.node.map_or_else(build_node, Ok)?,
