@@ -25,6 +25,14 @@ scale:
       messages = {messages}
       syncs = {syncs}
       wake-ups = {wakeups}
+tenants:
+  - rows: /hosted
+    columns: |
+      system = {system}
+      processes = {processes}
+      memory, MiB = {memoryMib}
+      CPU, % of a core = {cpuPercent}
+      disk, MiB = {diskMib}
 watchers:
   - rows: /lines
     columns: |

@@ -33,6 +33,7 @@ fn generate(request: &str) -> Result<String> {
         ["helm", chart] => helm::reference(chart),
         ["metrics", source] => metrics::reference(source),
         ["headline"] => figures::headline(),
+        ["tenant-cost"] => figures::tenant_cost(),
         ["figures", file] => figures::of_file(file),
         _ => bail!("there is no such generator"),
     }

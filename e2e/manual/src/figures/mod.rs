@@ -96,6 +96,36 @@ pub(crate) fn headline() -> Result<String> {
     ))
 }
 
+/// The README's cost of a tenant, against an etcd cluster of its own.
+pub(crate) fn tenant_cost() -> Result<String> {
+    let (tenants, rate) = (read("tenants")?, read("scale-rate")?);
+    let number = |value: &Value| {
+        value
+            .as_f64()
+            .context("a result file lacks a figure that the README shows")
+    };
+    let count = number(&tenants["setting"]["tenants"])?;
+    let mut rows = Vec::new();
+    for hosted in tenants["hosted"].as_array().into_iter().flatten() {
+        let busy = line(&rate, |line| line["system"] == hosted["system"] && line["members"] == 3)?;
+        rows.push(vec![
+            cell::fill("{system}", hosted)?,
+            format!("{:.0}", number(&hosted["memoryMib"])? / count),
+            format!("{:.2}", number(&hosted["cpuPercent"])? / count),
+            format!("{:.0}", number(&hosted["diskMib"])? / count),
+            format!("{:.1}", number(&busy["cpuUs"])? / 1e3),
+        ]);
+    }
+    let header = [
+        &format!("one of {count} tenants"),
+        "memory, MiB",
+        "idle CPU, % of a core",
+        "disk, MiB",
+        "CPU per request of kube-apiserver, ms",
+    ];
+    Ok(table(&header, &rows))
+}
+
 fn memory(file: &str, phase: &str, load: &str) -> Result<String> {
     let result = read(file)?;
     let rss = |system: &str| -> Result<f64> {
