@@ -257,7 +257,6 @@ impl Store {
     }
 }
 
-/// A client with its objects.
 struct Client<'a> {
     store: &'a Store,
     number: usize,
