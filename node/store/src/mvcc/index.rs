@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use sums::Sums;
+pub(super) use sums::index_memory;
 
 /// Keys and changes that one look at the index visits, if it may go on later: about a hundred microseconds of the index's lock,
 /// for which a put may wait.

@@ -22,9 +22,13 @@ const GRANTED: u8 = 0;
 const ATTACHED: u8 = 1;
 
 /// Memory of a key that has a lease, beside one more copy of the key: its entries in two trees that are half full.
-const LEASED_KEY_MEMORY: usize = 176;
+const LEASED_KEY_MEMORY: u64 = 176;
 /// Memory of a lease: its record, and its deadline at the lessor.
-const LEASE_MEMORY: usize = 192;
+const LEASE_MEMORY: u64 = 192;
+
+pub(super) fn lease_memory(leases: u64, keys: u64, key_bytes: u64) -> u64 {
+    leases * LEASE_MEMORY + keys * LEASED_KEY_MEMORY + key_bytes
+}
 
 /// What a shard knows of a lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -146,7 +150,11 @@ pub(crate) struct Leases {
 impl Leases {
     /// About the bytes that they take.
     pub(crate) fn memory(&self) -> u64 {
-        (self.records.len() * LEASE_MEMORY + self.of_key.len() * LEASED_KEY_MEMORY + self.key_bytes) as u64
+        lease_memory(
+            self.records.len() as u64,
+            self.of_key.len() as u64,
+            self.key_bytes as u64,
+        )
     }
 
     /// A lease's keys, in order.

@@ -8,6 +8,10 @@ const KEY_MEMORY: u64 = 64;
 /// Bytes of each further change: lists grow by the factor two.
 const CHANGE_MEMORY: u64 = 24;
 
+pub(crate) fn index_memory(keys: u64, key_bytes: u64, rows: u64) -> u64 {
+    keys * KEY_MEMORY + key_bytes + rows.saturating_sub(keys) * CHANGE_MEMORY
+}
+
 /// Sums over some keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Sums {
@@ -52,7 +56,7 @@ impl Sums {
 
     /// About the bytes that these keys take in the index.
     pub(crate) fn memory(&self) -> u64 {
-        self.keys * KEY_MEMORY + self.key_bytes + self.rows.saturating_sub(self.keys) * CHANGE_MEMORY
+        index_memory(self.keys, self.key_bytes, self.rows)
     }
 
     /// As `memory`, without the keys that are deleted. Their length is taken to be that of the others.
