@@ -98,6 +98,12 @@ const DIFFERENT: &[(&str, Option<&str>, &str)] = &[
         "constraints on URIs",
     ),
     (
+        // `nameConstraints` that permit every directory name.
+        "ca > ca 2.5.29.30=DER:3008A0063004A4023000 > leaf",
+        Some("directory names"),
+        "directory names",
+    ),
+    (
         "ca > ca > ca > ca > ca > ca > ca > ca > leaf",
         Some("more than six"),
         "more than six intermediate CAs",

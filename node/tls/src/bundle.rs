@@ -43,7 +43,8 @@ impl CaBundle {
     pub fn new(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
         let anchors = certificates
             .iter()
-            .map(|certificate| Ok(webpki::anchor_from_trusted_cert(certificate)?.to_owned()));
+            .map(|certificate| NormalizedCertificate::new(certificate, ChainPosition::Issuer))
+            .map(|normalized| Ok(webpki::anchor_from_trusted_cert(&normalized.der)?.to_owned()));
         Ok(Self {
             anchors: anchors.collect::<Result<_, _>>().map_err(refused)?,
             certificates,
@@ -221,6 +222,56 @@ mod tests {
         policies.set_criticality(true);
         params.custom_extensions.push(policies);
         params
+    }
+
+    fn verify_chain(root: &CertificateDer<'static>, middle: Vec<u8>, leaf: Vec<u8>) -> Result<usize, Error> {
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(1 << 30));
+        let (bundle, issuers) = (CaBundle::new(vec![root.clone()])?, [middle.into()]);
+        Ok(bundle.verify(&leaf.into(), &issuers, Purpose::Client, now)?.len())
+    }
+
+    #[test]
+    fn a_certificate_may_be_valid_since_before_1970() {
+        let key = || KeyPair::generate().unwrap();
+        for (year, is_valid) in [(1, true), (1949, true), (1950, true), (1969, true), (2049, false)] {
+            let since = |name| {
+                let mut params = params(name);
+                params.not_before = rcgen::date_time_ymd(year, 1, 1);
+                params
+            };
+            let root = CertifiedIssuer::self_signed(params("root"), key()).unwrap();
+            let middle = CertifiedIssuer::signed_by(since("middle"), key(), &root).unwrap();
+            let leaf = since("leaf").signed_by(&key(), &middle).unwrap();
+            let verified = verify_chain(root.der(), middle.der().to_vec(), leaf.der().to_vec());
+            assert_eq!(verified.is_ok(), is_valid, "{year}: {verified:?}");
+        }
+    }
+
+    #[test]
+    fn unique_identifiers_are_skipped() {
+        use der::asn1::{Any, BitString};
+        use der::{Decode, Encode};
+        use rcgen::SigningKey;
+        let with_identifiers = |certificate: &[u8], signer: &KeyPair| {
+            let mut parts = Vec::<Any>::from_der(certificate).unwrap();
+            let mut fields: Vec<Any> = parts[0].decode_as().unwrap();
+            for tag in [0x81, 0x82] {
+                fields.insert(fields.len() - 1, Any::from_der(&[tag, 2, 0, 7]).unwrap());
+            }
+            parts[0] = Any::encode_from(&fields).unwrap();
+            let signature = signer.sign(&parts[0].to_der().unwrap()).unwrap();
+            parts[2] = Any::encode_from(&BitString::from_bytes(&signature).unwrap()).unwrap();
+            parts.to_der().unwrap()
+        };
+        let key = || KeyPair::generate().unwrap();
+        let root = CertifiedIssuer::self_signed(params("root"), key()).unwrap();
+        let middle = CertifiedIssuer::signed_by(params("middle"), key(), &root).unwrap();
+        let leaf = params("leaf").signed_by(&key(), &middle).unwrap();
+        let trusted = with_identifiers(root.der(), root.key()).into();
+        let issuer = with_identifiers(middle.der(), root.key());
+        let by = |signer| verify_chain(&trusted, issuer.clone(), with_identifiers(leaf.der(), signer));
+        assert_eq!(by(middle.key()), Ok(1));
+        assert!(by(root.key()).is_err());
     }
 
     #[test]

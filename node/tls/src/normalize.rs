@@ -20,6 +20,9 @@ const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
 const EMPTY_SEQUENCE: &[u8] = &[0x30, 0];
 /// Serial number, algorithm, issuer, validity, subject and key (RFC 5280, section 4.1).
 const VERSION_1_FIELDS: usize = 6;
+const VALIDITY_FIELD: usize = 3;
+/// As `UTCTime`.
+const UNIX_EPOCH: &[u8] = b"700101000000Z";
 
 /// Where a certificate stands in its chain.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,8 +56,12 @@ impl NormalizedCertificate {
         let body = parts.first_mut()?;
         let signed = body.to_der().ok()?;
         let mut fields: Vec<Any> = body.decode_as().ok()?;
-        if fields.len() == VERSION_1_FIELDS {
-            fields.insert(0, Any::from_der(VERSION_3).ok()?);
+        // Unique identifiers take no part in a chain, and webpki cannot skip them.
+        fields.retain(|field| !field.tag().is_context_specific() || field.tag().is_constructed());
+        let version = usize::from(fields.first()?.tag().is_context_specific());
+        rewrite_validity(fields.get_mut(version + VALIDITY_FIELD)?)?;
+        if fields.len() == version + VERSION_1_FIELDS {
+            fields.splice(..version, [Any::from_der(VERSION_3).ok()?]);
         } else {
             let last = fields.last_mut().filter(|last| last.tag().is_context_specific())?;
             let mut extensions = Vec::<Vec<Any>>::from_der(last.value()).ok()?;
@@ -69,6 +76,20 @@ impl NormalizedCertificate {
             der: parts.to_der().ok()?.into(),
         })
     }
+}
+
+/// webpki has no time before 1970, such as Go's zero time.
+fn rewrite_validity(validity: &mut Any) -> Option<()> {
+    let mut times: Vec<Any> = validity.decode_as().ok()?;
+    let (tag, digits) = times.first().map(|not_before| (not_before.tag(), not_before.value()))?;
+    // In two digits, 50 is 1950, and 49 is 2049.
+    let is_early = tag == Tag::UtcTime && matches!(digits, [b'5' | b'6', ..])
+        || tag == Tag::GeneralizedTime && digits < &b"1970"[..];
+    if is_early {
+        times[0] = Any::new(Tag::UtcTime, UNIX_EPOCH).ok()?;
+        *validity = Any::encode_from(&times).ok()?;
+    }
+    Some(())
 }
 
 /// An extension is an id, optionally the flag `critical`, and a value.

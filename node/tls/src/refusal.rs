@@ -58,7 +58,7 @@ fn explain_chain(error: &webpki::Error) -> String {
             "its chain has more intermediate CAs than a CA's pathlen allows, or more than six: reissue it nearer to the root"
         }
         webpki::Error::NameConstraintViolation => {
-            "a CA's nameConstraints exclude it: reissue it with only permitted host names and addresses"
+            "a CA's nameConstraints exclude it, or name URIs, mail addresses or directory names, which cannot be checked: reissue it with only permitted host names and addresses, or the CA without such constraints"
         }
         webpki::Error::UnsupportedSignatureAlgorithmContext(_) => {
             "its signature's algorithm is not supported: reissue it with SHA-256, SHA-384 or SHA-512; a PSS salt must be as long as the hash"
