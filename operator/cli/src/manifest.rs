@@ -220,6 +220,12 @@ fn metadata(metadata: &Value) -> Vec<String> {
             complaints.push("metadata.namespace: must be a string (quote it)".to_owned());
         }
     }
+    for map in ["labels", "annotations"] {
+        let entries = metadata[map].as_object().into_iter().flatten();
+        complaints.extend(entries.filter(|(_, value)| !value.is_string()).map(|(key, _)| {
+            format!("metadata.{map}.{key}: must be a string (quote it, or write \"\" for an empty one)")
+        }));
+    }
     complaints
 }
 
@@ -340,6 +346,16 @@ mod tests {
             orders.yaml, document 1 (RaftCluster orders): apiVersion: is "althing.dev/v1"; write `apiVersion: althing.dev/v1alpha1`
         "#]],
         );
+    }
+
+    #[test]
+    fn an_annotation_or_a_label_that_is_no_string_is_named() {
+        let text = "apiVersion: althing.dev/v1alpha1\nkind: RaftCluster\nspec: {members: 3}\n\
+                    metadata: {name: orders, labels: {tier: 1}, annotations: {note: }}\n";
+        let complaints = parse("orders.yaml", text, "default").unwrap_err().join("\n");
+        for field in ["metadata.labels.tier: must be", "metadata.annotations.note: must be"] {
+            assert!(complaints.contains(field), "{complaints}");
+        }
     }
 
     #[test]
