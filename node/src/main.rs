@@ -1,7 +1,7 @@
 //! `althing-node`: one member of a replicated, etcd-compatible key-value database. Under the name `etcd` or `althing-etcd` it takes etcd's flags.
 
 use althing_node::config::{Config, ConfigError, RunArgs};
-use althing_node::etcd::{self, Launch};
+use althing_node::etcd::{self, Launch, TakeoverCheckArgs};
 use althing_node::node::{Node, raise_descriptor_limit};
 use althing_node::storage::formats::formats;
 use althing_node::storage::identity::{self, Given};
@@ -38,6 +38,8 @@ enum Command {
     Inspect(InspectArgs),
     /// Restore a volume's lost identity file from the copy beside its log
     RestoreIdentity(RestoreArgs),
+    /// Check whether etcd's data can be taken over, and print what that needs; changes nothing
+    CheckTakeover(TakeoverCheckArgs),
     /// Print the version, and the formats that this binary reads and writes
     Version,
 }
@@ -178,6 +180,16 @@ fn main() -> ExitCode {
         }
         Command::Inspect(args) => look(&args),
         Command::RestoreIdentity(args) => restore(&args),
+        Command::CheckTakeover(args) => match etcd::check_takeover(&args) {
+            Ok(report) => {
+                print!("{report}");
+                ExitCode::SUCCESS
+            }
+            Err(error) => {
+                eprintln!("althing-node: cannot take over this data: {error}");
+                ExitCode::FAILURE
+            }
+        },
         Command::Run(args) => match settings(&args) {
             Ok(config) => run(config, None),
             Err(error) => {

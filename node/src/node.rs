@@ -3,6 +3,7 @@
 //! Each folder creates and starts its own parts. This file has the order, and connects what the folders must not know of each other.
 
 mod dismissal;
+pub(crate) mod outdated_peer_url;
 mod repair;
 mod start_options;
 
@@ -376,7 +377,7 @@ impl Node {
         if options.calls_in_plain_text {
             member.peer_scheme = scheme(false);
         }
-        member.has_etcd_certificates = options.has_etcd_certificates;
+        member.has_etcd_certificates = options.replaces_etcd;
         member.certificates_log_in = !options.ignores_certificate_users;
         member.takeover.set_pending(options.awaits_takeover);
         let member = Arc::new(member);
@@ -477,7 +478,8 @@ impl Node {
                 status: Arc::clone(&replicas.status),
                 stores: Arc::clone(&replicas.stores),
             };
-            tasks.spawn(invitations.run());
+            // A member that joined during a takeover could load beside another one.
+            tasks.spawn(Arc::clone(&member.takeover).then(invitations.run()));
         }
         if let Some(quota_bytes) = setup.config.quota_bytes {
             let (scheduler, shard_maps) = (Arc::clone(&scheduler), Arc::clone(&shard_maps));
@@ -527,12 +529,16 @@ impl Node {
         }
     }
 
+    /// Ends when the meta group has a leader.
+    pub(crate) async fn has_leader(&self) {
+        while !self.member.status.all_led([GroupId::META]) {
+            tokio::time::sleep(READY_INTERVAL).await;
+        }
+    }
+
     /// A supervisor must not wait for a promotion that a client orders after the start.
     fn follows_as_learner(&self) -> bool {
-        let (me, meta) = (self.member.node.me, self.member.status.soft(GroupId::META));
-        let invitation = self.member.info_of(me).and_then(|info| info.invitation);
-        invitation.is_some_and(|invitation| !invitation.votes)
-            && meta.is_some_and(|meta| meta.leader.is_some() && meta.config.learners.contains(&me))
+        self.member.awaits_promotion() && self.member.status.all_led([GroupId::META])
     }
 
     /// Whether the list of members has what this one says of itself.

@@ -60,6 +60,35 @@ const BENCHMARK: &str = "benchmark";
 /// The family that only a long test uses.
 const ENVTEST: &str = "envtest";
 
+const ETCD_SERVER: Program = Program {
+    package: "go.etcd.io/etcd/server/v3",
+    built_as: "server",
+    name: "etcd",
+};
+const ETCDUTL: Program = program("go.etcd.io/etcd/etcdutl/v3", "etcdutl");
+
+/// Earlier releases of etcd, whose data directories a long test takes over.
+pub const OLDER_ETCDS: [Family; 2] = [
+    Family {
+        name: "etcd-3.5",
+        version: "3.5.16",
+        prebuilt: None,
+        link: "",
+        programs: &[ETCD_SERVER, ETCDUTL],
+    },
+    Family {
+        name: "etcd-3.6",
+        version: "3.6.8",
+        prebuilt: None,
+        link: "",
+        programs: &[ETCD_SERVER, ETCDUTL],
+    },
+];
+
+fn all_families() -> impl Iterator<Item = &'static Family> {
+    FAMILIES.iter().chain(&OLDER_ETCDS)
+}
+
 /// All third-party programs that the bed and the benchmarks use.
 pub const FAMILIES: [Family; 9] = [
     Family {
@@ -99,15 +128,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "3.7.3",
         prebuilt: None,
         link: "",
-        programs: &[
-            Program {
-                package: "go.etcd.io/etcd/server/v3",
-                built_as: "server",
-                name: "etcd",
-            },
-            program("go.etcd.io/etcd/etcdctl/v3", "etcdctl"),
-            program("go.etcd.io/etcd/etcdutl/v3", "etcdutl"),
-        ],
+        programs: &[ETCD_SERVER, program("go.etcd.io/etcd/etcdctl/v3", "etcdctl"), ETCDUTL],
     },
     // etcd's own load generator. It is in the repository's root module, which is released later than the server.
     Family {
@@ -167,7 +188,11 @@ impl Binaries {
     /// The set-up has not run, a download or a build fails. A failed build leaves nothing in the cache.
     pub fn build() -> Result<Self> {
         let runc = prebuilt::RUNC.installed()?;
-        let mut binaries = Self::build_some(|family| ![BENCHMARK, ENVTEST].contains(&family.name))?;
+        let mut binaries = Self::build_some(
+            FAMILIES
+                .iter()
+                .filter(|family| ![BENCHMARK, ENVTEST].contains(&family.name)),
+        )?;
         binaries.folders.push(runc);
         Ok(binaries)
     }
@@ -177,7 +202,7 @@ impl Binaries {
     /// # Errors
     /// As [`Binaries::build`].
     pub fn build_family(name: &str) -> Result<Self> {
-        Self::build_some(|family| family.name == name)
+        Self::build_some(all_families().filter(|family| family.name == name))
     }
 
     /// The programs of one family, if an earlier call has built them.
@@ -188,7 +213,7 @@ impl Binaries {
         let cache = paths::cache()?.join("bin");
         let sources = paths::checkout().join("e2e/cluster");
         let mut folders = Vec::new();
-        for family in FAMILIES.iter().filter(|family| family.name == name) {
+        for family in all_families().filter(|family| family.name == name) {
             let folder = family.folder(&sources.join(family.name), &cache)?;
             if !family.is_built(&folder) {
                 return Ok(None);
@@ -224,13 +249,9 @@ impl Binaries {
         )
     }
 
-    fn build_some(wanted: impl Fn(&Family) -> bool) -> Result<Self> {
+    fn build_some(families: impl Iterator<Item = &'static Family>) -> Result<Self> {
         let sources = paths::checkout().join("e2e/cluster");
-        let folders = FAMILIES
-            .iter()
-            .filter(|family| wanted(family))
-            .map(|family| family.ensure(&sources))
-            .collect::<Result<_>>()?;
+        let folders = families.map(|family| family.ensure(&sources)).collect::<Result<_>>()?;
         Ok(Self { folders })
     }
 
@@ -578,7 +599,7 @@ mod tests {
 
     #[test]
     fn every_family_pins_the_version_that_its_cache_folder_is_named_after() {
-        for family in FAMILIES.iter().filter(|family| family.programs[0].package != ".") {
+        for family in all_families().filter(|family| family.programs[0].package != ".") {
             let path = paths::checkout().join("e2e/cluster").join(family.name).join("go.mod");
             let module = fs::read_to_string(&path).unwrap();
             assert!(

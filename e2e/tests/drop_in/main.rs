@@ -14,3 +14,4 @@ mod runbooks;
 mod server;
 mod settings;
 mod takeover;
+mod takeover_search;

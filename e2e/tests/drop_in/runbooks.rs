@@ -105,3 +105,27 @@ fn a_generated_peer_certificate_gets_no_root_token() {
 fn peers_move_to_tls_and_none_is_cut_off() {
     passes_with(&[System::Althing], "peer-tls-in-rounds.sh");
 }
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn bootstrap_flags_do_not_undo_a_member_update() {
+    passes_with_both("member-update.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_user_is_added_at_the_first_start_and_a_learner_takes_no_writes() {
+    passes_with_both("first-start.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_member_that_forces_a_new_cluster_at_each_loss_serves_or_exits_with_the_reason() {
+    passes_with(&[System::Althing], "fencing.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_start_is_refused_if_member_alone_was_deleted_or_copied() {
+    passes_with(&[System::Althing], "member-directory.sh");
+}

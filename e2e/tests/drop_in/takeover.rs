@@ -146,21 +146,18 @@ fn three_members_killed_under_load_lose_no_write_although_the_takeover_is_killed
         }
     };
 
-    // No volume has this reserve, so nothing is loaded, and the takeover cannot end before these kills.
-    for (step, marker) in [("the volume is open", "planned"), ("etcd's data is read", "loading")] {
-        for server in &mut servers {
-            start_with(server, System::Althing, &list, |command| {
-                command.env("ALTHING_VOLUME_RESERVE_BYTES", (1_u64 << 50).to_string());
-            });
+    // Two members form no cluster, and the third has them go on.
+    for (count, marker) in [(2, "planned"), (3, "loading")] {
+        for server in &mut servers[..count] {
+            start(server, System::Althing, &list);
         }
-        wait(step, || servers.iter().any(|server| server.log().contains(step)));
-        servers.iter_mut().for_each(|server| server.process = None);
-        let is_unfinished = |server: &Server| {
-            [marker, "loading"]
+        let has_marker = |server: &Server| server.dir.path().join(format!("data/takeover-{marker}")).exists();
+        wait(marker, || {
+            servers
                 .iter()
-                .any(|state| server.dir.path().join(format!("data/takeover-{state}")).exists())
-        };
-        assert!(servers.iter().any(is_unfinished), "{step}");
+                .any(|server| has_marker(server) || server.log().contains("is taken over"))
+        });
+        servers.iter_mut().for_each(|server| server.process = None);
     }
     let step = "this member loads";
     for delay in [0, 100] {
@@ -384,7 +381,7 @@ fn an_uncertain_takeover_is_refused_and_works_after_its_remedy() {
     assert!(etcdctl(&servers[0], "--user=root:password auth status").contains("true"));
 
     stop(&mut servers[0]);
-    fs::remove_file(data.join("member")).unwrap();
+    fs::remove_dir_all(data.join("member")).unwrap();
     fs::rename(data.join("member.etcd"), data.join("member")).unwrap();
     refused(&mut servers, "and that of Althing beside it");
 }
@@ -455,7 +452,7 @@ fn a_takeover_keeps_the_recorded_peer_address_against_a_flag_that_etcd_has_ignor
     let listed = etcdctl(&servers[0], "member list");
     for server in &servers {
         assert!(listed.contains(&format!(", {}, ", server.url(2380))), "{listed}");
-        assert!(server.log().contains("keeps the peer address that etcd has recorded"));
+        assert!(server.log().contains("keeps the peer address in the list of members"));
     }
 }
 
@@ -567,4 +564,94 @@ fn a_takeover_needs_etcds_wal_dir_and_replays_it() {
     etcdctl(server, "put key newer");
     serve_with_flag(server, System::Althing);
     assert_eq!(value_of_key(server), "newer");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn no_member_sets_its_files_aside_while_the_newest_data_does_not_fit_another() {
+    let (mut servers, runtime) = ([(); 3].map(|()| Server::new()), Runtime::new().unwrap());
+    let list = list(&servers);
+    assert!(serve(&mut servers, System::Etcd));
+    stop(&mut servers[2]);
+    etcdctl(&servers[0], "put key value");
+    runtime.block_on(async {
+        let mut kv = KvClient::connect(servers[0].url(2379)).await.unwrap();
+        for number in 0..10 {
+            let put = pb::PutRequest {
+                key: format!("{number}{}", "k".repeat(1 << 20)).into(),
+                ..Default::default()
+            };
+            kv.put(put).await.unwrap();
+        }
+    });
+    servers[..2].iter_mut().for_each(stop);
+    for (server, memory) in servers.iter_mut().zip([1 << 30, 1 << 30, 128 << 20]) {
+        start_with(server, System::Althing, &list, |command| {
+            command.env("ALTHING_MEMORY_LIMIT_BYTES", memory.to_string());
+        });
+    }
+    assert!(!servers[2].serves());
+    assert!(servers[2].log().contains("has more data than fits here"));
+    wait("the others report an error", || {
+        let log = servers[0].log();
+        log.contains("cannot finish") && log.contains("etcd's files are unchanged")
+    });
+    servers.iter_mut().for_each(|server| server.process = None);
+
+    // The cluster that this attempt has formed does not outlive a change of etcd's members.
+    assert!(serve(&mut servers, System::Etcd));
+    let listed = etcdctl(&servers[0], "member list");
+    let row = listed.lines().find(|row| row.contains(&servers[2].url(2380))).unwrap();
+    let update = format!(
+        "member update {} --peer-urls={}",
+        row.split_once(',').unwrap().0,
+        servers[2].url(2390)
+    );
+    etcdctl(&servers[0], &update);
+    servers.iter_mut().rev().for_each(stop);
+    assert_refused(
+        &mut servers[0],
+        &list,
+        "its members have changed since an earlier attempt",
+    );
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_member_whose_peers_still_run_etcd_says_so_and_can_go_back() {
+    let mut servers = [(); 3].map(|()| Server::new());
+    let list = list(&servers);
+    assert!(serve(&mut servers, System::Etcd));
+    etcdctl(&servers[0], "put key value");
+    stop(&mut servers[2]);
+    start(&mut servers[2], System::Althing, &list);
+    for words in ["it still runs etcd", "etcd can be started again"] {
+        wait(words, || servers[2].log().contains(words));
+    }
+    start(&mut servers[2], System::Etcd, &list);
+    assert_eq!(value_of_key(&servers[2]), "value");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_snapshot_is_checked_while_etcd_serves() {
+    let mut servers = [Server::new()];
+    assert!(serve(&mut servers, System::Etcd));
+    let [server] = &servers;
+    let snapshot = server.dir.path().join("backup.db");
+    etcdctl(server, "put key value");
+    etcdctl(server, &format!("snapshot save {}", snapshot.display()));
+    let check = |path: &std::path::Path, flags: &[&str]| {
+        let mut command = Command::new(build_node(OWN_PROFILE).unwrap());
+        run(command.arg("check-takeover").arg(path).args(flags)).unwrap_or_else(|error| error.to_string())
+    };
+    for (found, words) in [
+        (check(&snapshot, &[]), "can be taken over: it has 1 keys"),
+        (check(&snapshot, &["--free-bytes=1048576"]), "MiB free, and has 1 MiB"),
+        (check(&server.dir.path().join("data"), &[]), "stop etcd first"),
+        (check(&server.dir.path().join("log"), &[]), "file of etcd"),
+        (check(server.dir.path(), &[]), "no files of etcd"),
+    ] {
+        assert!(found.contains(words), "{found}");
+    }
 }

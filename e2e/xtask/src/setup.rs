@@ -1,6 +1,6 @@
 //! `cargo xtask setup`: installs what the checks need besides Rust and a C compiler. No other task changes the system.
 
-use althing_harness::binaries::{Binaries, etcd_source};
+use althing_harness::binaries::{Binaries, OLDER_ETCDS, etcd_source};
 use althing_harness::command::{self, run as run_program};
 use althing_harness::{Error, Result, clients, host, npm, paths, prebuilt};
 
@@ -26,6 +26,10 @@ pub(crate) fn run(landing: bool) -> Result<()> {
         npm::library(library)?;
     }
     Binaries::build()?;
+    // The landing set has kept cases of the oldest one.
+    for family in &OLDER_ETCDS[..if landing { 1 } else { OLDER_ETCDS.len() }] {
+        Binaries::build_family(family.name)?;
+    }
     if !landing {
         install_for_long_checks()?;
     }

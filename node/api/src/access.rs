@@ -144,6 +144,8 @@ impl Gate {
         Err(tonic::Status::unavailable(
             if self.keyspace.alarms().contains(&Alarm::Corrupt) {
                 "etcdserver: this member's data is corrupt; use another member"
+            } else if self.keyspace.awaits_takeover() {
+                "etcdserver: the takeover of etcd's data has not ended; see this member's log"
             } else {
                 "etcdserver: this member is checking its data; use another member"
             },

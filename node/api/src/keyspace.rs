@@ -469,6 +469,11 @@ pub trait Keyspace: Kv + Watch + Lease + Cluster + Maintenance + Auth + Admissio
         false
     }
 
+    /// Whether the reason for that is a takeover of etcd's data.
+    fn awaits_takeover(&self) -> bool {
+        false
+    }
+
     /// Whether this member is a learner.
     fn is_learner(&self) -> bool {
         false

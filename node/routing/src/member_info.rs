@@ -88,12 +88,29 @@ impl MemberInfo {
             None => self.name == said.name && self.addresses() == said.addresses(),
         };
         // An older version says nothing.
-        (!holds && !said.peer_address.is_empty()).then(|| Self {
+        if holds || said.peer_address.is_empty() {
+            return None;
+        }
+        let corrected = Self {
             overridden: None,
             invitation: self.invitation,
             was_promoted: self.was_promoted,
             ..said.clone()
-        })
+        };
+        // Other client URLs alone do not bring the old peer address back.
+        Some(corrected.moved(Addresses {
+            peer_address: self.peer_address_for(&said.peer_address).to_owned(),
+            client_urls: said.client_urls.clone(),
+        }))
+    }
+
+    /// Where to call a member that announces this address: there, unless a person has replaced it.
+    #[must_use]
+    pub fn peer_address_for<'a>(&'a self, announced: &'a str) -> &'a str {
+        match &self.overridden {
+            Some(replaced) if replaced.peer_address == announced => &self.peer_address,
+            Some(_) | None => announced,
+        }
     }
 
     /// What is to be written down when a person says where the member is reached.
@@ -172,6 +189,14 @@ mod tests {
         assert_eq!(updated.peer_address, "new:1");
         assert_eq!(updated.corrected(&old), None, "it has not been started anew yet");
         assert_eq!(updated.corrected(&new), Some(new.clone()));
+        let other_clients = MemberInfo {
+            client_urls: vec!["http://elsewhere:2379".to_owned()],
+            ..old.clone()
+        };
+        let kept = updated.corrected(&other_clients).unwrap();
+        assert_eq!(kept.peer_address, new.peer_address);
+        assert_eq!(kept.client_urls, other_clients.client_urls);
+        assert_eq!(kept.corrected(&other_clients), None);
         assert_eq!(updated.corrected(&at("other:1")), Some(at("other:1")));
         assert_eq!(updated.moved(old.addresses()), old, "taken back");
         assert_eq!(MemberInfo::decode(&updated.encode()), updated);

@@ -63,6 +63,7 @@ impl Describer for Context {
             Question::Layout => serde_json::to_vec(&shards(self, observe(self).await)),
             Question::Activity => serde_json::to_vec(&of_this_member(self)),
             Question::Takeover => serde_json::to_vec(&self.member.takeover.status()),
+            Question::TakeoverCheck => serde_json::to_vec(&self.member.takeover.check()),
             Question::History(query) => serde_json::to_vec(&self.member.recorder.history(&query)),
         };
         json.expect("invariant: numbers, strings and lists always serialise")

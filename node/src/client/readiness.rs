@@ -15,6 +15,7 @@ use crate::setup::Setup;
 use crate::storage::groups::Groups;
 use crate::storage::volume_status::VolumeStatus;
 use althing_api::health::HealthSwitch;
+use althing_api::keyspace::Keyspace as _;
 use althing_raft::ids::{GroupId, Now};
 use althing_raft::io::Role;
 use althing_raft::roster::{ReadMode, ReadSpec};

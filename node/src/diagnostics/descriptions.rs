@@ -31,6 +31,8 @@ pub(crate) enum Question {
     History(HistoryQuery),
     /// How far its takeover of etcd's data is.
     Takeover,
+    /// Whether that data is within its limits.
+    TakeoverCheck,
 }
 
 /// A question as it is sent.

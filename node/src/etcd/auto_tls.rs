@@ -15,6 +15,9 @@ use std::{fs, io};
 /// PKCS#8 of an Ed25519 key up to its 32 bytes of seed (RFC 8410).
 const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
+/// Where earlier releases have put the certificate for clients, which may trust that one by now.
+const EARLIER_CLIENT_DIR: &str = "fixtures/althing-client";
+
 /// Which certificates are generated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct AutoTls {
@@ -29,9 +32,9 @@ fn files_in(dir: &Path) -> CertificateFiles {
     }
 }
 
-/// Not etcd's own `fixtures/client`: its P-521 keys cannot be used, and stay for the way back.
+/// etcd's own, which clients name as their CA.
 pub(super) fn client_files(data_dir: &Path) -> CertificateFiles {
-    files_in(&data_dir.join("fixtures/althing-client"))
+    files_in(&data_dir.join("fixtures/client"))
 }
 
 pub(super) fn peer_files(data_dir: &Path) -> PeerTls {
@@ -48,9 +51,22 @@ pub(super) fn peer_files(data_dir: &Path) -> PeerTls {
 }
 
 impl AutoTls {
-    pub(super) fn generate(self, config: &Config) -> Result<(), Box<dyn Error>> {
+    pub(super) fn generate(self, config: &mut Config, warnings: &mut Vec<String>) -> Result<(), Box<dyn Error>> {
         let (clients, peers) = (client_files(&config.data_dir), peer_files(&config.data_dir));
-        if self.clients && !clients.certificate.exists() {
+        let earlier = files_in(&config.data_dir.join(EARLIER_CLIENT_DIR));
+        if let Some(tls) = config
+            .tls
+            .clients
+            .as_mut()
+            .filter(|_| self.clients && earlier.certificate.exists())
+        {
+            warnings.push(format!(
+                "--auto-tls keeps using {}; delete its directory to use etcd's path, {}",
+                earlier.certificate.display(),
+                clients.certificate.display()
+            ));
+            tls.own = earlier;
+        } else if self.clients && !(clients.certificate.exists() && clients.key.exists()) {
             issue(config, &clients, None)?;
         }
         if self.peers && !peers.own.certificate.exists() {

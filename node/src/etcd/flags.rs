@@ -155,7 +155,7 @@ pub(super) const FLAGS: &[Flag] = &[
     does(
         "initial-advertise-peer-urls",
         "http://localhost:2380",
-        "peers use one of several; another URL at a later start moves the member",
+        "peers use one of several; another URL at a later start moves the member, unless `member update` has replaced that URL",
     ),
     does(
         "initial-cluster",
@@ -187,7 +187,11 @@ pub(super) const FLAGS: &[Flag] = &[
     idle("discovery-proxy", "", DISCOVERY),
     no("discovery-srv", "", DISCOVERY),
     idle("discovery-srv-name", "", DISCOVERY),
-    switch(does("strict-reconfig-check", "true", "a new cluster need not wait 5 s")),
+    switch(does(
+        "strict-reconfig-check",
+        "true",
+        "members count as healthy while they are connected; etcd wants that for 5 s",
+    )),
     switch(idle("pre-vote", "true", "pre-vote is always on")),
     does("auto-compaction-retention", "0", "the same at all members"),
     does("auto-compaction-mode", "periodic", ""),
@@ -336,7 +340,7 @@ pub(super) const FLAGS: &[Flag] = &[
     switch(does(
         "force-new-cluster",
         "false",
-        "ignored if the last start had it too; the cluster id changes, and revisions jump ahead",
+        "ignored if the last start had it too, and then the member exits after 20 s without a quorum; the cluster id changes, and revisions jump ahead",
     )),
     switch(idle("unsafe-no-fsync", "false", "what is acknowledged is on the disk")),
     // Not in the help.

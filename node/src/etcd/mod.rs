@@ -10,18 +10,19 @@ mod auto_tls;
 mod file_schema;
 mod flags;
 mod given;
-mod outdated_peer_url;
 mod settings;
 mod supervisor;
 mod takeover;
 mod wal_dir;
 
+pub use takeover::{TakeoverCheckArgs, check_takeover};
+
 use crate::config::{Config, ConfigError, RunArgs, peer_url};
 use crate::formation::FormationError;
 use crate::log_output;
-use crate::node::{Node, NodeError, StartOptions};
-use crate::storage::etcd_guard;
+use crate::node::{Node, NodeError, StartOptions, outdated_peer_url};
 use crate::storage::identity::{self, Identity};
+use crate::storage::{etcd_guard, forced_recovery};
 use crate::telemetry::Tracer;
 use althing_api::render::ETCD_API_VERSION;
 use flags::{FLAGS, Fate};
@@ -33,11 +34,16 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::os::fd::AsFd;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
-use takeover::Takeover;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use takeover::{Takeover, way_back};
 
 /// The names that make the program a member in place of etcd's.
 const NAMES: [&str; 2] = ["etcd", "althing-etcd"];
+
+/// How long a member that ignores `--force-new-cluster` waits for a leader: so many election timeouts, and at least this long.
+const QUORUM_ELECTION_TIMEOUTS: u32 = 10;
+const QUORUM_WAIT_MIN: Duration = Duration::from_secs(20);
 
 /// What a start under one of etcd's names asks for.
 #[derive(Debug)]
@@ -58,6 +64,8 @@ pub struct Launch {
     warnings: Vec<String>,
     options: StartOptions,
     takeover: Option<Takeover>,
+    /// The file because of which `--force-new-cluster` is ignored.
+    force_marker: Option<PathBuf>,
 }
 
 /// Whether the program was started under one of etcd's names.
@@ -83,9 +91,7 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     let dir = settings::data_dir(&values);
     // What cannot be read is reported when the volume is opened.
     let has_cluster = matches!(Identity::peek(&dir), Ok(Some((_, _, Some(_)))));
-    if !has_cluster {
-        etcd_guard::check_volume(&dir).map_err(one)?;
-    }
+    etcd_guard::check_directory(&dir, has_cluster).map_err(one)?;
     let etcd_data = takeover::find(&dir, has_cluster).map_err(one)?;
     let machine = Machine {
         address: address(),
@@ -103,8 +109,13 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
     options.formation.allows_majority = allows_majority().map_err(one)?;
     let given_peer = config.advertise_peer.clone().filter(|_| !options.keeps_peer_address);
     let takeover = etcd_data.map(|found| {
-        Takeover::prepare(&found, wal_dir.as_deref(), has_cluster, &mut config, &mut options)
-            .map_err(|error| one(format!("cannot take over etcd's data in {}: {error}", found.display())))
+        Takeover::prepare(&found, wal_dir.as_deref(), has_cluster, &mut config, &mut options).map_err(|error| {
+            one(format!(
+                "cannot take over etcd's data in {}: {error}. {}",
+                found.display(),
+                way_back(&dir)
+            ))
+        })
     });
     let takeover = takeover.transpose()?;
     if machine.initialised {
@@ -134,7 +145,7 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
         warnings.push(format!("the member {old:?} is now named {:?}", config.name));
     }
     auto_tls
-        .generate(&config)
+        .generate(&mut config, &mut warnings)
         .map_err(|error| one(format!("cannot generate a certificate in {}: {error}", dir.display())))?;
     if auto_tls.peers {
         warnings.push(
@@ -146,7 +157,9 @@ pub fn prepare(arguments: &[String], base: &RunArgs) -> Result<Start, ConfigErro
             .map(|setting| format!("a setting changes nothing here: {setting}")),
     );
     send_log(&log_outputs).map_err(|error| one(format!("cannot log to {log_outputs:?}: {error}")))?;
+    let forces = options.forces_new_cluster && has_cluster && takeover.is_none();
     Ok(Start::Run(Box::new(Launch {
+        force_marker: forced_recovery::used_marker(&dir).filter(|_| forces),
         config,
         notes,
         warnings,
@@ -246,7 +259,18 @@ impl Launch {
         if let Some(takeover) = &self.takeover
             && let Err(error) = takeover.run(node).await
         {
-            return FormationError::Join(format!("the takeover of etcd's data failed: {error}"));
+            let way_back = way_back(&self.config.data_dir);
+            return FormationError::Join(format!("the takeover of etcd's data failed: {error}. {way_back}"));
+        }
+        let patience = QUORUM_WAIT_MIN.max(self.config.election_timeout * QUORUM_ELECTION_TIMEOUTS);
+        if let Some(marker) = &self.force_marker
+            && tokio::time::timeout(patience, node.has_leader()).await.is_err()
+        {
+            return FormationError::Join(format!(
+                "--force-new-cluster is ignored, because the last start had it too, and there was no quorum for {patience:?}. If the \
+                 other members are stopped for good, delete {}, and start again. Otherwise remove the flag",
+                marker.display()
+            ));
         }
         node.ready().await;
         // Supervisors and test frameworks look for these lines of etcd.

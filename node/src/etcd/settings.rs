@@ -284,7 +284,7 @@ impl<'a> Reader<'a> {
             has_public_peer_ca: self.auto_tls.peers,
             forces_new_cluster: values.is_on("force-new-cluster"),
             checks_reconfiguration: values.get("strict-reconfig-check") != Some("false"),
-            has_etcd_certificates: true,
+            replaces_etcd: true,
             ignores_certificate_users: !values.is_on("client-cert-auth"),
             ..StartOptions::default()
         };

@@ -138,7 +138,7 @@ impl Plan {
             .keys()
             .filter(|name| !members.contains_key(name.as_str()))
             .map(|name| {
-                let id = invitation_of(initial, name);
+                let id = invitation_of(initial, name, listed_ids);
                 (id, Bytes::from(context(initial, name, Some(id.0)).to_string()))
             });
         let absent: Vec<_> = absent.collect();
@@ -160,11 +160,9 @@ impl Plan {
 }
 
 /// The id under which a cluster awaits a listed member that was absent when it began.
-pub(super) fn invitation_of(initial: &InitialCluster, name: &str) -> MemberId {
-    MemberId(cluster_of(&[(
-        MemberId(0),
-        context(initial, name, None).to_string().into(),
-    )]))
+pub(super) fn invitation_of(initial: &InitialCluster, name: &str, listed_ids: &BTreeMap<String, u64>) -> MemberId {
+    let derived = || cluster_of(&[(MemberId(0), context(initial, name, None).to_string().into())]);
+    MemberId(listed_ids.get(name).copied().unwrap_or_else(derived))
 }
 
 /// What all members store about a founder, until it says the rest itself: a `MemberInfo`, and the token, by which clusters differ that have

@@ -80,6 +80,9 @@ const ABSENT_TIME: Duration = Duration::from_secs(5);
 /// How long a node that sees a cluster waits for the call that invites it: its own name may have to reach the DNS first.
 const INVITATION_TIME: Duration = Duration::from_secs(35);
 
+/// After this long, a formation does not just wait for members that start at the same time.
+const ADVICE_TIME: Duration = Duration::from_secs(10);
+
 /// How the listed members form their cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FormationRules {
@@ -89,6 +92,8 @@ pub(crate) struct FormationRules {
     pub(crate) listed_name: Option<String>,
     /// The ids by which clients know the members already, by name.
     pub(crate) listed_ids: BTreeMap<String, u64>,
+    /// What to do if others do not come or agree. The log warns of it once.
+    pub(crate) advice: Option<&'static str>,
 }
 
 /// Why a node forms no cluster.
@@ -153,6 +158,7 @@ impl Formation {
         let (mut has_seen_cluster, mut late_since) = (false, None);
         let mut quiet_since = Instant::now();
         let mut told = String::new();
+        let (began, mut advice) = (Instant::now(), self.rules.advice);
         while self.node.cluster().is_none() {
             let listened = quiet_since.elapsed() >= self.listen_time();
             self.joiner.set_listened(listened);
@@ -243,6 +249,9 @@ impl Formation {
                 }
                 None => news,
             };
+            if let Some(advice) = advice.take_if(|_| began.elapsed() >= ADVICE_TIME) {
+                tracing::warn!("{news}. {advice}");
+            }
             if news != told {
                 tracing::info!("{news}");
                 told = news;
@@ -260,7 +269,7 @@ impl Formation {
     async fn look_into(&self, call: &Hello) -> Result<Option<String>, FormationError> {
         let (cluster, member, address) = (call.cluster, call.to, &call.address);
         let standing = tokio::time::timeout(ANSWER_TIMEOUT, self.transport.standing_at(address)).await;
-        let is_invitation = member == invitation_of(&self.initial, self.listed_name());
+        let is_invitation = member == invitation_of(&self.initial, self.listed_name(), &self.rules.listed_ids);
         match standing {
             Ok(Ok(standing)) if standing.place == Place::Cluster(cluster) && is_invitation => {
                 self.joiner.accept_invitation();

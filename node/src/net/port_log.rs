@@ -29,6 +29,11 @@ fn are_http(bytes: &[u8]) -> bool {
         .any(|start| bytes.starts_with(start))
 }
 
+/// Whether they begin a request for `/raft`, which etcd's members send each other. A peer port reads only a frame's header first.
+fn are_etcds(bytes: &[u8]) -> bool {
+    bytes.starts_with(b"GET /raf") || bytes.starts_with(b"POST /ra")
+}
+
 /// What a port has told.
 #[derive(Debug)]
 pub(crate) struct PortLog {
@@ -88,6 +93,11 @@ impl PortLog {
             self.refused(
                 caller,
                 "it speaks TLS, and this port speaks plain text: use http://, or give the port a certificate (docs/operate/tls.md)",
+            );
+        } else if self.callers == Caller::Peer && are_etcds(bytes) {
+            self.refused(
+                caller,
+                "it still runs etcd, and etcd and Althing form no cluster together: replace etcd on all members (docs/migrate/etcd.md)",
             );
         } else if self.callers == Caller::Peer && are_http(bytes) {
             self.refused(

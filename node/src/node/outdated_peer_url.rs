@@ -1,7 +1,7 @@
-//! An `--initial-advertise-peer-urls` that etcd had stopped using, for example after `member update`. etcd ignores the flag after its first
-//! start, and here it moves the member. So the value that a takeover finds outdated is remembered, and ignored until the flag changes.
+//! An `--initial-advertise-peer-urls` that `member update` has replaced, in etcd or here. etcd ignores the flag after its first start, and
+//! here it moves the member. So the replaced value is remembered, and ignored until the flag changes.
 
-use crate::node::StartOptions;
+use super::StartOptions;
 use crate::storage::atomic_file;
 use std::path::Path;
 use std::{fs, io};
@@ -9,21 +9,25 @@ use std::{fs, io};
 /// Holds the address of the flag.
 const MARKER: &str = "outdated-peer-url";
 
-pub(super) fn remember(dir: &Path, address: &str) -> io::Result<()> {
+pub(crate) fn remember(dir: &Path, address: &str) -> io::Result<()> {
     atomic_file::replace(&dir.join(MARKER), address.as_bytes())
 }
 
+pub(super) fn warning(given: &str) -> String {
+    format!(
+        "the member keeps the peer address in the list of members; correct or remove --initial-advertise-peer-urls, which has {given}"
+    )
+}
+
 /// Has the member keep its recorded address if the flag still has the outdated one. Returns the warning for that.
-pub(super) fn ignore(dir: &Path, given: Option<&str>, options: &mut StartOptions) -> io::Result<Option<String>> {
+pub(crate) fn ignore(dir: &Path, given: Option<&str>, options: &mut StartOptions) -> io::Result<Option<String>> {
     let (Some(given), marker) = (given, dir.join(MARKER)) else {
         return Ok(None);
     };
     match fs::read(&marker) {
         Ok(outdated) if outdated == given.as_bytes() => {
             options.keeps_peer_address = true;
-            Ok(Some(format!(
-                "the member keeps the peer address that etcd has recorded; correct or remove --initial-advertise-peer-urls, which has {given}"
-            )))
+            Ok(Some(warning(given)))
         }
         Ok(_) => fs::remove_file(marker).map(|()| None),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

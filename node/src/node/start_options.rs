@@ -1,6 +1,6 @@
 //! What only etcd's flags can ask of a start.
 
-use super::NodeError;
+use super::{NodeError, outdated_peer_url};
 use crate::config::Config;
 use crate::config::listen_address::ListenAddress;
 use crate::formation::FormationRules;
@@ -27,8 +27,8 @@ pub(crate) struct StartOptions {
     pub(crate) forces_new_cluster: bool,
     /// etcd's `--strict-reconfig-check`.
     pub(crate) checks_reconfiguration: bool,
-    /// Certificates were made for etcd, where `@` in a common name means nothing.
-    pub(crate) has_etcd_certificates: bool,
+    /// Started under etcd's name: its certificates, scripts and flags were made for etcd.
+    pub(crate) replaces_etcd: bool,
     /// etcd without `--client-cert-auth`: a certificate opens the connection, and passwords decide.
     pub(crate) ignores_certificate_users: bool,
     /// Clients wait until etcd's data is loaded.
@@ -48,10 +48,12 @@ impl StartOptions {
             )));
         }
         let (mut identity, mut volume) = storage::open(config)?;
-        if !etcd_guard::has_etcd_data(dir)
-            && let Err(error) = etcd_guard::place(dir)
-        {
-            tracing::warn!(%error, "cannot create the file `member`, which keeps etcd from starting on this directory");
+        if !etcd_guard::has_etcd_data(dir) {
+            let stub = self.replaces_etcd.then(|| etcd_guard::place_stub(dir));
+            // A full volume still takes the plain file.
+            if let Err(error) = stub.unwrap_or(Ok(())).and(etcd_guard::place_file(dir)) {
+                tracing::warn!(%error, "cannot create `member`, which keeps etcd from starting on this directory");
+            }
         }
         let forced = match self.forces_new_cluster {
             // The takeover has obeyed the flag.
@@ -61,18 +63,26 @@ impl StartOptions {
             false => Ok(()),
         };
         forced.map_err(|error| NodeError::Refused(format!("--force-new-cluster: {error}")))?;
-        if self.keeps_peer_address
-            && identity.cluster().is_some()
-            && let Some(address) = recorded_address(&volume, identity.member())
-        {
-            config.advertise_peer = Some(address);
+        if let Some(recorded) = recorded_info(&volume, identity.member()).filter(|_| identity.cluster().is_some()) {
+            let given = config.advertise_peer.clone().unwrap_or_default();
+            let is_outdated =
+                self.replaces_etcd && !self.keeps_peer_address && recorded.peer_address_for(&given) != given;
+            if is_outdated {
+                let remembered = outdated_peer_url::remember(dir, &given);
+                remembered
+                    .map_err(|error| NodeError::Refused(format!("cannot write to {}: {error}", dir.display())))?;
+                tracing::warn!("{}", outdated_peer_url::warning(&given));
+            }
+            if is_outdated || self.keeps_peer_address {
+                config.advertise_peer = Some(recorded.peer_address);
+            }
         }
         Ok((identity, volume))
     }
 }
 
-/// A member's newest peer address. After a crash, it may be in the log alone.
-fn recorded_address(volume: &Volume, member: MemberId) -> Option<String> {
+/// A member's newest row with a peer address. After a crash, it may be in the log alone.
+fn recorded_info(volume: &Volume, member: MemberId) -> Option<MemberInfo> {
     let meta = volume.groups.get(&GroupId::META)?;
     let unapplied = meta
         .start
@@ -85,6 +95,6 @@ fn recorded_address(volume: &Volume, member: MemberId) -> Option<String> {
     });
     let records = meta.store.members().remove(&member).into_iter().chain(logged);
     records
-        .map(|context| MemberInfo::decode(&context).peer_address)
-        .rfind(|address| !address.is_empty())
+        .map(|context| MemberInfo::decode(&context))
+        .rfind(|info| !info.peer_address.is_empty())
 }

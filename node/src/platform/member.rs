@@ -65,7 +65,7 @@ const SEGMENT_OVERHEAD_BYTES: usize = 17 << 10;
 
 /// Bytes of the largest command that a segment always holds. The states of groups may take half of it, and other
 /// members may have more groups than this one.
-fn largest_command(segment_bytes: u64) -> usize {
+pub(crate) fn largest_command(segment_bytes: u64) -> usize {
     let half = usize::try_from(segment_bytes / 2).unwrap_or(usize::MAX);
     half.saturating_sub(SEGMENT_OVERHEAD_BYTES).min(COMMAND_BYTES_MAX)
 }

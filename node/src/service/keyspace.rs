@@ -8,7 +8,7 @@ use crate::platform::RequestLayer;
 use crate::platform::member::Member;
 use crate::service::local_member::LocalMember;
 use crate::service::scratch_places::ScratchPlaces;
-use crate::telemetry::etcd_names;
+use crate::telemetry::etcd_names::{self, MemberFacts};
 use crate::telemetry::metrics::CONTENT_TYPE;
 use althing_api::keyspace::{
     Admission, Alarm, Auth, AuthCommand, AuthError, AuthState, Cluster, Consistency, HashQuery, Header, HistoryHash,
@@ -30,6 +30,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+/// A new member listens for an earlier cluster for up to 2.5 s.
+const FORMATION_WAIT: Duration = Duration::from_secs(4);
+const FORMATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// One keyspace.
 pub(crate) struct RoutedKeyspace {
@@ -73,8 +77,15 @@ impl RoutedKeyspace {
         self.id == KeyspaceId::DEFAULT && self.member.awaits_root.load(Ordering::Acquire)
     }
 
-    pub(crate) fn awaits_takeover(&self) -> bool {
-        self.member.takeover.is_pending()
+    /// etcd opens its client port only when it serves, so set-up scripts do not wait for a new member.
+    async fn await_formation(&self) {
+        let formed = async {
+            while self.member.self_managed && self.member.node.cluster().is_none() {
+                tokio::time::sleep(FORMATION_POLL_INTERVAL).await;
+            }
+        };
+        // After that the request is refused.
+        let _ = tokio::time::timeout(FORMATION_WAIT, formed).await;
     }
 
     /// Whether `admin@kubernetes` is a user here, as in etcd. Not once there has been a tenant: its certificates outlive its keyspace.
@@ -180,6 +191,10 @@ impl Kv for RoutedKeyspace {
     }
 
     async fn execute(&self, command: Command) -> Result<(Header, OpResult), KeyspaceError> {
+        // No learner has been ready, and that is cheaper to ask.
+        if !self.member.health.has_been_ready() && self.member.awaits_promotion() {
+            return Err(KeyspaceError::Learner);
+        }
         if self.member.volume.refuses(grows(&command)) {
             return Err(OpError::NoSpace.into());
         }
@@ -256,9 +271,15 @@ impl Maintenance for RoutedKeyspace {
         let scraper = &self.member.scraper;
         let page = scraper.text(self.layer.shard_maps.current()).await?;
         let on_disk = u64::try_from(scraper.metrics.store_bytes.get()).unwrap_or_default();
+        let facts = MemberFacts {
+            version: ETCD_API_VERSION,
+            quota_bytes: self.quota_bytes(on_disk),
+            listed_id: self.member.listed_id(),
+            is_learner: self.member.is_learner(),
+        };
         Some(MetricsPage {
             content_type: CONTENT_TYPE,
-            text: etcd_names::beside(&page, ETCD_API_VERSION, self.quota_bytes(on_disk)),
+            text: etcd_names::beside(&page, &facts),
         })
     }
 
@@ -299,6 +320,9 @@ impl Auth for RoutedKeyspace {
     }
 
     async fn users(&self, consistency: Consistency) -> Result<Arc<AuthState>, KeyspaceError> {
+        if self.member.node.cluster().is_none() {
+            Box::pin(self.await_formation()).await;
+        }
         match consistency {
             Consistency::Linearizable => self.router.users().await,
             Consistency::Serializable => self.router.known_users().await,
@@ -387,6 +411,10 @@ impl Keyspace for RoutedKeyspace {
         }
         // A lost shard of one tenant does not cost the others their data.
         !stores.damage.is_rebuilding() || self.any_group(|group| stores.lacks_state(group))
+    }
+
+    fn awaits_takeover(&self) -> bool {
+        self.member.takeover.is_pending()
     }
 
     fn has_leader(&self) -> bool {

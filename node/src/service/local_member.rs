@@ -86,6 +86,12 @@ impl LocalMember {
         meta.is_some_and(|soft| soft.config.learners.contains(me)) && !self.stores.any_was_promoted([me])
     }
 
+    /// Whether it was added as a learner, and a client has to promote it. Other learners get their votes by themselves.
+    pub(crate) fn awaits_promotion(&self) -> bool {
+        let invitation = || self.info_of(self.node.me)?.invitation;
+        self.is_learner() && invitation().is_some_and(|invitation| !invitation.votes)
+    }
+
     /// This member's [`listed_id`], for the header of every response.
     pub(crate) fn listed_id(&self) -> u64 {
         let me = self.node.me;

@@ -26,9 +26,33 @@ pub(crate) enum TakeoverStatus {
     Done,
 }
 
+/// What loading one member's data asks of every member.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct TakeoverNeeds {
+    /// Distinct keys, deleted ones included.
+    pub(crate) keys: u64,
+    /// Revisions of keys, and leases.
+    pub(crate) rows: u64,
+    pub(crate) row_bytes: u64,
+    pub(crate) index_bytes: u64,
+    pub(crate) largest_row_bytes: u64,
+    /// Its key and revision, for people.
+    pub(crate) largest_row: String,
+}
+
+/// How far a member has compared the data of all members with its limits.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct TakeoverCheck {
+    /// Of its own data.
+    pub(crate) needs: Option<TakeoverNeeds>,
+    pub(crate) has_passed: bool,
+}
+
 #[derive(Default)]
 pub(crate) struct TakeoverGate {
     pending: AtomicBool,
+    needs: OnceLock<TakeoverNeeds>,
+    has_passed: AtomicBool,
     offer: OnceLock<TakeoverOffer>,
 }
 
@@ -39,6 +63,21 @@ impl TakeoverGate {
 
     pub(crate) fn set_pending(&self, pending: bool) {
         self.pending.store(pending, Ordering::Release);
+    }
+
+    pub(crate) fn set_needs(&self, needs: &TakeoverNeeds) {
+        self.needs.get_or_init(|| needs.clone());
+    }
+
+    pub(crate) fn pass(&self) {
+        self.has_passed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn check(&self) -> TakeoverCheck {
+        TakeoverCheck {
+            needs: self.needs.get().cloned(),
+            has_passed: !self.is_pending() || self.has_passed.load(Ordering::Acquire),
+        }
     }
 
     pub(crate) fn offer(&self, offer: TakeoverOffer) {

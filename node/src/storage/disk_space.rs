@@ -132,6 +132,12 @@ impl DiskSpace {
         free_again(self.reserve)
     }
 
+    /// Free bytes with which every write is taken.
+    #[must_use]
+    pub(crate) fn kept_free(&self) -> u64 {
+        self.free_again().max(self.floor + UNDER_WAY_BYTES * AMPLIFICATION)
+    }
+
     /// Whether commands that grow the state may be taken with so much free. `refused`: whether they are refused now.
     #[must_use]
     pub(crate) fn takes_growth(&self, free: u64, refused: bool) -> bool {
@@ -236,6 +242,10 @@ impl ReserveFile {
             },
             reserve,
         }
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// Makes it if it is missing and there is room beyond what clients' writes need.

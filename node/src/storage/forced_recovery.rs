@@ -13,7 +13,7 @@ use althing_raft::ids::GroupId;
 use althing_routing::revision_jump::final_map;
 use std::collections::BTreeSet;
 use std::error::Error;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Exists if the last start had the flag.
@@ -53,6 +53,11 @@ pub(crate) fn force_once(identity: &mut Identity, volume: &mut Volume) -> Result
     go_on_alone(identity, volume)?;
     // After a crash before this, the member is still alone.
     Ok(mark_used(identity.dir())?)
+}
+
+/// The file that has a start ignore the flag, if it is there.
+pub(crate) fn used_marker(dir: &Path) -> Option<PathBuf> {
+    Some(dir.join(USED_MARKER)).filter(|marker| marker.exists())
 }
 
 pub(crate) fn mark_used(dir: &Path) -> io::Result<()> {

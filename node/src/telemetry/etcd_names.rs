@@ -45,7 +45,7 @@ const HISTOGRAM: &str = "histogram";
 const UNKNOWN: &str = "unknown";
 
 /// Metrics of the whole member: etcd's name, its kind, ours, and what it is.
-const SUMS: [(&str, &str, &str, &str); 17] = [
+const SUMS: [(&str, &str, &str, &str); 18] = [
     (
         "etcd_server_proposals_committed_total",
         COUNTER,
@@ -88,6 +88,12 @@ const SUMS: [(&str, &str, &str, &str); 17] = [
         HISTOGRAM,
         "althing_apply_duration_seconds",
         "Time to apply one batch to the state store",
+    ),
+    (
+        "etcd_debugging_mvcc_watcher_total",
+        UNKNOWN,
+        "althing_keyspace_watches",
+        "Watches",
     ),
     ("os_fd_used", GAUGE, "process_open_fds", "Open file descriptors"),
     (
@@ -164,13 +170,24 @@ fn grpc_type(method: &str) -> &'static str {
     }
 }
 
-/// The page with etcd's names behind ours. `version` is that of the etcd that the member stands for, `quota_bytes` what the keyspace may hold.
-pub(crate) fn beside(page: &str, version: &str, quota_bytes: u64) -> String {
-    let ours = page.strip_suffix(END).unwrap_or(page);
-    format!("{ours}{}{END}", etcds(page, version, quota_bytes))
+/// What etcd's metrics say of a member, and ours do not.
+pub(crate) struct MemberFacts {
+    /// That of the etcd that the member stands for.
+    pub(crate) version: &'static str,
+    /// What the keyspace may hold.
+    pub(crate) quota_bytes: u64,
+    /// Its id in `etcdctl member list`.
+    pub(crate) listed_id: u64,
+    pub(crate) is_learner: bool,
 }
 
-fn etcds(page: &str, version: &str, quota_bytes: u64) -> String {
+/// The page with etcd's names behind ours.
+pub(crate) fn beside(page: &str, facts: &MemberFacts) -> String {
+    let ours = page.strip_suffix(END).unwrap_or(page);
+    format!("{ours}{}{END}", etcds(page, facts))
+}
+
+fn etcds(page: &str, facts: &MemberFacts) -> String {
     let lines = page.lines().filter(|line| !line.starts_with('#'));
     let zeros = ZEROS.map(|(method, code)| Sample {
         name: ANSWERS,
@@ -287,19 +304,37 @@ fn etcds(page: &str, version: &str, quota_bytes: u64) -> String {
             }
         });
     }
-    added.head("etcd_server_version", GAUGE, "The etcd whose API is served");
-    added
-        .0
-        .push_str(&format!("etcd_server_version{{server_version=\"{version}\"}} 1\n"));
-    added.head(
-        "etcd_server_quota_backend_bytes",
-        GAUGE,
-        "What the keyspace may hold, or the volume",
-    );
-    added
-        .0
-        .push_str(&format!("etcd_server_quota_backend_bytes {quota_bytes}\n"));
-
+    let minor_version = facts.version.rsplit_once('.').map_or(facts.version, |(minor, _)| minor);
+    for (name, help, sample) in [
+        (
+            "etcd_server_version",
+            "The etcd whose API is served",
+            format!("{{server_version=\"{}\"}} 1", facts.version),
+        ),
+        (
+            "etcd_cluster_version",
+            "The minor version of that etcd",
+            format!("{{cluster_version=\"{minor_version}\"}} 1"),
+        ),
+        (
+            "etcd_server_id",
+            "The member's id",
+            format!("{{server_id=\"{:x}\"}} 1", facts.listed_id),
+        ),
+        (
+            "etcd_server_is_learner",
+            "Whether the member is a learner",
+            format!(" {}", u8::from(facts.is_learner)),
+        ),
+        (
+            "etcd_server_quota_backend_bytes",
+            "What the keyspace may hold, or the volume",
+            format!(" {}", facts.quota_bytes),
+        ),
+    ] {
+        added.head(name, GAUGE, help);
+        added.0.push_str(&format!("{name}{sample}\n"));
+    }
     added.0
 }
 
@@ -393,6 +428,7 @@ althing_proposals_total{shard=\"1\",outcome=\"unknown\"} 2
 althing_store_bytes 4096
 althing_store_bytes_in_use 1024
 althing_store_keys 5
+althing_keyspace_watches{keyspace=\"default\"} 6
 althing_store_revision{keyspace=\"default\"} 17
 althing_store_revision{keyspace=\"other\"} 99
 althing_peer_sent_bytes_total{peer=\"00000000000000bb\"} 70
@@ -418,7 +454,13 @@ althing_grpc_requests_total{method=\"other\",code=\"Unimplemented\"} 1
 althing_grpc_streams_ended_total{method=\"etcdserverpb.Watch/Watch\"} 2
 # EOF
 ";
-        let both = beside(page, "3.7.0", 1 << 33);
+        let facts = MemberFacts {
+            version: "3.7.0",
+            quota_bytes: 1 << 33,
+            listed_id: 0xab,
+            is_learner: false,
+        };
+        let both = beside(page, &facts);
         let (ours, end) = (page.strip_suffix(END).unwrap(), both.strip_suffix(END).unwrap());
         let added = end.strip_prefix(ours).unwrap();
         let samples: Vec<&str> = added.lines().filter(|line| !line.starts_with('#')).collect();
@@ -431,6 +473,7 @@ althing_grpc_streams_ended_total{method=\"etcdserverpb.Watch/Watch\"} 2
             etcd_disk_backend_commit_duration_seconds_count 3
             etcd_disk_backend_commit_duration_seconds_bucket{le="0.5"} 3
             etcd_disk_backend_commit_duration_seconds_bucket{le="+Inf"} 3
+            etcd_debugging_mvcc_watcher_total 6
             etcd_network_peer_sent_bytes_total{To="00000000000000bb"} 70
             etcd_network_peer_sent_failures_total{To="00000000000000bb"} 3
             etcd_network_client_grpc_received_bytes_total 500
@@ -457,6 +500,9 @@ althing_grpc_streams_ended_total{method=\"etcdserverpb.Watch/Watch\"} 2
             grpc_server_handled_total{grpc_code="Unavailable",grpc_method="DeleteRange",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
             grpc_server_handled_total{grpc_code="Unavailable",grpc_method="Txn",grpc_service="etcdserverpb.KV",grpc_type="unary"} 0
             etcd_server_version{server_version="3.7.0"} 1
+            etcd_cluster_version{cluster_version="3.7"} 1
+            etcd_server_id{server_id="ab"} 1
+            etcd_server_is_learner 0
             etcd_server_quota_backend_bytes 8589934592"#]]
         .assert_eq(&samples.join("\n"));
         // Counters without `_total`, all others as they are.

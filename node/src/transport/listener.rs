@@ -13,7 +13,8 @@ use crate::transport::frame_io::{READ_BUFFER_BYTES, WireError, read_frame};
 use crate::transport::handshake::{Adopt, hear};
 use crate::transport::incumbents::IncumbentStream;
 use crate::transport::rpc;
-use althing_raft::ids::MemberId;
+use althing_raft::ids::{GroupId, MemberId};
+use althing_routing::member_info::MemberInfo;
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Hello, HelloReply, Purpose};
 use std::net::SocketAddr;
@@ -88,9 +89,12 @@ impl Transport {
             return Err(WireError::Refused("a node without a cluster only asked".to_owned()));
         }
         self.peers.called(hello.from, hello.purpose);
+        // A member that was down during a `member update` still announces its old address.
+        let listed = self.stores.get(GroupId::META).and_then(|meta| meta.member(hello.from));
+        let listed = MemberInfo::decode(&listed.unwrap_or_default());
         self.replicas.tell(Event::PeerSeen {
             member: hello.from,
-            address: hello.address.clone(),
+            address: listed.peer_address_for(&hello.address).to_owned(),
         });
         Ok(())
     }

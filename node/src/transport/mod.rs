@@ -19,6 +19,7 @@ use crate::replica::Replicas;
 use crate::replica::handle::ReplicaHandle;
 use crate::setup::Setup;
 use crate::storage::disk_space::DiskSpace;
+use crate::storage::groups::Groups;
 use crate::telemetry::metrics::Metrics;
 use althing_routing::group_status::GroupStatus;
 use frame_io::WireError;
@@ -42,6 +43,7 @@ pub(crate) struct Transport {
     handshake: Arc<Handshake>,
     replicas: Arc<ReplicaHandle>,
     status: Arc<GroupStatus>,
+    stores: Arc<Groups>,
     metrics: Arc<Metrics>,
     threads: Arc<PeerThreads>,
 }
@@ -105,6 +107,7 @@ impl Transport {
             handshake,
             replicas: Arc::clone(&replicas.handle),
             status: Arc::clone(&replicas.status),
+            stores: Arc::clone(&replicas.stores),
             metrics,
             threads,
         })

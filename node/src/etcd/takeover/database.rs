@@ -1,5 +1,6 @@
 //! Reads the buckets of a member's `snap/db`.
 
+use super::membership::EtcdMember;
 use super::refuse;
 use althing_api::pb::etcdserverpb::{AlarmMember, AlarmType};
 use althing_api::pb::mvccpb;
@@ -7,29 +8,11 @@ use althing_bolt::database::{Database, Rows};
 use althing_store::load::Change;
 use althing_store::ops::{KeyValue, Revision};
 use prost::Message;
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 
 type Bucket = BTreeMap<Vec<u8>, Vec<u8>>;
-
-#[derive(Debug, Deserialize)]
-pub(super) struct EtcdMember {
-    pub(super) id: u64,
-    #[serde(default)]
-    pub(super) name: String,
-    #[serde(rename = "peerURLs")]
-    pub(super) peer_urls: Vec<String>,
-    #[serde(default, rename = "isLearner")]
-    pub(super) is_learner: bool,
-}
-
-#[derive(Deserialize)]
-struct ConfState {
-    #[serde(default)]
-    voters: Vec<u64>,
-}
 
 #[derive(Clone, PartialEq, Message)]
 struct EtcdLease {
@@ -70,18 +53,20 @@ impl EtcdDatabase {
         std::iter::from_fn(|| self.database.next_row(&mut rows).transpose()).collect()
     }
 
+    /// Whether etcd 3.6 or 3.7 has converted it. Refuses later versions.
+    pub(super) fn has_storage_version(&mut self) -> io::Result<bool> {
+        match self.bucket("meta")?.get(&b"storageVersion"[..]) {
+            Some(version) if !version.starts_with(b"3.6.") && !version.starts_with(b"3.7.") => refuse(format!(
+                "it has the storage version {}, and 3.7 is the newest known one",
+                version.escape_ascii()
+            )),
+            version => Ok(version.is_some()),
+        }
+    }
+
     /// Term and index of the last entry that it has.
     pub(super) fn applied(&mut self) -> io::Result<(u64, u64)> {
         let meta = self.bucket("meta")?;
-        if let Some(version) = meta
-            .get(&b"storageVersion"[..])
-            .filter(|version| !version.starts_with(b"3.6.") && !version.starts_with(b"3.7."))
-        {
-            return refuse(format!(
-                "it has the storage version {}, and 3.7 is the newest known one",
-                version.escape_ascii()
-            ));
-        }
         let applied = number(&meta, "term").zip(number(&meta, "consistent_index"));
         applied.map_or_else(
             || refuse("its database names no Raft term; run etcd 3.5 or newer on it first"),
@@ -97,25 +82,9 @@ impl EtcdDatabase {
             .map_or(-1, u64::cast_signed))
     }
 
-    pub(super) fn members(&mut self) -> io::Result<Vec<EtcdMember>> {
+    pub(super) fn member_rows(&mut self) -> io::Result<Vec<EtcdMember>> {
         let rows = self.bucket("members")?.into_values();
-        let mut members = rows
-            .map(|json| serde_json::from_slice(&json))
-            .collect::<Result<Vec<EtcdMember>, _>>()?;
-        let meta = self.bucket("meta")?;
-        // Early releases of 3.5 never update the row of an added member: it lacks the name and the promotion.
-        if !meta.contains_key(&b"storageVersion"[..])
-            && let Some(json) = meta.get(&b"confState"[..])
-        {
-            let ConfState { voters } = serde_json::from_slice(json)?;
-            for member in members.iter_mut().filter(|member| voters.contains(&member.id)) {
-                member.is_learner = false;
-                if member.name.is_empty() {
-                    member.name = format!("{:x}", member.id);
-                }
-            }
-        }
-        Ok(members)
+        rows.map(|json| Ok(serde_json::from_slice(&json)?)).collect()
     }
 
     pub(super) fn alarms(&mut self) -> io::Result<Vec<AlarmType>> {
@@ -174,39 +143,5 @@ impl EtcdDatabase {
             }));
         }
         Ok(None)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::io::Write;
-
-    #[test]
-    fn a_promotion_counts_that_etcd_3_5_has_not_written_to_the_members_row() {
-        let row = |key: &str, json: &str| (key.as_bytes().to_vec(), json.as_bytes().to_vec());
-        let learner = |id| {
-            row(
-                id,
-                &format!(r#"{{"id":{id},"peerURLs":["http://m{id}:2380"],"isLearner":true}}"#),
-            )
-        };
-        let meta = [row(
-            "confState",
-            r#"{"voters":[10],"learners":[11],"auto_leave":false}"#,
-        )];
-        let buckets = vec![
-            ("key", Bucket::new()),
-            ("members", ["10", "11"].map(learner).into()),
-            ("meta", meta.into()),
-        ];
-        let mut file = tempfile::tempfile().unwrap();
-        file.write_all(&althing_bolt::file(buckets)).unwrap();
-        let members = EtcdDatabase::open(&file).unwrap().members().unwrap();
-        let found: Vec<_> = members
-            .iter()
-            .map(|member| (member.name.as_str(), member.is_learner))
-            .collect();
-        assert_eq!(found, [("a", false), ("", true)]);
     }
 }

@@ -1,25 +1,40 @@
 //! Takes over the data directories of a stopped etcd cluster, or those that `etcdutl snapshot restore` has written.
 //!
-//! 1. Each member locks and reads etcd's database, and replays the rest of etcd's WAL in memory. It exits if the result is uncertain.
-//! 2. The members that etcd has recorded form a new cluster, which serves no client. Up to here etcd can simply be started again.
-//! 3. Each one sets etcd's files aside, so that they cannot change any more, and offers the position of its last entry.
+//! 1. Each member locks and reads etcd's database, and replays the rest of etcd's WAL in memory. It exits if the result is uncertain, or
+//!    beyond its limits.
+//! 2. The members that etcd has recorded form a new cluster, which serves no client. Each checks the data of all others against its limits.
+//!    Up to here etcd can simply be started again.
+//! 3. When all have passed, each one sets etcd's files aside, so that they cannot change any more, and offers the position of its last entry.
 //! 4. When **all** have offered, the one with the highest term and index loads its data. It would have won an election in etcd, and
 //!    committed its whole log, so it has every acknowledged write.
+//!
+//! A majority of restored members is enough: none of them has acknowledged a write, so no absent member has a newer one. Those join
+//! after the load, and only set their files aside.
 //!
 //! After a crash the same files give the same offers, and loading a row again changes nothing.
 
 mod database;
+mod founders;
+mod limits;
 mod load;
+mod membership;
 mod replay;
+mod report;
 mod source;
+mod waiting;
 mod wal;
 
-use super::outdated_peer_url;
+pub use report::{TakeoverCheckArgs, check_takeover};
+
 use super::settings::preferred;
 use crate::config::{Config, InitialCluster, peer_url};
-use crate::node::{Node, StartOptions};
-use crate::storage::etcd_guard::{self, KEPT, LOADING, MEMBER, PLANNED, holds_files};
-use database::EtcdMember;
+use crate::node::{Node, StartOptions, outdated_peer_url};
+use crate::platform::Scheduler;
+use crate::storage::atomic_file;
+use crate::storage::etcd_guard::{self, KEPT, LOADING, MEMBER, PLANNED, is_etcds};
+use althing_shard::scheduler::Limits;
+use limits::TakeoverLimits;
+use membership::EtcdMember;
 use source::EtcdData;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -30,11 +45,24 @@ use std::path::{Path, PathBuf};
 const SETTLE: &str =
     "start etcd on all members again, wait until it is healthy, stop its clients, and stop it with SIGTERM";
 
+const FORMATION_ADVICE: &str = "The takeover of etcd's data needs Althing in place of etcd on these members: see their logs. etcd's \
+    files are unchanged, so etcd can be started again, also to remove a member that is lost";
+
 /// What `etcdutl snapshot restore` records if it is given no peer URL.
 const RESTORED_ADDRESS: &str = "localhost:2380";
 
 fn refuse<T>(why: impl Into<String>) -> io::Result<T> {
     Err(io::Error::other(why.into()))
+}
+
+/// How to get etcd running again on a data directory.
+pub(super) fn way_back(dir: &Path) -> &'static str {
+    if is_etcds(&dir.join(MEMBER)) {
+        "etcd's files are unchanged"
+    } else {
+        "To go back to etcd, stop all members, and on each move `member.etcd` to `member` in an otherwise empty data directory \
+         (docs/migrate/etcd.md#roll-back)"
+    }
 }
 
 /// Adds the next step to an error that says only that a file is damaged.
@@ -54,8 +82,8 @@ fn with_remedy(error: io::Error) -> io::Error {
 /// The directory of etcd that is still to be taken over.
 pub(super) fn find(dir: &Path, has_cluster: bool) -> Result<Option<PathBuf>, String> {
     let (member, kept) = (dir.join(MEMBER), dir.join(KEPT));
-    if holds_files(&member) {
-        if kept.is_dir() || dir.join(LOADING).exists() || has_cluster && !dir.join(PLANNED).exists() {
+    if is_etcds(&member) {
+        if is_etcds(&kept) || dir.join(LOADING).exists() || has_cluster && !dir.join(PLANNED).exists() {
             return Err(format!(
                 "{} holds the data of etcd in `member`, and that of Althing beside it. To go on with etcd's, move everything else away; to \
                  go on with Althing's, move `member` away",
@@ -71,6 +99,7 @@ pub(super) fn find(dir: &Path, has_cluster: bool) -> Result<Option<PathBuf>, Str
 pub(super) struct Takeover {
     dir: PathBuf,
     data: EtcdData,
+    limits: TakeoverLimits,
 }
 
 impl Takeover {
@@ -83,30 +112,32 @@ impl Takeover {
         options: &mut StartOptions,
     ) -> io::Result<Self> {
         let dir = config.data_dir.clone();
-        if !holds_files(found) {
+        if !is_etcds(found) {
             return refuse("it is gone, and the takeover has not ended; put it back, or empty the data directory");
         }
         let data = EtcdData::read(found, wal_dir).map_err(with_remedy)?;
         let is_alone = options.forces_new_cluster || data.members.len() == 1;
-        if !has_cluster {
-            let Some(me) = data.members.iter().find(|member| member.id == data.member) else {
-                return refuse(format!(
-                    "its member {:x} was removed, or has never caught up",
-                    data.member
-                ));
-            };
+        let mut limits = TakeoverLimits::of(config, wal_dir);
+        if dir.join(LOADING).exists() {
+            limits = limits.without_volumes();
+        }
+        limits.check(&data.needs)?;
+        if has_cluster {
+            check_plan(&dir, &data)?;
+        } else {
+            let me = own_row(&data)?;
             let own = config.advertise_peer.clone().unwrap_or_default();
-            let own = if options.keeps_peer_address && is_alone {
-                address(me)
-                    .ok()
-                    .filter(|recorded| recorded != RESTORED_ADDRESS)
-                    .unwrap_or(own)
-            } else if options.keeps_peer_address {
-                address(me)?
-            } else if is_alone || addresses(me).any(|recorded| recorded == own) {
+            // A member that goes on alone need not keep an address that nobody has chosen.
+            let recorded = match address(me) {
+                Ok(recorded) if is_alone && recorded == RESTORED_ADDRESS => own.clone(),
+                Err(_) if is_alone => own.clone(),
+                recorded => recorded?,
+            };
+            let own = if options.keeps_peer_address {
+                recorded
+            } else if options.forces_new_cluster || recorded == own || addresses(me).any(|other| other == own) {
                 own
             } else {
-                let recorded = address(me)?;
                 outdated_peer_url::remember(&dir, &own)?;
                 recorded
             };
@@ -114,7 +145,7 @@ impl Takeover {
             let members = if is_alone {
                 BTreeMap::from([(me.name.clone(), own)])
             } else {
-                founders(&data.members)?
+                founders_of(&data.members)?
             };
             // This one last: alone, it may share its name with a lost member.
             let ids = data
@@ -126,17 +157,29 @@ impl Takeover {
             options.formation.listed_name = Some(me.name.clone());
             let token = format!("takeover-{:x}", data.cluster);
             config.initial_cluster = Some(InitialCluster { members, token });
-            File::create(dir.join(PLANNED))?;
-            File::open(&dir)?.sync_all()?;
+            atomic_file::replace(&dir.join(PLANNED), plan_of(&data).as_bytes())?;
         }
-        options.formation.allows_majority = false;
+        options.formation.allows_majority &= data.is_restored;
+        options.formation.advice = Some(FORMATION_ADVICE);
         options.awaits_takeover = true;
-        Ok(Self { dir, data })
+        Ok(Self { dir, data, limits })
     }
 
-    /// Steps 3 and 4, once the cluster is formed.
+    /// The rest, once the cluster is formed.
     pub(super) async fn run(&self, node: &Node) -> io::Result<()> {
         let (dir, loading) = (&self.dir, self.dir.join(LOADING));
+        let scheduler = Scheduler::new(&node.layer, Limits::PRODUCTION);
+        node.member.takeover.set_needs(&self.data.needs);
+        if is_etcds(&dir.join(MEMBER)) {
+            founders::agree_on_limits(node, &scheduler, &self.limits, dir).await?;
+        }
+        node.member.takeover.pass();
+        for alarm in &self.data.old_alarms {
+            tracing::warn!(
+                "the snapshot had the alarm {}, which is not carried over",
+                alarm.as_str_name()
+            );
+        }
         tokio::task::block_in_place(|| {
             etcd_guard::set_aside(dir)?;
             if !loading.exists() {
@@ -153,7 +196,7 @@ impl Takeover {
             "etcd's data is read"
         );
         node.member.takeover.offer(offer);
-        load::complete(node, &self.data).await?;
+        load::complete(node, &scheduler, &self.data, dir).await?;
         tokio::task::block_in_place(|| {
             fs::remove_file(loading)?;
             File::open(dir)?.sync_all()
@@ -161,12 +204,50 @@ impl Takeover {
         self.data.release();
         node.member.takeover.set_pending(false);
         tracing::info!(kept = %dir.join(KEPT).display(), "etcd's data is taken over");
+        tracing::warn!(
+            "`member/snap/db` is a stub from now on: a copy of it is no backup, and `etcdctl snapshot save` makes one"
+        );
         Ok(())
     }
 }
 
+fn own_row(data: &EtcdData) -> io::Result<&EtcdMember> {
+    data.members.iter().find(|member| member.id == data.member).map_or_else(
+        || {
+            refuse(format!(
+                "its member {:x} was removed, or has never caught up, or etcdctl 3.4 has restored it; replace the member in etcd, or \
+                 restore with etcdutl",
+                data.member
+            ))
+        },
+        Ok,
+    )
+}
+
+/// The members that a takeover is planned for, as [`PLANNED`] has them.
+fn plan_of(data: &EtcdData) -> String {
+    let line = |member: &EtcdMember| format!("{:x} {:x} {}\n", data.cluster, member.id, member.peer_urls().join(","));
+    data.members.iter().map(line).collect()
+}
+
+/// etcd may have run since the cluster was formed. A member that it has added could have the newest data.
+fn check_plan(dir: &Path, data: &EtcdData) -> io::Result<()> {
+    // Earlier releases have left it empty.
+    let planned = fs::read_to_string(dir.join(PLANNED)).unwrap_or_default();
+    if planned.is_empty() || planned == plan_of(data) {
+        return Ok(());
+    }
+    refuse(
+        "its members have changed since an earlier attempt; on all members, delete everything in the data directory but `member` and \
+         `fixtures`, and `althing` in a --wal-dir",
+    )
+}
+
 fn addresses(member: &EtcdMember) -> impl Iterator<Item = String> {
-    member.peer_urls.iter().filter_map(|url| peer_url::address_of(url).ok())
+    member
+        .peer_urls()
+        .iter()
+        .filter_map(|url| peer_url::address_of(url).ok())
 }
 
 fn address(member: &EtcdMember) -> io::Result<String> {
@@ -176,7 +257,7 @@ fn address(member: &EtcdMember) -> io::Result<String> {
     )
 }
 
-fn founders(members: &[EtcdMember]) -> io::Result<BTreeMap<String, String>> {
+fn founders_of(members: &[EtcdMember]) -> io::Result<BTreeMap<String, String>> {
     let mut founders = BTreeMap::new();
     for member in members {
         if member.is_learner || member.name.is_empty() {

@@ -2,6 +2,7 @@
 //!
 //! It covers keys, leases and compactions. An entry whose effect depends on anything else is refused.
 
+use super::membership::V2Publication;
 use super::wal::EtcdEntry;
 use althing_api::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use althing_api::pb::etcdserverpb::request_op::Request as Op;
@@ -26,20 +27,6 @@ struct Logged {
         tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 1012, 1013, 1102, 1106, 1107, 1202, 1300, 1301"
     )]
     request: Option<Request>,
-}
-
-/// A request to the v2 store, which has no envelope.
-#[derive(Clone, PartialEq, Message)]
-struct V2Request {
-    #[prost(string, tag = "2")]
-    method: String,
-    #[prost(string, tag = "3")]
-    path: String,
-}
-
-/// Whether etcd 3.5 publishes a member's attributes or the cluster's version by it, as after each start.
-fn is_v2_publication(data: &[u8]) -> bool {
-    V2Request::decode(data).is_ok_and(|request| request.method == "PUT" && request.path.starts_with("/0/"))
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -102,7 +89,7 @@ impl LoggedWrite {
         if entry.kind != 0 {
             return Err("a change of the members");
         }
-        if entry.data.is_empty() || is_v2_publication(&entry.data) {
+        if entry.data.is_empty() || V2Publication::of(entry).is_some() {
             return Ok(None);
         }
         let logged = Logged::decode(&entry.data[..]).map_err(|_| "an unknown request")?;
@@ -356,9 +343,10 @@ mod tests {
             ("/0/version", true),
             ("/1/key", false),
         ] {
-            let request = V2Request {
+            let request = V2Publication {
                 method: "PUT".to_owned(),
                 path: path.to_owned(),
+                value: String::new(),
             };
             let entry = EtcdEntry {
                 data: request.encode_to_vec(),

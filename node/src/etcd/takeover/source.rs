@@ -1,10 +1,11 @@
 //! One etcd member's database and WAL together, as batches to load.
 
-use super::database::{EtcdDatabase, EtcdMember};
+use super::database::EtcdDatabase;
+use super::membership::{self, EtcdMember};
 use super::replay::{EtcdState, LoggedWrite};
 use super::wal::{self, WalTail};
-use super::{SETTLE, refuse};
-use crate::service::takeover_gate::TakeoverOffer;
+use super::{SETTLE, limits, refuse};
+use crate::service::takeover_gate::{TakeoverNeeds, TakeoverOffer};
 use althing_api::pb::etcdserverpb::AlarmType;
 use althing_store::load::{BATCH_BYTES, Change, LeaseRow, LoadBatch};
 use althing_store::ops::LeaseId;
@@ -20,7 +21,12 @@ pub(super) struct EtcdData {
     pub(super) member: u64,
     pub(super) members: Vec<EtcdMember>,
     pub(super) offer: TakeoverOffer,
+    pub(super) needs: TakeoverNeeds,
     pub(super) compacted: i64,
+    /// See [`WalTail::is_restored`].
+    pub(super) is_restored: bool,
+    /// Those that a restore has brought along. They end here.
+    pub(super) old_alarms: Vec<AlarmType>,
     /// Writes that were only in the WAL.
     pub(super) replayed: usize,
     rows: Mutex<Option<Arc<EtcdRows>>>,
@@ -50,7 +56,7 @@ fn find_segments(dir: &Path, wal_dir: Option<&Path>) -> io::Result<Vec<PathBuf>>
 }
 
 impl EtcdData {
-    /// Reads every row once, and changes no file.
+    /// Reads every row, and changes no file.
     pub(super) fn read(dir: &Path, wal_dir: Option<&Path>) -> io::Result<Self> {
         let file = File::open(dir.join("snap/db")).or_else(|error| refuse(format!("snap/db: {error}")))?;
         match file.try_lock() {
@@ -59,6 +65,7 @@ impl EtcdData {
             Err(TryLockError::Error(error)) => return Err(error),
         }
         let mut database = EtcdDatabase::open(&file)?;
+        let has_storage_version = database.has_storage_version()?;
         let tail = WalTail::read(&find_segments(dir, wal_dir)?, database.applied()?)?;
         let auth_revision = database.auth_revision()?;
         let mut writes = Vec::new();
@@ -71,18 +78,15 @@ impl EtcdData {
                 ))
             })?);
         }
-        // An alarm has etcd refuse writes that are in its log.
-        if let Some(alarm) = database
-            .alarms()?
-            .into_iter()
-            .find(|alarm| *alarm == AlarmType::Corrupt || !writes.is_empty())
-        {
+        let (alarms, is_restored) = (database.alarms()?, tail.is_restored());
+        // An alarm has etcd refuse writes that are in its log. Those of a restore are about the members of another cluster.
+        let is_in_the_way = |alarm: &&AlarmType| !is_restored && (**alarm == AlarmType::Corrupt || !writes.is_empty());
+        if let Some(alarm) = alarms.iter().find(is_in_the_way) {
             return refuse(format!(
-                "it has the alarm {}; start etcd again, remove the cause, and disarm it",
+                "it has the alarm {}; start etcd again, remove the cause, and disarm it, or restore a snapshot",
                 alarm.as_str_name()
             ));
         }
-        database.users()?;
         let mut state = EtcdState::before(&writes);
         while let Some(change) = database.next_change()? {
             state.record(change);
@@ -91,22 +95,27 @@ impl EtcdData {
         state.compacted = database.compacted()?;
         state.revision = database.revision.max(state.compacted);
         writes.iter().for_each(|write| state.apply(write));
+        let offer = TakeoverOffer {
+            position: tail.position(),
+            revision: state.revision,
+            checksum: state.checksum(),
+        };
+        let mut members = database.member_rows()?;
+        if !has_storage_version {
+            members = membership::of_etcd_3_5(&dir.join("snap"), &tail, members);
+        }
+        let (compacted, rows) = (state.compacted.max(0), EtcdRows::after(file, state));
         Ok(Self {
             cluster: tail.metadata.cluster,
             member: tail.metadata.member,
-            members: database.members()?,
-            offer: TakeoverOffer {
-                position: tail.position(),
-                revision: state.revision,
-                checksum: state.checksum(),
-            },
-            compacted: state.compacted.max(0),
+            members,
+            offer,
+            needs: limits::measure(&rows, offer.revision)?,
+            compacted,
+            is_restored,
+            old_alarms: if is_restored { alarms } else { Vec::new() },
             replayed: writes.len(),
-            rows: Mutex::new(Some(Arc::new(EtcdRows {
-                file,
-                leases: state.leases,
-                logged: state.changes,
-            }))),
+            rows: Mutex::new(Some(Arc::new(rows))),
         })
     }
 
@@ -125,6 +134,29 @@ impl EtcdData {
 }
 
 impl EtcdRows {
+    fn after(file: File, state: EtcdState) -> Self {
+        Self {
+            file,
+            leases: state.leases,
+            logged: state.changes,
+        }
+    }
+
+    /// Of a file of `etcdctl snapshot save`.
+    pub(super) fn of_snapshot(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
+        if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
+            return refuse("another process uses it; check a file of `etcdctl snapshot save`");
+        }
+        let mut database = EtcdDatabase::open(&file)?;
+        database.has_storage_version()?;
+        Ok(Self {
+            leases: database.leases()?,
+            file,
+            logged: Vec::new(),
+        })
+    }
+
     /// The leases, and then the history. No revision spans two batches.
     pub(super) fn batches(&self) -> io::Result<impl Iterator<Item = io::Result<LoadBatch>>> {
         let leases = self.leases.iter().map(|(id, ttl)| LeaseRow {

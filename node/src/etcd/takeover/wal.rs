@@ -1,5 +1,6 @@
 //! Reads etcd's write-ahead log: frames of protobuf records, with one CRC-32C that runs through all segments.
 
+use super::membership::V2Publication;
 use super::{SETTLE, refuse};
 use prost::Message;
 use std::path::{Path, PathBuf};
@@ -51,23 +52,29 @@ struct HardState {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct SnapshotMark {
+pub(super) struct SnapshotMark {
     #[prost(uint64, tag = "1")]
-    index: u64,
+    pub(super) index: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) term: u64,
 }
 
-/// What the log has beyond the database.
+/// What the log has beyond the database, and what it has about members.
 #[derive(Debug, Default)]
 pub(super) struct WalTail {
     pub(super) metadata: Metadata,
     pub(super) entries: Vec<EtcdEntry>,
+    /// All entries that change members, applied or not.
+    pub(super) member_entries: Vec<EtcdEntry>,
+    /// Oldest first. A new log begins with one of index 0.
+    pub(super) snapshots: Vec<SnapshotMark>,
+    /// Term and index of the log's last entry.
+    last: (u64, u64),
     /// Term and index of the last entry that the database has.
     applied: (u64, u64),
     /// The log has another entry there: the database came from a leader, and the rest of the log is void.
     is_superseded: bool,
     commit: u64,
-    /// The first snapshot beyond the database.
-    snapshot: Option<u64>,
     crc: Option<u32>,
 }
 
@@ -117,10 +124,20 @@ impl WalTail {
             .map_or(self.applied, |entry| (entry.term, entry.index))
     }
 
+    /// Whether the log is as a restore writes it: a snapshot of its first entries, and none of an elected leader. Such a member has
+    /// acknowledged no write.
+    pub(super) fn is_restored(&self) -> bool {
+        let is_last = |snapshot: &SnapshotMark| (snapshot.term, snapshot.index) == self.last;
+        self.last.0 == 1 && self.entries.is_empty() && self.snapshots.last().is_some_and(is_last)
+    }
+
     fn checked(self) -> io::Result<Self> {
         let mut numbered = self.entries.iter().zip(self.applied.1.saturating_add(1)..);
         let follows = numbered.all(|(entry, index)| entry.index == index && entry.term >= self.applied.0);
-        let lacks_snapshot = self.snapshot.is_some_and(|index| index <= self.commit);
+        let lacks_snapshot = self
+            .snapshots
+            .iter()
+            .any(|snapshot| self.applied.1 < snapshot.index && snapshot.index <= self.commit);
         if !follows
             || lacks_snapshot
             || self.commit > self.position().1
@@ -169,8 +186,13 @@ impl WalTail {
             ENTRY => {
                 let entry = EtcdEntry::decode(data)?;
                 // A new leader's entry replaces the one at its index, and all after it.
-                self.entries
-                    .truncate(self.entries.partition_point(|kept| kept.index < entry.index));
+                for entries in [&mut self.entries, &mut self.member_entries] {
+                    entries.truncate(entries.partition_point(|kept| kept.index < entry.index));
+                }
+                if entry.kind != 0 || V2Publication::of(&entry).is_some() {
+                    self.member_entries.push(entry.clone());
+                }
+                self.last = (entry.term, entry.index);
                 if entry.index > applied {
                     self.entries.push(entry);
                 } else {
@@ -178,11 +200,7 @@ impl WalTail {
                 }
             }
             HARD_STATE => self.commit = HardState::decode(data)?.commit,
-            SNAPSHOT => {
-                self.snapshot = self
-                    .snapshot
-                    .or(Some(SnapshotMark::decode(data)?.index).filter(|index| *index > applied))
-            }
+            SNAPSHOT => self.snapshots.push(SnapshotMark::decode(data)?),
             CRC => {}
             other => return refuse(format!("a record has the unknown type {other}")),
         }
