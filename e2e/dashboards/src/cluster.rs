@@ -76,7 +76,7 @@ fn signals() -> Row {
         graph(
             "Saturation",
             Unit::Share,
-            "How much of each limited resource is used, at the member that uses most of it. The disk of the log is busy while it writes. For the processor, it is the share of the requests that the member could serve, as it forecasts itself.",
+            "How much of each limited resource is used, at the member that uses most of it. The disk of the log is busy while it writes. For the CPU, it is the share of the requests that the member could serve, as it forecasts itself.",
             &[
                 (
                     "max(rate(althing_wal_fsync_duration_seconds_sum{CLUSTER}[RATE]))",
@@ -93,7 +93,7 @@ fn signals() -> Row {
                 ),
                 (
                     "max(sum by (pod) (rate(althing_grpc_requests_total{CLUSTER}[RATE])) / max by (pod) (althing_client_requests_max{CLUSTER}))",
-                    "processor",
+                    "CPU",
                 ),
             ],
         )
@@ -110,7 +110,7 @@ fn health() -> Row {
             stat(
                 "Members missing",
                 Unit::Count,
-                "Declared members that do not answer.",
+                "Declared members that do not respond.",
                 r#"max(althing_cluster_members_declared{DECLARED}) - (count(up{job="althing",CLUSTER} == 1) or vector(0))"#,
                 NONE_IS_NEEDED,
             )
@@ -259,7 +259,7 @@ fn clients() -> Row {
                 )],
             ),
             graph(
-                "Answers",
+                "Responses",
                 Unit::RequestsPerSecond,
                 "By gRPC code. Anything but Ok deserves a look.",
                 &[(
@@ -280,7 +280,7 @@ fn clients() -> Row {
             graph(
                 "Traffic with clients",
                 Unit::BytesPerSecond,
-                "Bytes of requests and answers, watch events included.",
+                "Bytes of requests and responses, watch events included.",
                 &[
                     (
                         "sum(rate(althing_client_received_bytes_total{CLUSTER}[RATE]))",
@@ -328,7 +328,7 @@ fn consensus() -> Row {
             graph(
                 "Round trip between members",
                 Unit::Seconds,
-                "Time until another member answers an empty call: 99th percentile.",
+                "Time until another member responds to an empty call: 99th percentile.",
                 &[(
                     "histogram_quantile(0.99, sum by (pod, le) (rate(althing_peer_round_trip_seconds_bucket{CLUSTER}[RATE])))",
                     "from {{pod}}",
@@ -400,7 +400,7 @@ fn log() -> Row {
 
 fn state() -> Row {
     closed(
-        "4. The change is applied, and the client has its answer",
+        "4. The change is applied, and the client has its response",
         vec![
             graph(
                 "Time to apply a batch",
@@ -443,9 +443,9 @@ fn reads() -> Row {
         "Linearizable reads",
         vec![
             graph(
-                "Reads by how they were answered",
+                "Reads by how they were served",
                 Unit::RequestsPerSecond,
-                "Reads that a member answered from its own state, and reads for which it asked the leader first. With ReadIndex, the default, it always asks.",
+                "Reads that a member served from its own state, and reads for which it asked the leader first. With ReadIndex, the default, it always asks.",
                 &[
                     ("sum(rate(althing_reads_local{CLUSTER}[RATE]))", "by the member itself"),
                     (
@@ -467,9 +467,9 @@ fn reads() -> Row {
                 ],
             ),
             graph(
-                "Shards that a member answers for",
+                "Shards with local reads",
                 Unit::Count,
-                "Number of shards in which the member can now answer linearizable reads without asking the leader.",
+                "Number of shards in which the member can now serve linearizable reads without asking the leader.",
                 &[("sum by (pod) (althing_read_lease{CLUSTER})", "{{pod}}")],
             )
             .steps()

@@ -81,7 +81,7 @@ const MARKS: [Mark; 5] = [
         colour: "red",
         // A new pod has another address, and so other series, in which `resets` would find nothing.
         query: "max by (pod) (process_cpu_seconds_total{CLUSTER} unless process_cpu_seconds_total{CLUSTER} >= process_cpu_seconds_total{CLUSTER} BEFORE)",
-        text: "{{pod}} has started, or answers again",
+        text: "{{pod}} has started, or responds again",
     },
     Mark {
         name: "Rollout or repair",

@@ -1,4 +1,4 @@
-//! The members of one cluster: what each of them does, and what it has left of disk, processor and memory.
+//! The members of one cluster: what each of them does, and what it has left of disk, CPU and memory.
 
 use super::dashboard::{Dashboard, Row, Variable, closed, golden_signals, open};
 use super::panel::{Unit, graph, heatmap};
@@ -125,7 +125,7 @@ fn disk() -> Row {
             graph(
                 "Log write in progress",
                 Unit::Seconds,
-                "How long the present write of the log has taken so far. More than a second means that the volume does not answer.",
+                "How long the present write of the log has taken so far. More than a second means that the volume does not respond.",
                 &[("max by (pod) (althing_wal_wait_seconds{MEMBERS})", "{{pod}}")],
             ).reaches(1.0),
             graph(
@@ -143,7 +143,7 @@ fn process() -> Row {
         "Process",
         vec![
             graph(
-                "Processor cores",
+                "CPU cores",
                 Unit::Count,
                 "Cores in use.",
                 &[(
@@ -188,7 +188,7 @@ fn network() -> Row {
             graph(
                 "Traffic with clients",
                 Unit::BytesPerSecond,
-                "Bytes of requests and answers, watch events included.",
+                "Bytes of requests and responses, watch events included.",
                 &[
                     (
                         "sum by (pod) (rate(althing_client_received_bytes_total{MEMBERS}[RATE]))",
@@ -240,7 +240,7 @@ fn network() -> Row {
                     ),
                     (
                         "sum by (pod) (rate(althing_calls_answered_total{MEMBERS}[RATE]))",
-                        "answered by {{pod}}",
+                        "served by {{pod}}",
                     ),
                 ],
             ),

@@ -287,7 +287,7 @@ fn reads() -> Row {
             graph(
                 "Read leases",
                 Unit::Count,
-                "In how many of the chosen shards a member may answer linearizable reads without asking the leader.",
+                "In how many of the chosen shards a member may serve linearizable reads without asking the leader.",
                 &[("sum by (pod) (althing_read_lease{SHARDS})", "{{pod}}")],
             )
             .steps()
@@ -295,7 +295,7 @@ fn reads() -> Row {
             graph(
                 "Rosters",
                 Unit::Count,
-                "How many followers may answer linearizable reads without asking the leader, and how many rosters this term had before, each in the chosen shard that has most.",
+                "How many followers may serve linearizable reads without asking the leader, and how many rosters this term had before, each in the chosen shard that has most.",
                 &[
                     (
                         "max(althing_roster_responders{SHARDS})",
