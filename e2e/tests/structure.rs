@@ -160,17 +160,6 @@ fn linked_tests(cell: &str) -> Vec<&str> {
 }
 
 #[test]
-fn each_complaint_about_other_operators_names_tests_that_exist() {
-    let page = fs::read_to_string(checkout().join("docs/internals/complaints.md")).unwrap();
-    // Not the heading and the line below it.
-    let rows: Vec<_> = table_rows(&page).skip(2).collect();
-    assert!(rows.len() >= 22, "{} rows are left of 22", rows.len());
-    for row in rows {
-        assert!(!linked_tests(row[1]).is_empty(), "no test is about this: {}", row[0]);
-    }
-}
-
-#[test]
 fn each_feature_in_the_comparison_with_other_operators_names_a_test_that_exists() {
     let page = fs::read_to_string(checkout().join("docs/reference/compare.md")).unwrap();
     let (features, tests) = page.split_once("\n## Our tests\n").unwrap();

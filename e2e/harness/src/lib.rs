@@ -62,6 +62,7 @@ pub mod single;
 pub mod sql;
 pub mod system;
 pub mod testbed;
+pub mod tutorial;
 pub mod usage;
 #[cfg(feature = "workload")]
 pub mod workload;

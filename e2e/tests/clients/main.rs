@@ -6,6 +6,7 @@ mod differential;
 mod etcdctl;
 mod snapshot;
 mod sql;
+mod tutorial;
 
 use std::process::Command;
 

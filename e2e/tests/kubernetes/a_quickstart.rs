@@ -2,23 +2,17 @@
 
 use std::fs;
 
-use althing_harness::command::run;
 use althing_harness::paths::checkout;
 use althing_harness::testbed::Testbed;
+use althing_harness::tutorial::Tutorial;
+use tempfile::TempDir;
 
 use crate::fixtures::{CHANGE_LIMIT, install_operator, kubectl, sample, testbed};
 
 const PAGE: &str = "docs/start/kubernetes.md";
 /// The sections before it push images to a registry, which the bed does not have.
-const FIRST_SECTION: &str = "\n## Create a cluster\n";
+const FIRST_SECTION: &str = "Create a cluster";
 const NAMESPACE: &str = "e2e-quickstart";
-
-fn script() -> String {
-    let page = fs::read_to_string(checkout().join(PAGE)).unwrap();
-    let (_, sections) = page.split_once(FIRST_SECTION).expect("the page has the section");
-    let blocks = sections.split("```sh\n").skip(1);
-    blocks.map(|block| block.split_once("```").unwrap().0).collect()
-}
 
 #[test]
 #[ignore = "needs the bed: cargo xtask e2e"]
@@ -32,27 +26,52 @@ fn the_commands_of_the_quickstart_page_work() {
 
 /// Runs the page's commands, with `manifest` as the sample that they name.
 pub(crate) fn follow_page(testbed: &Testbed, namespace: &str, manifest: &str) {
-    // Stands in for the checkout, so that what the commands write stays out of it.
-    let directory = tempfile::tempdir().unwrap();
-    let [samples, kubeconfig, log] = ["manifests/samples", "kubeconfig", "log"].map(|name| directory.path().join(name));
-    fs::create_dir_all(&samples).unwrap();
-    fs::write(samples.join("quickstart.yaml"), manifest).unwrap();
-    fs::copy(testbed.kubeconfig(), &kubeconfig).unwrap();
-    // Output goes to a file, because a port-forward that a failure leaves behind would keep a pipe open.
-    let prelude = format!(
-        "exec > log 2>&1\n\
-         trap 'jobs -p | xargs --no-run-if-empty kill || true' EXIT\n\
-         export KUBECONFIG=\"$PWD/kubeconfig\" TMPDIR=\"$PWD\"\n\
-         kubectl config set-context --current --namespace={namespace}\n"
-    );
-    let mut shell = testbed.command("timeout").unwrap();
-    shell
-        .arg((CHANGE_LIMIT * 2).as_secs().to_string())
-        .args(["bash", "-euo", "pipefail", "-c", &(prelude + &script())])
-        .current_dir(&directory);
-    let outcome = run(&mut shell);
-    let printed = fs::read_to_string(log).unwrap();
-    println!("{printed}");
-    outcome.unwrap();
+    let terminal = Terminal::open(testbed, namespace);
+    fs::write(
+        terminal.directory.path().join("manifests/samples/quickstart.yaml"),
+        manifest,
+    )
+    .unwrap();
+    let printed = terminal.follow(&Tutorial::read(PAGE, FIRST_SECTION, None).unwrap());
     assert_eq!(printed.lines().filter(|line| *line == "hello").count(), 2);
+}
+
+/// A reader's shell, with a namespace.
+pub(crate) struct Terminal<'a> {
+    testbed: &'a Testbed,
+    /// Stands in for the checkout, so that what the commands write stays out of it.
+    pub(crate) directory: TempDir,
+    /// Runs before the commands.
+    pub(crate) prelude: String,
+}
+
+impl<'a> Terminal<'a> {
+    pub(crate) fn open(testbed: &'a Testbed, namespace: &str) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let samples = directory.path().join("manifests/samples");
+        fs::create_dir_all(&samples).unwrap();
+        for name in ["quickstart.yaml", "tenants.yaml"] {
+            fs::write(samples.join(name), sample(name)).unwrap();
+        }
+        std::os::unix::fs::symlink(checkout().join("charts"), directory.path().join("charts")).unwrap();
+        fs::copy(testbed.kubeconfig(), directory.path().join("kubeconfig")).unwrap();
+        let prelude = format!(
+            "export KUBECONFIG=\"$PWD/kubeconfig\" TMPDIR=\"$PWD\"\n\
+             kubectl config set-context --current --namespace={namespace}\n"
+        );
+        Self {
+            testbed,
+            directory,
+            prelude,
+        }
+    }
+
+    pub(crate) fn follow(&self, tutorial: &Tutorial) -> String {
+        let mut timeout = self.testbed.command("timeout").unwrap();
+        timeout.arg((CHANGE_LIMIT * 2).as_secs().to_string());
+        let printed = tutorial.follow(&mut timeout, self.directory.path(), &self.prelude);
+        let printed = printed.unwrap_or_else(|error| panic!("{error}"));
+        println!("{printed}");
+        printed
+    }
 }

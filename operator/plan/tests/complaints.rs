@@ -1,4 +1,4 @@
-//! Complaints about other operators that are about the plan alone. docs/internals/complaints.md has all of them.
+//! Complaints about other operators that are about the plan alone.
 
 use althing_plan::model::Ordinal;
 

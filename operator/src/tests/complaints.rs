@@ -1,4 +1,4 @@
-//! Complaints about other operators that no other test here is about. docs/internals/complaints.md has all of them.
+//! Complaints about other operators that no other test here is about.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
