@@ -11,7 +11,7 @@ use althing_harness::tutorial::Tutorial;
 const PAGE: &str = "docs/start/first-application.md";
 const OFFLINE: &str = r#"
 export PATH="$PWD/bin:$PATH" ALTHING_DIR="$PWD/state"
-trap 'althing down' EXIT
+trap 'althing down || true' EXIT
 export GOPROXY="file://$(go env GOMODCACHE)/cache/download" GOSUMDB=off PIP_NO_INDEX=1 CARGO_NET_OFFLINE=true
 export CARGO_PROFILE_DEV_DEBUG=false
 unset CARGO_TARGET_DIR RUSTC_WRAPPER RUSTC_WORKSPACE_WRAPPER

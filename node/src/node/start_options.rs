@@ -49,9 +49,13 @@ impl StartOptions {
         }
         let (mut identity, mut volume) = storage::open(config)?;
         if !etcd_guard::has_etcd_data(dir) {
-            let stub = self.replaces_etcd.then(|| etcd_guard::place_stub(dir));
+            if self.replaces_etcd
+                && let Err(error) = etcd_guard::place_stub(dir)
+            {
+                tracing::warn!(%error, "cannot create `member/snap/db`, which scripts may look for");
+            }
             // A full volume still takes the plain file.
-            if let Err(error) = stub.unwrap_or(Ok(())).and(etcd_guard::place_file(dir)) {
+            if let Err(error) = etcd_guard::place_file(dir) {
                 tracing::warn!(%error, "cannot create `member`, which keeps etcd from starting on this directory");
             }
         }

@@ -77,10 +77,10 @@ impl RoutedKeyspace {
         self.id == KeyspaceId::DEFAULT && self.member.awaits_root.load(Ordering::Acquire)
     }
 
-    /// etcd opens its client port only when it serves, so set-up scripts do not wait for a new member.
+    /// etcd opens its client port only when it serves, so set-up scripts do not wait for a new member, and have no other one to ask.
     async fn await_formation(&self) {
         let formed = async {
-            while self.member.self_managed && self.member.node.cluster().is_none() {
+            while self.member.node.cluster().is_none() {
                 tokio::time::sleep(FORMATION_POLL_INTERVAL).await;
             }
         };
@@ -320,7 +320,7 @@ impl Auth for RoutedKeyspace {
     }
 
     async fn users(&self, consistency: Consistency) -> Result<Arc<AuthState>, KeyspaceError> {
-        if self.member.node.cluster().is_none() {
+        if self.member.founds_alone && self.member.node.cluster().is_none() {
             Box::pin(self.await_formation()).await;
         }
         match consistency {

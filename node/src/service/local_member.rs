@@ -52,6 +52,8 @@ pub(crate) struct LocalMember {
     pub(crate) scratch_places: ScratchPlaces,
     /// Whether clients add and remove members; otherwise an operator does.
     pub(crate) self_managed: bool,
+    /// Whether it is the only member of a cluster that this process founds.
+    pub(crate) founds_alone: bool,
     /// What the settings give the default keyspace; the shard map has it a moment after the first start.
     pub(crate) quota_bytes: Option<u64>,
     /// How often idle watches hear how far they are.
@@ -158,6 +160,11 @@ impl LocalMember {
             activity: Activity::new(setup.clock, Arc::clone(&setup.requests)),
             scratch_places: ScratchPlaces::default(),
             self_managed: setup.config.self_managed,
+            founds_alone: setup
+                .config
+                .initial_cluster
+                .as_ref()
+                .is_some_and(|initial| initial.members.len() == 1),
             progress_interval: setup.config.watch_progress_notify_interval,
             lease_ttl_min: shortest_ttl(setup.config.election_timeout),
             quota_bytes: setup.config.quota_bytes,

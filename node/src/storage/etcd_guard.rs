@@ -88,7 +88,7 @@ pub(crate) fn check_directory(data_dir: &Path, has_cluster: bool) -> Result<(), 
              directory. To start empty, delete everything in {dir}"
         ));
     }
-    if has_cluster && data_dir.join(STUB_MARKER).exists() && !holds_files(&member) {
+    if has_cluster && data_dir.join(STUB_MARKER).exists() && !member.is_file() && !holds_files(&member) {
         return Err(format!(
             "{dir}/member was deleted, which empties an etcd, but Althing's data is beside it. To start empty, delete \
              everything in {dir}. To go on with the data, delete {dir}/{STUB_MARKER}"
@@ -136,10 +136,6 @@ pub(crate) fn place_file(data_dir: &Path) -> io::Result<()> {
         remove_empty(&guard)?;
     }
     File::create(guard)?;
-    // The marker would take the file for a deleted stub.
-    if data_dir.join(STUB_MARKER).exists() {
-        fs::remove_file(data_dir.join(STUB_MARKER))?;
-    }
     File::open(data_dir)?.sync_all()
 }
 

@@ -148,7 +148,8 @@ impl Machine {
     fn mount(&mut self, path: &str) {
         self.shell(&format!("mv {path} staged && mkdir {path}"));
         self.volume = Some(Volumes::mount(&[self.server.dir.path().join(path)], 2_048 * MIB).unwrap());
-        self.shell(&format!("cp -a staged/. {path} && rm -r staged"));
+        // etcd has allocated the whole of its WAL, and needs that again.
+        self.shell(&format!("cp -a --sparse=never staged/. {path} && rm -r staged"));
     }
 
     pub(super) fn leave_free(&self, mib: u64) {

@@ -130,7 +130,7 @@ impl TakeoverLimits {
             .iter()
             .sum();
         let has_attempt = has_takeover(dir);
-        let wal_volume = wal_dir.filter(|wal_dir| device(wal_dir) != device(dir));
+        let wal_volume = wal_dir.filter(|wal_dir| device(wal_dir).is_some_and(|other| Some(other) != device(dir)));
         let wal_room = wal_volume.map(|wal_dir| DiskSpace::new(wal_dir.to_owned(), 0).free().saturating_add(own_wal));
         let own = if has_attempt { own } else { 0 } + if wal_room.is_none() { own_wal } else { 0 };
         Self {
