@@ -144,7 +144,7 @@ impl EtcdRows {
 
     /// Of a file of `etcdctl snapshot save`.
     pub(super) fn of_snapshot(path: &Path) -> io::Result<Self> {
-        let file = File::open(path)?;
+        let file = File::open(path).or_else(|error| refuse(format!("{}: {error}", path.display())))?;
         if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
             return refuse("another process uses it; check a file of `etcdctl snapshot save`");
         }
