@@ -51,11 +51,3 @@ large:
       compaction, s = {compactionSeconds}
       put p99 before / during / after it, ms = {puts/all/before/p99Ms} / {puts/all/meanwhile/p99Ms} / {puts/all/after/p99Ms}
       restart, s = {restartSeconds}
-alerts:
-  - rows: /runs
-    columns: |
-      alert = {alert}
-      fault = {fault}
-      `for` = {for}
-      shortened to = {cutTo}
-      fired after, s = {fired/afterSeconds}

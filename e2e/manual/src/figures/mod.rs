@@ -2,7 +2,7 @@
 
 mod cell;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::checkout;
@@ -42,23 +42,29 @@ fn render(layout: &Value, result: &Value) -> Result<String> {
     Ok(table(&header, &records.iter().map(row).collect::<Result<Vec<_>>>()?))
 }
 
-/// What a file says about its run, and what it does not say.
+/// What a file says about its run.
 fn conditions(result: &Value) -> String {
+    let show = |(name, value): &(&String, &Value)| format!("`{name}={}`", value.to_string().trim_matches('"'));
+    let recorded: Vec<String> = recorded(result).iter().map(show).collect();
+    format!("Recorded: {}. ", recorded.join(", "))
+}
+
+fn recorded(result: &Value) -> Vec<(&String, &Value)> {
     let sections = ["setting", "place", "provenance"]
         .into_iter()
         .filter_map(|name| result[name].as_object());
     let mut recorded: Vec<_> = sections.flatten().collect();
     recorded.retain(|(_, value)| !(value.is_object() || value.is_array() || value.is_null()));
     recorded.sort_by_key(|(name, _)| *name);
-    let mut missing = vec!["commit", "cpu", "command"];
+    recorded
+}
+
+/// No figure is shown that nobody could measure again.
+fn check_provenance(result: &Value) -> Result<()> {
+    let (recorded, mut missing) = (recorded(result), vec!["commit", "cpu", "command"]);
     missing.retain(|wanted| !recorded.iter().any(|(name, _)| name == wanted));
-    let show = |(name, value): &(&String, &Value)| format!("`{name}={}`", value.to_string().trim_matches('"'));
-    let recorded: Vec<String> = recorded.iter().map(show).collect();
-    [("Recorded", recorded.join(", ")), ("Not recorded", missing.join(", "))]
-        .iter()
-        .filter(|(_, list)| !list.is_empty())
-        .map(|(title, list)| format!("{title}: {list}. "))
-        .collect()
+    ensure!(missing.is_empty(), "it does not record: {}", missing.join(", "));
+    Ok(())
 }
 
 /// The README's comparison with etcd.
@@ -148,17 +154,17 @@ fn line(result: &Value, is_wanted: impl Fn(&&Value) -> bool) -> Result<&Value> {
 
 fn read(name: &str) -> Result<Value> {
     let path = format!("docs/bench/{name}.json");
-    serde_json::from_str(&checkout::read(&path)?).with_context(|| format!("{path} is not JSON"))
+    let result = serde_json::from_str(&checkout::read(&path)?).with_context(|| format!("{path} is not JSON"))?;
+    check_provenance(&result).with_context(|| format!("{path} must be measured again"))?;
+    Ok(result)
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn conditions_that_a_file_lacks_are_named() {
+    fn a_file_without_commit_cpu_or_command_is_refused() {
         let result = serde_json::json!({"setting": {"cores": 2}, "provenance": {"commit": "abc", "cpu": null}});
-        assert_eq!(
-            super::conditions(&result),
-            "Recorded: `commit=abc`, `cores=2`. Not recorded: cpu, command. "
-        );
+        let refusal = super::check_provenance(&result).unwrap_err();
+        assert_eq!(refusal.to_string(), "it does not record: cpu, command");
     }
 }
