@@ -111,7 +111,7 @@ in_place() {
   upload '{local: {}}'
   printf 'apiVersion: kubeadm.k8s.io/v1beta4\nkind: UpgradeConfiguration\ntimeouts: {upgradeManifests: 20s, controlPlaneComponentHealthCheck: 20s}\n' >impatient.yaml
   if kubeadm upgrade node phase control-plane --config impatient.yaml >>kubeadm.log 2>&1; then false; fi
-  grep -q 'member.*not a directory' etcd.log
+  grep -q 'failed to open database.*member' etcd.log
   grep -q "image: $repository/etcd:0.1.1" $manifests/etcd.yaml
   write last
   has before after last
