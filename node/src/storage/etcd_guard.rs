@@ -226,6 +226,15 @@ mod tests {
     }
 
     #[test]
+    fn a_released_stub_is_recognised() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join("member/snap")).unwrap();
+        let released = include_bytes!("../../tests/volumes/stub-1.db");
+        fs::write(dir.path().join("member/snap/db"), released).unwrap();
+        assert!(!has_etcd_data(dir.path()));
+    }
+
+    #[test]
     fn the_plain_file_of_an_earlier_release_stays() {
         let dir = tempfile::tempdir().unwrap();
         place_file(dir.path()).unwrap();
