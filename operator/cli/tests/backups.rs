@@ -184,21 +184,23 @@ fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_und
     assert!(value().contains("later"));
 
     // A writer runs through the rollback, until its first failure. Whatever was acknowledged is saved, or came after the rollback.
+    // The first write comes before it, because the freeze may overtake the writer.
+    blue("kv put w/0 written").unwrap();
     let is_over = AtomicBool::new(false);
     let acknowledged = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             let write = |number: &usize| blue(&format!("kv put w/{number} written")).is_ok();
-            (0..)
+            (1..)
                 .take_while(|number| !is_over.load(Ordering::Relaxed) && write(number))
                 .count()
         });
         let restored = restore("--replace fourth");
         is_over.store(true, Ordering::Relaxed);
         restored.unwrap();
-        writer.join().unwrap()
+        1 + writer.join().unwrap()
     });
     let written = || blue("kv get w/ --prefix").unwrap().matches("written").count();
     let since = written();
     restore("--name fourth --replace fifth").unwrap();
-    assert!(acknowledged > 0 && written() + since >= acknowledged, "{acknowledged}");
+    assert!(written() + since >= acknowledged, "{acknowledged}");
 }
