@@ -36,6 +36,12 @@ fn a_snapshot_is_restored_for_three_members_and_for_one() {
 
 #[test]
 #[ignore = "needs etcd: cargo xtask setup"]
+fn a_member_with_newer_data_refuses_to_join_a_restored_majority() {
+    passes_with(&[System::Althing], "partial-restore.sh");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
 fn a_survivor_saves_a_snapshot_and_forces_a_new_cluster() {
     passes_with_both("lost-quorum.sh");
 }

@@ -94,6 +94,8 @@ pub(crate) struct FormationRules {
     pub(crate) listed_ids: BTreeMap<String, u64>,
     /// What to do if others do not come or agree. The log warns of it once.
     pub(crate) advice: Option<&'static str>,
+    /// Set if the node may have writes that a cluster without it lacks. It never joins such a cluster, and ends with this remedy.
+    pub(crate) remedy_if_left_out: Option<&'static str>,
 }
 
 /// Why a node forms no cluster.
@@ -206,6 +208,7 @@ impl Formation {
                     continue;
                 }
                 Decision::Late { name: other, cluster } => {
+                    self.check_may_join_late(cluster)?;
                     let waited = late_since.get_or_insert_with(Instant::now).elapsed();
                     if !self.rules.allows_majority || waited >= INVITATION_TIME {
                         let name = name.to_owned();
@@ -271,21 +274,31 @@ impl Formation {
         let standing = tokio::time::timeout(ANSWER_TIMEOUT, self.transport.standing_at(address)).await;
         let is_invitation = member == invitation_of(&self.initial, self.listed_name(), &self.rules.listed_ids);
         match standing {
-            Ok(Ok(standing)) if standing.place == Place::Cluster(cluster) && is_invitation => {
+            Ok(Ok(standing)) if standing.place == Place::Cluster(cluster) => {
+                self.check_may_join_late(cluster)?;
+                if !is_invitation {
+                    return Err(FormationError::Replaced {
+                        name: self.node.advertised.name.clone(),
+                        cluster,
+                        member: member.0,
+                    });
+                }
                 self.joiner.accept_invitation();
                 Ok(None)
             }
-            Ok(Ok(standing)) if standing.place == Place::Cluster(cluster) => Err(FormationError::Replaced {
-                name: self.node.advertised.name.clone(),
-                cluster,
-                member: member.0,
-            }),
             Ok(Ok(_)) => Ok(None),
             // It may be reached from elsewhere only.
             Ok(Err(_)) | Err(_) => Ok(Some(format!(
                 "a call from {address}, where nothing answers, says that cluster {cluster:016x} has member {member} here; waits until the calls end"
             ))),
         }
+    }
+
+    fn check_may_join_late(&self, cluster: u64) -> Result<(), FormationError> {
+        self.rules.remedy_if_left_out.map_or(Ok(()), |remedy| {
+            let why = format!("cluster {cluster:016x} has begun without this member, and may lack its writes");
+            Err(FormationError::Join(format!("{why}. {remedy}")))
+        })
     }
 
     fn warn_of_absent(&self, seen: &Seen) {

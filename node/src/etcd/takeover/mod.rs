@@ -8,8 +8,8 @@
 //! 4. When **all** have offered, the one with the highest term and index loads its data. It would have won an election in etcd, and
 //!    committed its whole log, so it has every acknowledged write.
 //!
-//! A majority of restored members is enough: none of them has acknowledged a write, so no absent member has a newer one. Those join
-//! after the load, and only set their files aside.
+//! A majority of restored members is enough. Other restored members join after the load, and only set their files aside. A member on which
+//! etcd has run may have the same id and newer writes than the snapshot, so it refuses to join them.
 //!
 //! After a crash the same files give the same offers, and loading a row again changes nothing.
 
@@ -47,6 +47,9 @@ const SETTLE: &str =
 
 const FORMATION_ADVICE: &str = "The takeover of etcd's data needs Althing in place of etcd on these members: see their logs. etcd's \
     files are unchanged, so etcd can be started again, also to remove a member that is lost";
+
+const LEFT_OUT_REMEDY: &str = "etcd's files are unchanged. To drop those writes, move the data directory away, and restore the others' \
+    snapshot here too, or remove and add the member. To keep them, stop the other members, and start this one with --force-new-cluster";
 
 /// What `etcdutl snapshot restore` records if it is given no peer URL.
 const RESTORED_ADDRESS: &str = "localhost:2380";
@@ -160,6 +163,7 @@ impl Takeover {
             atomic_file::replace(&dir.join(PLANNED), plan_of(&data).as_bytes())?;
         }
         options.formation.allows_majority &= data.is_restored;
+        options.formation.remedy_if_left_out = (!data.is_restored).then_some(LEFT_OUT_REMEDY);
         options.formation.advice = Some(FORMATION_ADVICE);
         options.awaits_takeover = true;
         Ok(Self { dir, data, limits })
