@@ -105,6 +105,8 @@ impl Shell {
                 .find(|node| line.contains(&node.admin_url()))
                 .unwrap();
             ended(node).await;
+            let check = self.run(&format!("set +e +o pipefail\n{}", block(SECTION, 4)));
+            assert_eq!(check.unwrap(), "", "the check must not pass without a survivor");
             node.run();
             self.until("replicas | jq 'any(.id == 0 and .role == \"Leader\")'", |out| {
                 out.trim() == "true"
