@@ -174,22 +174,32 @@ fn a_damaged_member_heals_in_its_pod_and_damage_to_all_is_an_event() {
         let _ = run(cluster.client().args(["put", "large", "--ignore-value"]));
     };
     let (pods, id) = (pod_uids(&cluster), cluster.member_id("damaged-0"));
+    let heals = |message: &str| {
+        wait_until(message, CHANGE_LIMIT, || {
+            let log = testbed.kubectl_in(&cluster.namespace, &["logs", "damaged-0"]);
+            let log = log.map_err(|error| error.to_string())?;
+            log.contains(message).then_some(()).ok_or(log)
+        })
+        .unwrap();
+        cluster.wait_ready(3, CHANGE_LIMIT);
+        assert_eq!((&pod_uids(&cluster), &cluster.member_id("damaged-0")), (&pods, &id));
+        assert!(cluster.etcdctl(&["get", "large"]).contains(&value));
+    };
     damage(&states[..1]);
-    wait_until("the member is rebuilt", CHANGE_LIMIT, || {
-        let log = cluster.kubectl(&["logs", "damaged-0"]);
-        log.contains("the state is rebuilt").then_some(()).ok_or(log)
-    })
-    .unwrap();
-    cluster.wait_ready(3, CHANGE_LIMIT);
-    assert_eq!((pod_uids(&cluster), cluster.member_id("damaged-0")), (pods, id));
-    assert!(cluster.etcdctl(&["get", "large"]).contains(&value));
+    heals("the value is repaired");
+
+    fs::rename(&states[0], states[0].with_file_name("lost")).unwrap();
+    testbed
+        .kill_container(&cluster.namespace, "damaged-0", "member")
+        .unwrap();
+    heals("the state is rebuilt");
 
     damage(&states);
     wait_until("the operator reports it", CHANGE_LIMIT, || {
         let events = cluster.events();
         let is_told = events.iter().any(|(reason, _)| reason == "DataCorrupt");
         let status = cluster.status().to_string();
-        (is_told && status.contains("can send shard"))
+        (is_told && status.contains("no replica of shard"))
             .then_some(())
             .ok_or(format!("{events:?} {status}"))
     })
