@@ -164,6 +164,18 @@ impl<'a> Cluster<'a> {
     pub(crate) fn declare(testbed: &'a Testbed, name: &str, members: u32, more: &str) -> Self {
         delete_handed_on(testbed);
         let cluster = Self::named(testbed, name);
+        wait_until("an earlier test's namespace of this name is gone", CHANGE_LIMIT, || {
+            let get = [
+                "get",
+                "namespace",
+                &cluster.namespace,
+                "--ignore-not-found",
+                "-o=jsonpath={.status.phase}",
+            ];
+            let phase = run(testbed.kubectl().unwrap().args(get)).map_err(|error| error.to_string())?;
+            (phase.trim() != "Terminating").then_some(()).ok_or(phase)
+        })
+        .unwrap();
         testbed
             .apply(&format!(
                 "apiVersion: v1\nkind: Namespace\nmetadata: {{name: {}}}\n",
