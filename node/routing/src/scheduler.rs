@@ -9,7 +9,7 @@ use crate::encoding::encoded;
 use crate::local::LocalReplicas;
 use crate::member_info::MemberInfo;
 use crate::platform::{Env, GroupRequest, Platform, PlatformEvent};
-use crate::queue::within;
+use crate::queue::{FairLock, within};
 use crate::replica_command::{ReplicaCommand, ReplicaReport, ViewDto, call, capacity_in, parse_report};
 use crate::request_layer::RequestLayer;
 use crate::running_tasks::RunningTasks;
@@ -51,6 +51,11 @@ const LOOKED_LONG_AGO: Duration = Duration::from_secs(2);
 /// soon leads.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Longest time that an update of the map waits for earlier ones, which bounds their queue.
+const UPDATE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How often an update is computed because the map changed meanwhile. The scheduler changes it several times a second at most.
+const UPDATE_TRIES_MAX: usize = 10;
+
 /// Rows of earlier shard maps that the meta group keeps at most. No member reads them, and some are a few KiB long.
 const OLD_ROWS_MAX: u64 = 4_096;
 
@@ -64,6 +69,7 @@ pub struct Scheduler<P> {
     pending: Mutex<Vec<Pending>>,
     /// The reports that the last round had.
     seen: Mutex<Arc<Observed>>,
+    updating: FairLock,
 }
 
 /// What is known of members between two rounds.
@@ -127,6 +133,7 @@ impl<P: Platform> Scheduler<P> {
             limits,
             pending: Mutex::default(),
             seen: Mutex::default(),
+            updating: FairLock::default(),
         })
     }
 
@@ -221,6 +228,39 @@ impl<P: Platform> Scheduler<P> {
             Ok(OpResult::Txn { succeeded: true, .. }) => Ok(()),
             Ok(_) => Err(ShardMapError::Raced { version }),
             Err(error) => Err(ShardMapError::Meta(error.to_string())),
+        }
+    }
+
+    /// Computes a change from the newest map, and makes it. Returns the map after it, or the refusal of `compute`.
+    ///
+    /// Updates take turns. Of changes to one version only one succeeds, so n at once would take n²/2 entries of the log.
+    ///
+    /// # Errors
+    /// If there is no quorum, earlier updates take too long, or other changes keep coming first.
+    pub async fn update<E>(
+        &self,
+        compute: impl Fn(&MetaState) -> Result<MetaChange, E>,
+    ) -> Result<Result<MetaState, E>, ShardMapError> {
+        // Outside the lock, so that updates share a read.
+        self.present_map().await?;
+        let turn = within(self.updating.lock(), self.platform.sleep(UPDATE_WAIT_MAX)).await;
+        let _turn = turn.ok_or_else(|| ShardMapError::Meta("too many changes of the shard map wait".to_owned()))?;
+        let (mut state, mut tries) = (self.shard_maps.latest()?.state.clone(), 1);
+        loop {
+            let change = match compute(&state) {
+                Ok(change) if change.is_empty() => return Ok(Ok(state)),
+                Ok(change) => change,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            match self.change(change.clone(), state.version).await {
+                Ok(()) => {
+                    state.apply(&change);
+                    return Ok(Ok(state));
+                }
+                Err(ShardMapError::Raced { .. }) if tries < UPDATE_TRIES_MAX => tries += 1,
+                Err(error) => return Err(error),
+            }
+            state = self.state().await?;
         }
     }
 

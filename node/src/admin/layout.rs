@@ -16,16 +16,12 @@ use althing_admin::{
 };
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
-use althing_routing::shard_map::ShardMapError;
 use althing_shard::map::{MemberState, OperationId};
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaError, MetaState};
 use althing_shard::tenancy;
 use althing_store::partition;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-
-/// How often a wish is thought over again because the map changed meanwhile. The scheduler changes it several times a second at most.
-const TRIES_MAX: usize = 10;
 
 /// The groups, as this node sees them. Without the scheduler's reports it asks its event loop.
 pub(super) async fn observe(context: &Context) -> ObservedGroups {
@@ -72,27 +68,15 @@ pub(super) async fn update_map(
     think: impl Fn(&MetaState) -> Result<MetaChange, MetaError>,
 ) -> Result<MetaState, ApiError> {
     check_leads(context)?;
-    let mut tries = 1;
-    loop {
-        let mut state = context.scheduler.state().await.map_err(|error| conducted(&error))?;
+    let updated = context.scheduler.update(move |state| {
         if state.version == 0 {
             // The first map names what was there before it. A wish that came earlier would be the first, and give the first shard's number
             // out again: two groups of one name.
             return Err(no_map_yet());
         }
-        let change = think(&state).map_err(|error| refused(&error))?;
-        if change.is_empty() {
-            return Ok(state);
-        }
-        match context.scheduler.change(change.clone(), state.version).await {
-            Ok(()) => {
-                state.apply(&change);
-                return Ok(state);
-            }
-            Err(ShardMapError::Raced { .. }) if tries < TRIES_MAX => tries += 1,
-            Err(error) => return Err(conducted(&error)),
-        }
-    }
+        think(state).map_err(|error| refused(&error))
+    });
+    updated.await.map_err(|error| conducted(&error))?
 }
 
 pub(super) fn no_map_yet() -> ApiError {

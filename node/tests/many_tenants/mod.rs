@@ -75,6 +75,24 @@ async fn create_tenants(node: &Node, count: usize) {
     create_all(std::slice::from_ref(node), (0..count).map(tenant), &asked(1)).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn keyspaces_that_are_created_at_once_take_few_entries_of_the_log() {
+    const COUNT: usize = 60;
+    let node = Node::start("t-0");
+    node.bootstrap().await;
+    let nodes = [&node];
+    create(&nodes, "first").await;
+    let meta_entries = || async {
+        let shards = node.status().await.shards;
+        shards.iter().find(|shard| shard.id == 0).unwrap().last_index
+    };
+    let (before, names) = (meta_entries().await, Vec::from_iter((0..COUNT).map(tenant)));
+    futures::future::join_all(names.iter().map(|name| create(&nodes, name))).await;
+    let entries = meta_entries().await - before;
+    println!("{entries} entries for {COUNT} keyspaces");
+    assert!(entries < 4 * COUNT as u64, "{entries} entries");
+}
+
 /// Connects as soon as the port is open, and writes the host name.
 async fn first_put(node: &Node, host: &str) -> Result<(), Status> {
     let endpoint = node.endpoint().origin(format!("http://{host}").parse().unwrap());

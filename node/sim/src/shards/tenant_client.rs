@@ -8,7 +8,7 @@ use crate::testbed::conditions::MS;
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::platform::Replicas as _;
 use althing_shard::map::{KeyspaceId, KeyspaceState};
-use althing_shard::meta::KeyspaceSpec;
+use althing_shard::meta::{KeyspaceSpec, MetaChange};
 use althing_shard::route::ReadConsistency;
 use althing_store::ops::{Command, KeyRange, Put, Range, Revision};
 use bytes::Bytes;
@@ -64,27 +64,20 @@ async fn at_scheduler<T: 'static, W: Future<Output = Option<T>> + 'static>(
 }
 
 async fn create(shell: Rc<Shell>, name: String, spec: KeyspaceSpec) -> Option<KeyspaceId> {
-    let state = shell.scheduler.state().await.ok().filter(|state| state.version > 0)?;
-    if let Some((id, record)) = state.keyspace(&name) {
-        return (record.state == KeyspaceState::Active).then_some(id);
-    }
-    // The next look shows whether it is there.
-    let _ = shell
-        .scheduler
-        .change(state.put_keyspace(&name, &spec).ok()?, state.version)
-        .await;
-    None
+    let updated = shell.scheduler.update(|state| match state.keyspace(&name) {
+        Some(_) => Ok(MetaChange::default()),
+        None if state.version == 0 => Err(()),
+        None => state.put_keyspace(&name, &spec).map_err(drop),
+    });
+    let state = updated.await.ok()?.ok()?;
+    let (id, record) = state.keyspace(&name)?;
+    (record.state == KeyspaceState::Active).then_some(id)
 }
 
+/// Succeeds once the keyspace is gone.
 async fn remove(shell: Rc<Shell>, name: String) -> Option<()> {
-    let state = shell.scheduler.state().await.ok()?;
-    let Ok(change) = state.drop_keyspace(&name) else {
-        return Some(());
-    };
-    if !change.is_empty() {
-        let _ = shell.scheduler.change(change, state.version).await;
-    }
-    None
+    let updated = shell.scheduler.update(|state| state.drop_keyspace(&name));
+    updated.await.ok()?.err().map(drop)
 }
 
 impl TenantClient {
