@@ -16,6 +16,7 @@ use crate::users::ROOT;
 const FOUNDERS: usize = 3;
 const LARGE_MIN: usize = 11;
 const VOTERS: usize = 5;
+const RELEASE_WITHOUT_NON_VOTERS: &str = "b916ebcb";
 const WRITES_PER_STEP: usize = 30;
 /// Dozens of unoptimised members may share two cores.
 const SLOW_TIMERS: &[&str] = &["--heartbeat-interval=300ms", "--election-timeout=3s"];
@@ -93,6 +94,16 @@ impl LoadedCluster {
         self.cluster.wait_until_ready(member);
     }
 
+    /// The meta group has `mixed_voters` as long as one founder runs its release.
+    fn grow_and_upgrade_founders(&mut self, mixed_voters: usize) {
+        (FOUNDERS..LARGE_MIN).for_each(|member| self.cluster.join(member));
+        for founder in 0..FOUNDERS {
+            self.serve();
+            self.wait_for_voters(|voters| voters.len() == mixed_voters);
+            self.cluster.restart(founder, &Build::Current);
+        }
+    }
+
     fn assert_non_voter_is_a_full_member(&mut self) {
         let (_, voters) = self.wait_for_voters(|voters| voters.len() == VOTERS);
         wait_for_three_replicas(&self.cluster);
@@ -163,13 +174,7 @@ fn three_members_become_eleven_and_three_again_under_load() {
 fn long_three_members_of_a_release_become_thirty_and_three_again_under_load_and_kills() {
     const MEMBERS: usize = 30;
     let mut loaded = LoadedCluster::start(&Build::Release(LATEST_RELEASE.to_owned()), MEMBERS, 8);
-    (FOUNDERS..LARGE_MIN).for_each(|member| loaded.cluster.join(member));
-    for founder in 0..FOUNDERS {
-        loaded.serve();
-        // All vote as long as one member runs the release.
-        loaded.wait_for_voters(|voters| voters.len() == LARGE_MIN);
-        loaded.cluster.restart(founder, &Build::Current);
-    }
+    loaded.grow_and_upgrade_founders(VOTERS);
     for member in LARGE_MIN..MEMBERS {
         loaded.cluster.join(member);
         if member % 4 == 0 {
@@ -180,6 +185,15 @@ fn long_three_members_of_a_release_become_thirty_and_three_again_under_load_and_
     loaded.replace_the_meta_leader();
     loaded.replace_the_meta_leader();
     loaded.shrink();
+}
+
+#[test]
+#[ignore = "needs the git history, from which it builds a release"]
+fn long_all_of_eleven_members_vote_while_one_runs_a_release_without_non_voters() {
+    let mut loaded = LoadedCluster::start(&Build::Release(RELEASE_WITHOUT_NON_VOTERS.to_owned()), LARGE_MIN, 2);
+    loaded.grow_and_upgrade_founders(LARGE_MIN);
+    loaded.assert_non_voter_is_a_full_member();
+    assert_sound(loaded.workload);
 }
 
 #[tokio::test(flavor = "multi_thread")]
