@@ -369,6 +369,17 @@ async fn a_leader_whose_state_store_has_no_room_gives_way_although_its_log_goes_
     // Less than the state store needs free, and plenty for a log of some small entries.
     volume.leave(3 * MIB);
     let began = Instant::now();
+    eventually("the member says that it does not serve", || async {
+        // Entries of up to 256 KiB are applied in memory, and need no room for a long time.
+        let served = serves(&others[0], &"a".repeat(300_000)).await;
+        let is_ready = small.status().await.ready;
+        if is_ready {
+            Err(format!("ready; {served:?}"))
+        } else {
+            Ok(())
+        }
+    })
+    .await;
     for key in ["a", "x"] {
         eventually("the others serve", || serves(&others[0], key)).await;
     }
@@ -379,11 +390,6 @@ async fn a_leader_whose_state_store_has_no_room_gives_way_although_its_log_goes_
         waited < Duration::from_secs(30),
         "{waited:?} although two volumes have room"
     );
-    eventually("the member says that it does not serve", || async {
-        let status = small.status().await;
-        if status.ready { Err("ready".to_owned()) } else { Ok(()) }
-    })
-    .await;
 
     volume.clear();
     small.ready().await;
