@@ -15,8 +15,8 @@ use crate::prebuilt::OLD_ETCDCTL;
 use crate::progress::Step;
 use crate::{host, npm, paths};
 
-/// Time limit of a program, in seconds. Each takes some seconds.
-const LIMIT: &str = "60";
+/// A program that runs for this many seconds hangs. The longest, `edge`, costs an unoptimised member up to 30 s of CPU time.
+const LIMIT: &str = "300";
 
 /// A program that uses a client.
 #[derive(Debug)]
