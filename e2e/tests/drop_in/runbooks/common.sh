@@ -1,6 +1,5 @@
 # Usage, in an empty directory: bash RUNBOOK.sh SERVER ETCDCTL ETCDUTL HOST1 HOST2 HOST3
 set -eEuo pipefail
-# shellcheck disable=SC2034 # The runbooks use etcdutl.
 server=$1 etcdctl=$2 etcdutl=$3 host=("" "$4" "$5" "$6") pid=()
 trap 'tail -n 8 m?.log >&2; echo "failed in line $LINENO, from ${BASH_LINENO[*]}: $BASH_COMMAND" >&2' ERR
 trap 'for n in "${!pid[@]}"; do stop "$n" KILL; done' EXIT
@@ -48,6 +47,12 @@ bootstrap() {
   for n; do start_listed "$n" "$(cluster "$@")"; done
   for n; do retry is_ready "$n"; done
   retry ctl 1 put key value
+}
+
+# restore N MEMBER...: makes the directory of member N from backup.db.
+restore() {
+  "$etcdutl" snapshot restore backup.db --name "m$1" --data-dir "m$1" \
+    --initial-cluster "$(cluster "${@:2}")" --initial-advertise-peer-urls "$(peer "$1")" 2>>restore.log
 }
 
 # join N MEMBER...: starts an added member with an empty directory.

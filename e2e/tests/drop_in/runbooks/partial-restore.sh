@@ -1,9 +1,5 @@
 # A snapshot is restored on two of three members. The third still has etcd's newer data, and the same id.
 source "$(dirname "$0")/common.sh"
-restore() {
-  "$etcdutl" snapshot restore backup.db --name "m$1" --data-dir "m$1" \
-    --initial-cluster "$(cluster 1 2 3)" --initial-advertise-peer-urls "$(peer "$1")" 2>>restore.log
-}
 server=$(dirname "$etcdctl")/etcd bootstrap 1 2 3
 id=$(id_of 1 3)
 ctl 1 snapshot save backup.db
@@ -13,7 +9,7 @@ cp -a m3/member untouched
 
 for n in 1 2; do
   rm -r "m$n"
-  restore $n
+  restore $n 1 2 3
   start $n
 done
 retry has 1 key value
@@ -25,7 +21,7 @@ if wait "${pid[3]}"; then false; fi
 diff -r untouched m3/member
 
 mv m3 newer
-restore 3
+restore 3 1 2 3
 start 3
 retry has 3 key value
 

@@ -12,8 +12,7 @@ stop 1 KILL
 rm -rf m1
 
 for n in 1 2 3; do
-  "$etcdutl" snapshot restore backup.db --name "m$n" --data-dir "m$n" \
-    --initial-cluster "$(cluster 1 2 3)" --initial-advertise-peer-urls "$(peer $n)" 2>>restore.log
+  restore $n 1 2 3
   start $n
 done
 for n in 1 2 3; do
@@ -40,8 +39,7 @@ stop 1 KILL
 rm -rf m1
 
 # The peer URL that is restored counts, not the first one that the member listens on.
-"$etcdutl" snapshot restore backup.db --name m1 --data-dir m1 \
-  --initial-cluster "$(cluster 1)" --initial-advertise-peer-urls "$(peer 1)" 2>>restore.log
+restore 1 1
 start 1 --listen-peer-urls "http://${host[1]}:2390,$(peer 1)"
 retry is_ready 1
 has_client_url() { ctl 1 member list "${root[@]}" >members && grep -F "$(client 1)" members; }
