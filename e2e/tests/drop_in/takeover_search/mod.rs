@@ -29,6 +29,8 @@ const PATIENCE: Duration = Duration::from_secs(180);
 const MOVED_PORT: u16 = 2390;
 /// One remedy can raise another need, as larger segments do that of the volume.
 const REMEDIES_MAX: usize = 4;
+/// At a start, etcd allocates its next WAL segment while it allocates the last one again. With less free, either can fail.
+const ETCD_SEGMENT_MIB: u64 = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Outcome {
@@ -259,8 +261,7 @@ impl Case {
             if outcome == Outcome::Served {
                 // A restored member that etcd has run on waits for all others.
                 self.running = self.machines.len();
-                assert_same(&self.serve_by_etcd(), served);
-                self.terminate();
+                self.check_rollback(served);
             }
             if log.contains("start etcd") && cause != "is a learner" {
                 // It has just run, disarmed its alarm, and stopped cleanly.
@@ -271,6 +272,25 @@ impl Case {
             outcome = Outcome::Cured;
         }
         panic!("the remedies do not work");
+    }
+
+    fn check_rollback(&mut self, served: &[String]) {
+        let too_little = match self.scenario.layout {
+            Layout::Volume(free_mib) => (free_mib < ETCD_SEGMENT_MIB).then_some(free_mib),
+            Layout::Plain | Layout::WalDir | Layout::Link(_) | Layout::Mount(_) => None,
+        };
+        if too_little.is_some() {
+            self.leave_free(ETCD_SEGMENT_MIB);
+        }
+        assert_same(&self.serve_by_etcd(), served);
+        self.terminate();
+        if let Some(free_mib) = too_little {
+            self.leave_free(free_mib);
+        }
+    }
+
+    fn leave_free(&self, mib: u64) {
+        self.machines.iter().for_each(|machine| machine.leave_free(mib));
     }
 
     fn check_served(&mut self, served: &[String]) {
@@ -397,4 +417,15 @@ fn kept_the_memory_and_the_space_that_a_refusal_asks_for_are_enough() {
     (memory.keys, memory.memory_mib) = (Keys::Long(12_000), 128);
     (space.keys, space.layout) = (Keys::Bulk(60), Layout::Volume(268));
     assert_eq!([memory, space].map(play), [Outcome::Cured; 2]);
+}
+
+#[test]
+#[ignore = "needs root and etcd: cargo xtask setup"]
+fn kept_a_volume_without_room_for_a_segment_of_etcd_is_taken_over_after_the_remedy() {
+    let scenario = Scenario {
+        release: "etcd-3.5",
+        layout: Layout::Volume(28),
+        ..Scenario::PLAIN
+    };
+    assert_eq!(play(scenario), Outcome::Cured);
 }
