@@ -10,7 +10,7 @@ use crate::manifest::Manifest;
 use crate::storage::Storage;
 use crate::writers::{self, CONTINUOUS_ALIVE_SECONDS};
 use crate::{BackupError, Revision};
-use althing_kv::load::CLOCK_REVISION_MIN;
+use althing_kv::load::clock_time;
 use std::collections::BTreeMap;
 
 /// The keyspace that every backup of a whole cluster has.
@@ -46,10 +46,7 @@ impl Histories {
     }
 
     fn add(&mut self, cluster: &str, time: u64, revision: Revision) {
-        let restored = u64::try_from(revision.0 / 1_000_000)
-            .ok()
-            .filter(|_| revision.0 >= CLOCK_REVISION_MIN);
-        let began = restored.map_or(time, |restored| restored.min(time));
+        let began = clock_time(revision).map_or(time, |restored| restored.as_secs().min(time));
         let new = WritingPeriod {
             began,
             newest: revision,

@@ -11,6 +11,7 @@ pub mod codec;
 pub mod load;
 pub mod ops;
 pub mod partition;
+mod revision_clock;
 pub mod watch;
 
 pub use hash::{HashQuery, HistoryHash};

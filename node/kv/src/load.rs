@@ -21,38 +21,17 @@ use crate::codec::{CodecError, Reader, put_bytes, put_key_value, put_len, take_k
 use crate::ops::{KeyValue, LeaseId, Revision};
 use bytes::{BufMut, Bytes, BytesMut};
 
+pub use crate::revision_clock::{CLOCK_REVISION_MIN, REVISION_JUMP, REVISION_MAX, clock_time, revision_after};
+
 /// Version of the encoding that this build writes.
 pub const BATCH_VERSION: u8 = 1;
 /// Bytes of a batch that is sent to a keyspace: small enough that other commands of the shard do not wait for it for long,
 /// and large enough that the round trip does not count. One change may be larger.
 pub const BATCH_BYTES: usize = 256 << 10;
-/// Newest revision that can be loaded: the keyspace needs more after it, for longer than any cluster will run.
-pub const REVISION_MAX: i64 = i64::MAX / 2;
-/// How far revisions go ahead where [`revision_after`] cannot use the clock. `etcdutl` advises as much: a week with 1,500 writes
-/// a second.
-pub const REVISION_JUMP: i64 = 1_000_000_000;
-/// Revisions from here on come from [`revision_after`]. It is 2020 in microseconds, which no keyspace reaches by writes.
-pub const CLOCK_REVISION_MIN: i64 = 1_577_836_800_000_000;
 /// Bytes of a change beside its key and its value.
 const CHANGE_BYTES: usize = 41;
 /// Bytes of a lease.
 const LEASE_BYTES: usize = 16;
-
-/// The revision that a keyspace goes on from where its newest writes may be lost: after a restore, and after a lost quorum.
-/// Clients may have seen later revisions than `newest`, also in an earlier restore of the same data, and would miss changes if
-/// those came again.
-///
-/// It is the time in microseconds, because no keyspace takes a million revisions a second. A double holds it exactly.
-#[must_use]
-pub fn revision_after(newest: Revision, since_1970: std::time::Duration) -> Revision {
-    let clock = i64::try_from(since_1970.as_micros()).unwrap_or_default();
-    let is_usable = clock > newest.0 && (CLOCK_REVISION_MIN..=REVISION_MAX / 2).contains(&clock);
-    Revision(if is_usable {
-        clock
-    } else {
-        newest.0.saturating_add(REVISION_JUMP)
-    })
-}
 
 /// A lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

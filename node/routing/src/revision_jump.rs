@@ -15,8 +15,9 @@ use althing_shard::meta::{MetaState, map_rows};
 use althing_shard::sequencer::ahead;
 use althing_store::codec::decode_command;
 use althing_store::load::revision_after;
-use althing_store::ops::{Command, Range, ShardCommand};
+use althing_store::ops::{Command, Range, Revision, ShardCommand};
 use althing_store::{ApplyItem, MemStore, Mvcc, StateStore};
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -50,7 +51,7 @@ pub fn final_map<S: StateStore>(meta: &FoundGroup<S>) -> Option<MetaState> {
     }
     for entry in meta.start.entries.iter().filter(|entry| entry.index > stored) {
         let item = if let Payload::Command(bytes) = &entry.payload {
-            ApplyItem::unstamped(decode_command(Envelope::decode(bytes.clone()).ok()?.command).ok()?)
+            ApplyItem::unstamped(command_in(bytes)?)
         } else {
             ApplyItem::Noop
         };
@@ -80,12 +81,12 @@ fn entries_of<S: StateStore>(
         let sequencers = state.shards.iter().filter(|(_, shard)| shard.sequencer);
         let sequencers = sequencers.filter(|(group, shard)| shard.keyspace == *id && groups.contains_key(*group));
         let sequencers: Vec<GroupId> = sequencers.map(|(group, _)| *group).collect();
-        let revisions = shards.iter().map(|group| groups[group].store.current_revision());
+        let revisions = shards.iter().map(|group| newest_revision(&groups[group]));
         let given_out = sequencers.iter().filter_map(|group| ceiling(&groups[group].store));
         let Some(newest) = revisions.chain(given_out).max() else {
             continue;
         };
-        // The same for all of them. What their logs have beyond their states is far less than the jump.
+        // The same for all of them. The writes that their logs have beyond their states are far fewer than the jump.
         let revision = revision_after(newest, since_1970);
         let jump = Command::Shard(ShardCommand::Loaded {
             revision,
@@ -98,6 +99,25 @@ fn entries_of<S: StateStore>(
         entries.extend(sequencers.into_iter().map(|group| (group, command_entry(&raise))));
     }
     entries
+}
+
+/// The revision of a shard's state, or that of a restore or recovery which only its log has so far.
+fn newest_revision<S: StateStore>(shard: &FoundGroup<S>) -> Revision {
+    let stored = shard.store.applied().position.index;
+    let unapplied = shard.start.entries.iter().filter(|entry| entry.index > stored);
+    let jumps = unapplied.filter_map(|entry| {
+        if let Payload::Command(bytes) = &entry.payload
+            && let Command::Shard(ShardCommand::Loaded { revision, .. }) = command_in(bytes)?
+        {
+            return Some(revision);
+        }
+        None
+    });
+    jumps.fold(shard.store.current_revision(), Revision::max)
+}
+
+fn command_in(payload: &Bytes) -> Option<Command> {
+    decode_command(Envelope::decode(payload.clone()).ok()?.command).ok()
 }
 
 /// The shards that the splits under way in a keyspace create. A child has its keys before the scheduler puts it into
@@ -117,13 +137,13 @@ fn children(state: &MetaState, keyspace: KeyspaceId) -> Vec<GroupId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use althing_raft::ids::MemberId;
+    use althing_raft::entry::Entry;
+    use althing_raft::ids::{MemberId, Term};
     use althing_raft::io::Start;
     use althing_shard::map::{MemberRecord, Operation, OperationId, ShardRecord};
     use althing_shard::sequencer::start;
     use althing_store::load::REVISION_JUMP;
-    use althing_store::ops::{Put, Revision};
-    use bytes::Bytes;
+    use althing_store::ops::Put;
     use std::sync::Arc;
 
     const SEQUENCER: GroupId = GroupId(7);
@@ -215,7 +235,29 @@ mod tests {
             );
             groups[&GroupId::FIRST_SHARD].store.current_revision().0
         };
-        assert_eq!(revision_at(1_800_000_060) - revision_at(1_800_000_000), 60_000_000);
+        assert_eq!(revision_at(1_800_000_060) - revision_at(1_800_000_000), 6_000_000);
+    }
+
+    /// Release d7ef0d03 has restored the keyspace, and the survivor's state is from before that.
+    #[test]
+    fn a_recovery_goes_beyond_a_jump_that_only_the_log_has() {
+        let mut groups = found([GroupId::FIRST_SHARD, SEQUENCER]);
+        let revision = Revision(1_800_000_000_000_000);
+        let jump = Command::Shard(ShardCommand::Loaded {
+            revision,
+            compacted: revision,
+        });
+        let entry = Entry {
+            term: Term(1),
+            index: Index(1),
+            payload: command_entry(&jump),
+        };
+        groups.get_mut(&GroupId::FIRST_SHARD).unwrap().start.entries.push(entry);
+        let entries = entries_of(&one_shard(), &groups, Duration::from_secs(1_800_000_060));
+        let shard = &groups[&GroupId::FIRST_SHARD].store;
+        run(shard, jump);
+        apply(&entries, &groups);
+        assert_eq!(shard.compacted_revision(), Some(Revision(revision.0 + 60_000_000)));
     }
 
     #[test]

@@ -171,7 +171,9 @@ fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_und
         assert!(refusal.contains(says), "{flags}: {refusal}");
         assert!(value().contains("mistake"));
     }
-    restore("--replace before").unwrap();
+    let report = restore("--replace before --output json").unwrap();
+    let revision = serde_json::from_str::<serde_json::Value>(&report).unwrap()["revision"].to_string();
+    assert!((10..=14).contains(&revision.len()), "Lua rounds {revision}");
     assert!(value().contains("good"));
     assert!(restore("--replace before").unwrap_err().contains("earlier rollback"));
 

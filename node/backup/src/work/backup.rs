@@ -11,7 +11,7 @@ use crate::manifest::{Content, Encryption, FORMAT, MANIFEST, Manifest, Mark};
 use crate::source::{ChangeStream, Head};
 use crate::storage::{Storage, UnreadableBackup};
 use crate::{BackupError, LoadBatch, OBJECT_BYTES, Revision, Source, Users};
-use althing_kv::load::CLOCK_REVISION_MIN;
+use althing_kv::load::clock_time;
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -583,8 +583,9 @@ fn check_successor(stored: &Stored, head: &Head) -> Result<(), BackupError> {
     }
     let newest = all().max_by_key(|backup| backup.content.through());
     let is_near = |newest: &&Manifest| {
-        let Revision(newest) = newest.content.through();
-        head.revision.0 < newest.saturating_add(if newest < CLOCK_REVISION_MIN { SUCCESSOR_LEAD } else { 1 })
+        let newest = newest.content.through();
+        let lead = clock_time(newest).map_or(SUCCESSOR_LEAD, |_| 1);
+        head.revision.0 < newest.0.saturating_add(lead)
     };
     match newest.filter(is_near) {
         None => Ok(()),

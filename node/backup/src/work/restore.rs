@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-pub use althing_kv::load::{CLOCK_REVISION_MIN, REVISION_JUMP};
+pub use althing_kv::load::{CLOCK_REVISION_MIN, REVISION_JUMP, clock_time};
 
 /// Reads the backups of one keyspace.
 pub struct Restore<'a> {
@@ -71,6 +71,8 @@ pub struct RestoreOptions<'a> {
     pub own_cluster: Option<&'a str>,
     /// The time since 1970, for the revision to go on from; `None`: the system's, when the keys are loaded.
     pub now: Option<Duration>,
+    /// The last revision of the keyspace that this one replaces. Its clients have seen it, although these backups may lack it.
+    pub replaced: Option<Revision>,
 }
 
 /// The backups that a restore may use.
@@ -241,8 +243,9 @@ impl Restore<'_> {
             (self.report)(progress);
             note(path);
         }
+        let newest = newest.max(options.replaced).unwrap_or(plan.through);
         let now = options.now.or_else(|| SystemTime::UNIX_EPOCH.elapsed().ok());
-        let revision = revision_after(newest.unwrap_or(plan.through), now.unwrap_or_default());
+        let revision = revision_after(newest, now.unwrap_or_default());
         // Everything older counts as compacted, so that each watch and each cache notices that time has jumped.
         target.finish(revision, revision).await?;
         let restored = Restored {

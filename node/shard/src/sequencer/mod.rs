@@ -24,8 +24,8 @@ use std::collections::VecDeque;
 /// The row with the ceiling, as a decimal number.
 pub const CEILING_KEY: &[u8] = b"ceiling";
 /// How far ahead the ceiling is raised. Each raise is one log entry for this many revisions, and a change of the leader
-/// leaves up to this many unused. A million writes a second need ten entries a second. 2^53, beyond which some clients
-/// cannot count, is far off even with a new leader every second.
+/// leaves up to this many unused. A million writes a second need ten entries a second. A new leader every second uses
+/// revisions no faster than the clock of restores counts.
 pub const CEILING_STEP: i64 = 100_000;
 /// Most revisions of one request: a leader's turn has fewer commands. At most half of what a raise brings, so that
 /// every request can be answered.

@@ -20,7 +20,7 @@ use super::args::{Import, Restore};
 use super::meter::Meter;
 use super::notes::Notes;
 use super::reach::{Here, Purpose, Reach};
-use super::{key, tell};
+use super::{key, replace, tell};
 use crate::error::Error;
 
 fn point(args: &Restore) -> Result<Point, Error> {
@@ -55,12 +55,13 @@ pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> 
     if args.all_keyspaces {
         return super::load_all::restore(&args, &storage, key.as_ref(), &reach, point).await;
     }
-    let mut history = args.history.clone();
+    let (mut history, mut options) = (args.history.clone(), RestoreOptions::default());
     if let Some(save_as) = &args.replace {
-        history = Some(super::replace::make_room(&args, (&storage, key.as_ref()), &reach, point, save_as).await?);
+        history = Some(replace::make_room(&args, (&storage, key.as_ref()), &reach, point, save_as).await?);
+        options.replaced = replace::saved_revision(&storage, save_as).await?;
     }
-    let (sentence, fields) =
-        restore_keyspace(&args, &storage, key.as_ref(), &reach, (point, history.as_deref())).await?;
+    options.history = history.as_deref();
+    let (sentence, fields) = restore_keyspace(&args, &storage, key.as_ref(), &reach, (point, options)).await?;
     tell(args.output, &sentence, &fields)
 }
 
@@ -70,7 +71,7 @@ pub(super) async fn restore_keyspace(
     storage: &Storage,
     key: Option<&Key>,
     reach: &Reach,
-    (point, history): (Point, Option<&str>),
+    (point, options): (Point, RestoreOptions<'_>),
 ) -> Result<(String, Value), Error> {
     let name = args.place.name.as_ref().unwrap_or(&reach.keyspace);
     let mut target = reach.target()?;
@@ -91,8 +92,8 @@ pub(super) async fn restore_keyspace(
         report: &|progress| meter.show(progress),
         note: &|place| notes.write(place),
     };
-    let (own, mut options) = (target.cluster().await?, RestoreOptions::default());
-    (options.history, options.own_cluster) = (history, Some(own.as_str()));
+    let (own, mut options) = (target.cluster().await?, options);
+    options.own_cluster = Some(&own);
     let (restored, history) = restoration.run_with(point, place, &target, options).await?;
     notes.end()?;
     drop(meter);

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, Partitioning};
+use althing_backup::Revision;
 use althing_backup::catalog::{Point, plan_with_key, saved_by};
 use althing_backup::format::Key;
 use althing_backup::history::ClusterHistory;
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::settings;
-use althing_backup::work::restore::{CLOCK_REVISION_MIN, REVISION_JUMP};
+use althing_backup::work::restore::{REVISION_JUMP, RestoreOptions, clock_time};
 use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
 use althing_plan::backup::run::cluster_in_use;
 use serde_json::json;
@@ -55,8 +56,10 @@ fn declared(keyspace: &KeyspaceStatus) -> Option<KeyspaceRequest> {
 
 /// Whether an interrupted restore has finished this keyspace: only a load makes revisions jump so far.
 fn is_restored(keyspace: &KeyspaceStatus, through: i64) -> bool {
-    let jumped = through.saturating_add(REVISION_JUMP / 2).min(CLOCK_REVISION_MIN);
-    !keyspace.loading && keyspace.shards.iter().any(|shard| shard.revision >= jumped)
+    let has_jumped = |revision: i64| {
+        revision >= through.saturating_add(REVISION_JUMP / 2) || clock_time(Revision(revision)).is_some()
+    };
+    !keyspace.loading && keyspace.shards.iter().any(|shard| has_jumped(shard.revision))
 }
 
 /// A keyspace that is still to be restored.
@@ -196,10 +199,12 @@ pub(super) async fn restore(
         Ok(())
     };
     let loads = close_pending(list, close).await?;
+    let mut options = RestoreOptions::default();
+    options.history = Some(cluster);
     let (mut reports, mut failures) = (Vec::new(), Vec::new());
     for load in &loads {
         let restored = match &load.point {
-            Ok(point) => restore_keyspace(args, storage, key, &load.reach, (*point, Some(cluster))).await,
+            Ok(point) => restore_keyspace(args, storage, key, &load.reach, (*point, options)).await,
             Err(why) => Err(Error::Data(why.clone())),
         };
         match restored {

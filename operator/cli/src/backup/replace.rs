@@ -2,6 +2,7 @@
 //! restore has been read whole, and the keyspace is frozen and saved up to its last write. An interrupted run begins anew.
 
 use althing_admin::KeyspaceState;
+use althing_backup::Revision;
 use althing_backup::catalog::Point;
 use althing_backup::format::Key;
 use althing_backup::storage::Storage;
@@ -94,6 +95,12 @@ pub(super) async fn make_room(
         target.close(settings(present)).await?;
     }
     Ok(history)
+}
+
+/// The last revision of the keyspace that was saved under this name, by this run or an interrupted one.
+pub(super) async fn saved_revision(storage: &Storage, save_as: &str) -> Result<Option<Revision>, Error> {
+    let manifests = storage.manifests(save_as).await?;
+    Ok(manifests.iter().map(|backup| backup.content.through()).max())
 }
 
 /// Refuses a name that stands for other keys. So a command that is repeated after its success changes nothing, nor does one that

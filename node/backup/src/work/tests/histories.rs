@@ -70,7 +70,26 @@ struct Model {
     revisions: BTreeMap<&'static str, i64>,
 }
 
+/// What release d7ef0d03 has given a keyspace that it restored a day before the model begins.
+const MICROSECOND_REVISION: i64 = 1_799_913_600_000_000;
+
 impl Model {
+    /// One cluster, whose tenants go on from this revision.
+    fn new(jumped: i64) -> Self {
+        let mut model = Self {
+            storage: in_memory(""),
+            now: 1_800_000_000,
+            clusters: Vec::new(),
+            revisions: BTreeMap::new(),
+        };
+        let tenants = TENANTS.map(|name| (name, Etcd::new(2)));
+        for (_, tenant) in &tenants {
+            tenant.change(|history| history.jumped = jumped);
+        }
+        model.add_cluster(tenants.into());
+        model
+    }
+
     fn add_cluster(&mut self, tenants: BTreeMap<&'static str, Etcd>) {
         let number = self.clusters.len() as u64 + 1;
         tenants
@@ -190,8 +209,8 @@ impl Model {
             };
             let options = RestoreOptions {
                 history: Some(&source.id),
-                own_cluster: None,
                 now: Some(Duration::from_secs(self.now)),
+                ..RestoreOptions::default()
             };
             let target = Loaded::default();
             let Ok((restored, history)) = restore.run_with(Point::Latest, None, &target, options).await else {
@@ -258,11 +277,13 @@ impl Model {
 
 proptest! {
     #[test]
-    fn a_restored_tenant_is_as_its_named_source_saved_it_and_no_revision_repeats(steps in proptest::collection::vec(step(), 0..40)) {
+    fn a_restored_tenant_is_as_its_named_source_saved_it_and_no_revision_repeats(
+        steps in proptest::collection::vec(step(), 0..40),
+        jumped in prop_oneof![Just(0), Just(MICROSECOND_REVISION)],
+    ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
-            let mut model = Model { storage: in_memory(""), now: 1_800_000_000, clusters: Vec::new(), revisions: BTreeMap::new() };
-            model.add_cluster(TENANTS.map(|name| (name, Etcd::new(2))).into());
+            let mut model = Model::new(jumped);
             model.take(Step::Backup { cluster: 0, prunes: false }).await;
             for step in steps {
                 model.take(step).await;
@@ -275,16 +296,54 @@ proptest! {
     }
 }
 
+#[tokio::test]
+async fn with_each_clock_two_restores_within_a_minute_are_backed_up_and_told_apart() {
+    for (jumped, digits) in [(0, 13), (MICROSECOND_REVISION, 16)] {
+        let mut model = Model::new(jumped);
+        model.back_up(0, false).await;
+        for _ in 0..2 {
+            model.now += 10;
+            model.restore(Some(0)).await;
+            let tenant = model.clusters.last().unwrap().tenants["t1"].clone();
+            tenant.change(|history| history.put(&format!("k{}", model.now), 0));
+            let Revision(revision) = tenant.head().await.unwrap().revision;
+            assert_eq!(revision.to_string().len(), digits);
+            model.revisions.insert("t1", revision);
+            model.now += 10;
+            model.back_up(model.clusters.len() - 1, false).await;
+            assert_eq!(model.clusters.last().unwrap().saved.len(), TENANTS.len());
+        }
+        // Both copies write now, so a restore has to name one.
+        model.now += 10;
+        model.back_up(1, false).await;
+        for named in [None, Some(1), Some(2)] {
+            model.now += 1;
+            model.restore(named).await;
+        }
+        let keys = |copy: &Cluster| copy.tenants["t1"].at(Revision(i64::MAX));
+        let restored = Vec::from_iter(model.clusters[3..].iter().map(keys));
+        assert!(restored.len() == 2 && restored[0] != restored[1]);
+    }
+}
+
+/// Only the copy's revisions say that it began before its source's last backup.
+#[tokio::test]
+async fn with_each_clock_a_history_begins_at_its_restore() {
+    for jumped in [0, MICROSECOND_REVISION] {
+        let mut model = Model::new(jumped);
+        let backup = |cluster| Step::Backup { cluster, prunes: false };
+        for step in [backup(0), Step::Restore { named: None }, backup(0), backup(1)] {
+            model.take(step).await;
+        }
+        let refusal = ClusterHistory::find(&model.storage, None, None, u64::MAX).await;
+        assert!(refusal.unwrap_err().to_string().contains("at the same time"));
+    }
+}
+
 /// Earlier releases write no records of writers, and the source has gone on in one tenant only.
 #[tokio::test]
 async fn a_rehearsal_in_a_released_folder_is_not_restored_unasked() {
-    let mut model = Model {
-        storage: in_memory(""),
-        now: 1_800_000_000,
-        clusters: Vec::new(),
-        revisions: BTreeMap::new(),
-    };
-    model.add_cluster(TENANTS.map(|name| (name, Etcd::new(2))).into());
+    let mut model = Model::new(0);
     let backup = |cluster| Step::Backup { cluster, prunes: false };
     let write = |cluster, tenant| Step::Write { cluster, tenant };
     for step in [
