@@ -93,14 +93,14 @@ async fn keyspaces_that_are_created_at_once_take_few_entries_of_the_log() {
     assert!(entries < 4 * COUNT as u64, "{entries} entries");
 }
 
-/// Connects as soon as the port is open, and writes the host name.
-async fn first_put(node: &Node, host: &str) -> Result<(), Status> {
+/// Connects as soon as the port is open, and writes.
+async fn first_put(node: &Node, host: &str, value: String) -> Result<(), Status> {
     let endpoint = node.endpoint().origin(format!("http://{host}").parse().unwrap());
     for _ in 0..CONNECTS_MAX {
         if let Ok(channel) = endpoint.connect().await {
             let request = PutRequest {
                 key: "owner".into(),
-                value: host.to_owned().into(),
+                value: value.into(),
                 ..PutRequest::default()
             };
             return KvClient::new(channel).put(request).await.map(drop);
@@ -129,23 +129,23 @@ async fn restart_under_tenants(tenants: usize, restarts: usize) {
         }
         node.run();
         let names: Vec<String> = (tenants - TENANTS..tenants).map(tenant).collect();
-        let puts = futures::future::join_all(names.iter().map(|name| first_put(&node, name))).await;
+        let value = |name: &str| format!("{name} after restart {restart}");
+        let puts = futures::future::join_all(names.iter().map(|name| first_put(&node, name, value(name)))).await;
         assert_default_is_untouched(&node).await;
         for (name, put) in names.iter().zip(puts) {
-            acknowledged += usize::from(put.is_ok());
             match put {
-                Ok(()) => assert_eq!(
-                    get(&channel(&node, 2379, name).await, "owner").await.as_ref(),
-                    Some(name)
-                ),
+                Ok(()) => {
+                    acknowledged += 1;
+                    assert_eq!(get(&channel(&node, 2379, name).await, "owner").await, Some(value(name)));
+                }
                 Err(refused) => assert_eq!(refused.code(), Code::Unavailable, "{name}: {refused}"),
             }
         }
     }
-    println!(
-        "{acknowledged} of {} first puts were acknowledged, the others refused",
-        restarts * TENANTS
-    );
+    let puts = restarts * TENANTS;
+    println!("{acknowledged} of {puts} first puts were acknowledged, the others refused");
+    // A request waits for its keyspace, and is refused only if the start takes longer than its timeout.
+    assert!(acknowledged >= puts / 2, "{acknowledged} of {puts}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -209,7 +209,10 @@ async fn a_member_that_has_missed_a_keyspace_does_not_serve_the_default_one_unde
 
     // Alone, it cannot know of the keyspace. Its own name still means the default one.
     assert_eq!(
-        first_put(&nodes[2], "blue").await.unwrap_err().code(),
+        first_put(&nodes[2], "blue", "blue".to_owned())
+            .await
+            .unwrap_err()
+            .code(),
         Code::Unavailable
     );
     let read = async |host: &str| {
@@ -227,7 +230,9 @@ async fn a_member_that_has_missed_a_keyspace_does_not_serve_the_default_one_unde
     nodes[0].run();
     nodes[1].run();
     eventually("the tenant writes", || async {
-        first_put(&nodes[2], "blue").await.map_err(|error| error.to_string())
+        first_put(&nodes[2], "blue", "blue".to_owned())
+            .await
+            .map_err(|error| error.to_string())
     })
     .await;
     assert_default_is_untouched(&nodes[2]).await;
@@ -257,11 +262,11 @@ async fn the_name_of_a_dropped_keyspace_is_refused_until_it_is_used_again() {
     .await;
     node.kill();
     node.run();
-    assert!(first_put(&node, "blue").await.is_err());
+    assert!(first_put(&node, "blue", "blue".to_owned()).await.is_err());
     assert_default_is_untouched(&node).await;
     // The start may replay the drop, and until the endpoint has followed, the name is unavailable.
     eventually("the name is refused for good", || async {
-        let refused = first_put(&node, "blue").await.unwrap_err();
+        let refused = first_put(&node, "blue", "blue".to_owned()).await.unwrap_err();
         (refused.code() == Code::FailedPrecondition)
             .then_some(())
             .ok_or(refused.to_string())
@@ -270,7 +275,7 @@ async fn the_name_of_a_dropped_keyspace_is_refused_until_it_is_used_again() {
 
     create(&[&node], "blue").await;
     becomes(&node, "blue", |found| found.state == KeyspaceState::Active).await;
-    first_put(&node, "blue").await.unwrap();
+    first_put(&node, "blue", "blue".to_owned()).await.unwrap();
     assert_eq!(get(&channel(&node, 2379, "blue").await, "old").await, None);
     assert_default_is_untouched(&node).await;
 }

@@ -29,6 +29,8 @@ const PORT: u16 = 4001;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 /// More than a member with 512 MiB has.
 const CONNECTIONS: usize = 2_100;
+/// Not a measure of speed: a control plane whose requests take this long loses its leader elections.
+const QUIET_MEDIAN_MAX: Duration = Duration::from_secs(5);
 
 fn watch_request(number: usize) -> WatchRequest {
     let create = changes_of(&format!("w{number}"), "", 0);
@@ -107,24 +109,33 @@ impl Neighbours {
             "beside {what}: {} puts with a range, median {median:.1?}, p99 {p99:.1?}",
             took.len()
         );
+        assert!(median < QUIET_MEDIAN_MAX, "beside {what}: {took:?}");
         held
     }
 
-    /// Clients that repeat a request for the length of a flood. They may be refused for want of resources.
+    /// Clients that repeat a request for the length of a flood. Some may be refused for want of resources, but a flood that
+    /// the member only refuses shows nothing.
     async fn repeat<T>(&self, clients: usize, request: impl AsyncFn() -> Result<T, Status>) {
         let end = Instant::now() + self.length;
         let client = async |_| {
+            let mut served = 0;
             while Instant::now() < end {
-                if let Err(status) = request().await {
-                    assert!(
-                        matches!(status.code(), Code::ResourceExhausted | Code::Unavailable),
-                        "{status}"
-                    );
-                    tokio::time::sleep(Duration::from_millis(100)).await;
+                match request().await {
+                    Ok(_) => served += 1,
+                    Err(status) => {
+                        assert!(
+                            matches!(status.code(), Code::ResourceExhausted | Code::Unavailable),
+                            "{status}"
+                        );
+                        tokio::time::sleep(Duration::from_millis(100)).await;
+                    }
                 }
             }
+            served
         };
-        join_all((0..clients).map(client)).await;
+        let served: usize = join_all((0..clients).map(client)).await.into_iter().sum();
+        println!("{served} requests of {clients} flooding clients were served");
+        assert!(served >= clients / 2, "{served} requests of {clients} clients");
     }
 }
 

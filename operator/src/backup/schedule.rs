@@ -411,3 +411,36 @@ fn status(
         ..RaftBackupScheduleStatus::default()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn test_every(all_keyspaces: bool, test: &Value, keyspaces: u32) -> Option<u64> {
+        let spec = json!({
+            "clusterRef": {"name": "orders"}, "storage": {"s3": {"bucket": "b"}}, "allKeyspaces": all_keyspaces, "test": test,
+        });
+        let raw = RaftBackupSchedule::new("daily", serde_json::from_value(spec).unwrap());
+        let keyspace = |id| {
+            json!({
+                "id": id, "name": format!("t{id}"), "state": "Active", "source": "Dense", "desiredShards": 1, "currentShards": 1,
+                "partitioning": {"range": {"splitKeys": []}}, "shards": [],
+            })
+        };
+        let layout = json!({"version": 1, "members": [], "operations": [], "keyspaces": Vec::from_iter((0..keyspaces).map(keyspace))});
+        let layout = Seen::Layout(serde_json::from_value(layout).unwrap());
+        schedule(&raw, &layout).test_every.map(|every| every.as_secs())
+    }
+
+    #[test]
+    fn restore_tests_follow_each_other_fast_enough_to_reach_all_keyspaces_in_time() {
+        let test = json!({"everySeconds": 86_400, "allWithinSeconds": 604_800});
+        assert_eq!(test_every(true, &test, 1_000), Some(604));
+        assert_eq!(test_every(true, &test, 14), Some(43_200));
+        assert_eq!(test_every(true, &test, 2), Some(86_400));
+        assert_eq!(test_every(false, &test, 1_000), Some(86_400));
+        assert_eq!(test_every(true, &json!({"everySeconds": 86_400}), 1_000), Some(86_400));
+        assert_eq!(test_every(true, &Value::Null, 1_000), None);
+    }
+}
