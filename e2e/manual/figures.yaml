@@ -33,6 +33,13 @@ tenants:
       memory, MiB = {memoryMib}
       CPU, % of a core = {cpuPercent}
       disk, MiB = {diskMib}
+  - rows: /phases
+    columns: |
+      neighbour's load, times its limit = {times}
+      its refused requests/s = {refusedPerSecond}
+      others' p50, ms = {p50Ms}
+      others' p99, ms = {p99Ms}
+      p99 ratio = {p99Ratio}
 watchers:
   - rows: /lines
     columns: |
