@@ -14,9 +14,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 spec:
   maxUnavailable: 1
   selector:
@@ -33,9 +33,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 ---
 # Source: althing/templates/dashboards.yaml
 apiVersion: v1
@@ -46,9 +46,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
     grafana_dashboard: "1"
 data:
   cluster.json: |
@@ -5646,9 +5646,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 rules:
   
   - apiGroups: [""]
@@ -5713,9 +5713,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -5730,9 +5730,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -5752,9 +5752,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -5770,9 +5770,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: althing-system:althing-operator}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
 ---
@@ -5784,9 +5784,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: althing-system:althing-operator-nodes}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
 ---
@@ -5800,9 +5800,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -5817,9 +5817,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: althing-operator-lease}
 subjects: [{"kind":"ServiceAccount","name":"althing-operator","namespace":"althing-system"}]
 ---
@@ -5832,9 +5832,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 spec:
   selector:
     app.kubernetes.io/name: althing-operator
@@ -5851,9 +5851,9 @@ metadata:
   labels:
     app.kubernetes.io/name: althing-operator
     app.kubernetes.io/instance: althing
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: althing-0.1.0
+    helm.sh/chart: althing-0.1.1
 spec:
   replicas: 2
   selector:
@@ -5865,9 +5865,9 @@ spec:
       labels:
         app.kubernetes.io/name: althing-operator
         app.kubernetes.io/instance: althing
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.1"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: althing-0.1.0
+        helm.sh/chart: althing-0.1.1
     spec:
       serviceAccountName: althing-operator
       securityContext:
@@ -5876,7 +5876,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: operator
-          image: "localhost/althing-operator:0.1.0"
+          image: "localhost/althing-operator:0.1.1"
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
@@ -5888,7 +5888,7 @@ spec:
             - {name: ALTHING_NODE_IMAGE, value: "localhost/althing-node"}
             - {name: ALTHING_NODE_IMAGE_PULL_POLICY, value: "IfNotPresent"}
             - name: ALTHING_CLI_IMAGE
-              value: "localhost/althing:0.1.0"
+              value: "localhost/althing:0.1.1"
             - {name: ALTHING_MEMBER_USER, value: "auto"}
             - {name: ALTHING_ADMIN_PEERS, value: "[{\"namespaceSelector\":{\"matchLabels\":{\"kubernetes.io/metadata.name\":\"$(POD_NAMESPACE)\"}},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/instance\":\"althing\",\"app.kubernetes.io/name\":\"althing-operator\"}}},{\"namespaceSelector\":{},\"podSelector\":{\"matchLabels\":{\"app.kubernetes.io/name\":\"prometheus\"}}}]"}
             - {name: ALTHING_OPEN_CLIENT_PORTS, value: "true"}

@@ -8,7 +8,7 @@ metadata:
   name: k8s
 spec:
   members: 3
-  version: "0.1.0"
+  version: "0.1.1"
   storage:
     size: 2Gi
 ---

@@ -5,7 +5,7 @@ metadata:
   name: orders-restored
 spec:
   members: 3
-  version: "0.1.0"
+  version: "0.1.1"
   storage:
     size: 1Gi
 ---

@@ -10,7 +10,7 @@ metadata:
   name: orders-sharded
 spec:
   members: 5
-  version: "0.1.0"
+  version: "0.1.1"
   storage:
     size: 1Gi
 ---

@@ -5,7 +5,7 @@ metadata:
   name: single
 spec:
   members: 1
-  version: "0.1.0"
+  version: "0.1.1"
   storage:
     size: 1Gi
 ---

@@ -7,7 +7,7 @@ metadata:
   name: control-planes
 spec:
   members: 3
-  version: "0.1.0"
+  version: "0.1.1"
   storage:
     size: 20Gi
   podTemplate:

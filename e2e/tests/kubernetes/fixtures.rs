@@ -19,6 +19,8 @@ pub(crate) const READY_LIMIT: Duration = Duration::from_secs(60);
 pub(crate) const CHANGE_LIMIT: Duration = Duration::from_secs(240);
 pub(crate) const OPERATOR_NAMESPACE: &str = "althing-system";
 pub(crate) const RELEASE: &str = "althing";
+/// The tag of the images.
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Number of writes that show that a cluster works.
 const SOME_WRITES: usize = 50;
 /// Connections in a row that reach each of three members, but for one time in a thousand.
@@ -196,7 +198,7 @@ impl<'a> Cluster<'a> {
         };
         format!(
             "apiVersion: althing.dev/v1alpha1\nkind: RaftCluster\nmetadata: {{name: {name}, namespace: {namespace}}}\n\
-             spec:\n  members: {members}\n  version: \"0.1.0\"\n  storage: {{size: 1Gi}}\n{tls}{more}"
+             spec:\n  members: {members}\n  version: \"{VERSION}\"\n  storage: {{size: 1Gi}}\n{tls}{more}"
         )
     }
 

@@ -9,7 +9,9 @@ use althing_harness::command::{run, wait_until};
 use althing_harness::testbed::layout::Node;
 use serde_json::json;
 
-use crate::fixtures::{CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, install_operator, judge, kubectl, pod_uids, testbed};
+use crate::fixtures::{
+    CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, VERSION, install_operator, judge, kubectl, pod_uids, testbed,
+};
 
 /// Longest time without writes. Members hand over leadership before they stop, so only clients that lose their
 /// connection notice.
@@ -18,6 +20,7 @@ const GAP_MAX: Duration = Duration::from_secs(10);
 /// MiB that are left on a full volume: half of what a member reserves by default. It then refuses writes, and does all else.
 const FULL_MIB: u64 = 64;
 
+const NEW_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "-next");
 /// The project's images, without tags.
 const IMAGES: [&str; 2] = ["localhost/althing-node", "localhost/althing-operator"];
 
@@ -28,7 +31,7 @@ fn a_new_operator_a_new_version_and_a_drain_of_every_node_in_turn_lose_no_write(
     install_operator(&testbed, &[]);
     let cluster = Cluster::create(&testbed, "upkeep", 3);
     // The same programs with another tag, which is a new version to Kubernetes and the operator.
-    let tags = IMAGES.map(|image| (format!("{image}:0.1.0"), format!("{image}:0.1.1")));
+    let tags = IMAGES.map(|image| (format!("{image}:{VERSION}"), format!("{image}:{NEW_VERSION}")));
     for node in Node::ALL {
         for (old, new) in &tags {
             run(testbed.ctr(node).unwrap().args(["images", "tag", "--force", old, new])).unwrap();
@@ -37,7 +40,7 @@ fn a_new_operator_a_new_version_and_a_drain_of_every_node_in_turn_lose_no_write(
 
     let load = cluster.load();
     let before = pod_uids(&cluster);
-    install_operator(&testbed, &["image.tag=0.1.1"]);
+    install_operator(&testbed, &[&format!("image.tag={NEW_VERSION}")]);
     let rollout = ["rollout", "status", "deployment/althing-operator", "--timeout=120s"];
     testbed.kubectl_in(OPERATOR_NAMESPACE, &rollout).unwrap();
     // When the status has this edit's generation, the new operator has reconciled the cluster.
@@ -47,7 +50,7 @@ fn a_new_operator_a_new_version_and_a_drain_of_every_node_in_turn_lose_no_write(
     assert_eq!(pod_uids(&cluster), before, "a new operator restarts no member");
 
     // There and back.
-    for (version, image) in [("0.1.1", &tags[0].1), ("0.1.0", &tags[0].0)] {
+    for (version, image) in [(NEW_VERSION, &tags[0].1), (VERSION, &tags[0].0)] {
         let load = cluster.load();
         cluster.edit(&json!({"version": version}));
         println!(

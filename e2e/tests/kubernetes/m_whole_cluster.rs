@@ -60,7 +60,7 @@ pub(crate) fn base(cluster: &Cluster<'_>, s3: &S3Server, restore_from: &Value) -
     let mut quota = core("ResourceQuota", "memory");
     quota["spec"] = json!({"hard": {"limits.memory": "16Gi"}});
     let spec = json!({
-        "members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}, "restoreFrom": restore_from,
+        "members": 3, "version": crate::fixtures::VERSION, "storage": {"size": "1Gi"}, "restoreFrom": restore_from,
         "podTemplate": {"resources": resources()}
     });
     let mut schedule = source(s3);

@@ -155,7 +155,10 @@ fn images_are_pinned_by_digest_and_pulled_with_secrets() {
     .unwrap();
     let pod = operator(&objects);
     let container = &pod["containers"][0];
-    assert_eq!(container["image"], format!("registry.example/operator:0.1.0@{digest}"));
+    assert_eq!(
+        container["image"],
+        format!("registry.example/operator:{}@{digest}", env!("CARGO_PKG_VERSION"))
+    );
     let environment = container["env"].as_array().unwrap();
     let pinned = json!({"name": "ALTHING_NODE_IMAGE_DIGESTS", "value": format!("0.1.0={digest}")});
     assert!(environment.contains(&pinned), "{environment:?}");

@@ -5,7 +5,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: althing
     app.kubernetes.io/name: althing-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.1"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-view: "true"

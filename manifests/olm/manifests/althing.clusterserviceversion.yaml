@@ -3,13 +3,13 @@ apiVersion: operators.coreos.com/v1alpha1
 kind: ClusterServiceVersion
 metadata:
   annotations:
-    alm-examples: "[{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"RaftCluster\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"members\":3,\"storage\":{\"size\":\"1Gi\"},\"version\":\"0.1.0\"}},{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"ShardLayout\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"clusterRef\":{\"name\":\"orders\"},\"shards\":1}}]"
+    alm-examples: "[{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"RaftCluster\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"members\":3,\"storage\":{\"size\":\"1Gi\"},\"version\":\"0.1.1\"}},{\"apiVersion\":\"althing.dev/v1alpha1\",\"kind\":\"ShardLayout\",\"metadata\":{\"name\":\"orders\"},\"spec\":{\"clusterRef\":{\"name\":\"orders\"},\"shards\":1}}]"
     capabilities: Full Lifecycle
     categories: Database
-    containerImage: localhost/althing-operator:0.1.0
+    containerImage: localhost/althing-operator:0.1.1
     description: Sharded key-value clusters that speak the etcd v3 API
     operatorframework.io/suggested-namespace: althing-system
-  name: althing.v0.1.0
+  name: althing.v0.1.1
 spec:
   customresourcedefinitions:
     owned:
@@ -80,7 +80,7 @@ spec:
               labels:
                 app.kubernetes.io/instance: althing
                 app.kubernetes.io/name: althing-operator
-                app.kubernetes.io/version: "0.1.0"
+                app.kubernetes.io/version: "0.1.1"
             spec:
               containers:
               - env:
@@ -103,7 +103,7 @@ spec:
                 - name: ALTHING_NODE_IMAGE_PULL_POLICY
                   value: IfNotPresent
                 - name: ALTHING_CLI_IMAGE
-                  value: localhost/althing:0.1.0
+                  value: localhost/althing:0.1.1
                 - name: ALTHING_MEMBER_USER
                   value: auto
                 - name: ALTHING_ADMIN_PEERS
@@ -114,7 +114,7 @@ spec:
                   value: json
                 - name: RUST_LOG
                   value: info
-                image: localhost/althing-operator:0.1.0
+                image: localhost/althing-operator:0.1.1
                 imagePullPolicy: IfNotPresent
                 livenessProbe:
                   httpGet:
@@ -350,10 +350,10 @@ spec:
   provider:
     name: Althing
   relatedImages:
-  - image: localhost/althing-operator:0.1.0
+  - image: localhost/althing-operator:0.1.1
     name: operator
-  - image: localhost/althing-node:0.1.0
+  - image: localhost/althing-node:0.1.1
     name: member
-  - image: localhost/althing:0.1.0
+  - image: localhost/althing:0.1.1
     name: cli
-  version: "0.1.0"
+  version: "0.1.1"

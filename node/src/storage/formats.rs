@@ -6,7 +6,8 @@ use althing_shard::frame::PROTOCOL_VERSION;
 
 /// The first release that reads all that this one writes: to its volume, into the log of every shard, and to other members.
 /// The operator lets members go back to it, and no further. CONTRIBUTING.md says when to raise it.
-const OLDEST_READER: &str = "0.1.0";
+/// Several releases call themselves 0.1.0, so this one has its commit as build metadata.
+const OLDEST_READER: &str = "0.1.0+d7ef0d03";
 
 /// Each of these numbers needs a fixture in `e2e/compat`.
 const PARTS: [(&str, u32); 5] = [

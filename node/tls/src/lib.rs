@@ -7,6 +7,7 @@
 
 mod bundle;
 mod client;
+#[cfg(feature = "all-curves")]
 mod curves;
 mod handshake;
 mod key;

@@ -207,6 +207,7 @@ mod tests {
             ("1.0.0", &["1.0.0"], "0.9.0", "declare 1.0 again"),
             // The members say which release reads what they have written. A silent one runs the same release as the others.
             ("0.2.0", &["0.2.0 0.1.0"], "0.1.0", ""),
+            ("0.2.0", &["0.2.0 0.1.0+d7ef0d03"], "0.1.0", ""),
             ("0.2.0", &["0.2.0 0.1.0", "0.2.0"], "0.1.0", ""),
             ("0.2.0", &["0.2.0 0.2.0"], "0.1.0", "declare 0.2 again"),
             ("0.2.0", &["0.1.0 0.1.0", "0.2.0 0.2.0"], "0.1.0", "declare 0.2 again"),
