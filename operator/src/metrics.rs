@@ -441,6 +441,37 @@ mod tests {
     use crate::build::fixtures::raw;
     use serde_json::json;
 
+    /// `e2e/compat` compares the types and labels in this file with those of releases.
+    #[test]
+    fn the_sample_scrape_has_a_series_of_every_metric() {
+        let mut registry = Registry::default();
+        let metrics = Metrics::new(&mut registry);
+        let ready = [ConditionState {
+            kind: ConditionKind::Ready,
+            status: ConditionStatus::True,
+            reason: "AsDeclared".into(),
+            message: String::new(),
+        }];
+        let spec = raw(json!({"members": 3, "version": "0.1.0", "storage": {"size": "1Gi"}})).spec;
+        metrics.reconciled("RaftCluster", "ok", Duration::ZERO);
+        metrics.cluster("shop", "orders", &spec);
+        metrics.health("shop", "orders", &ready, Some(1));
+        metrics.layout("shop", "orders", "blue", &ready);
+        let keyspaces = KeyspaceAvailability::Each([("blue".to_owned(), true)].into());
+        metrics.keyspaces.set_available("shop", "orders", &keyspaces);
+        let mut text = String::new();
+        prometheus_client::encoding::text::encode(&mut text, &registry).expect("text");
+
+        let mut sample = String::new();
+        for family in text.split("# TYPE ").skip(1) {
+            let (name_and_type, series) = family.split_once('\n').expect("lines");
+            // The order of series is arbitrary. A histogram's buckets come first by name.
+            let first = series.lines().filter(|line| !line.starts_with('#')).min();
+            sample += &format!("# TYPE {name_and_type}\n{}\n", first.expect(name_and_type));
+        }
+        expect_test::expect_file!["metrics/sample_scrape.txt"].assert_eq(&sample);
+    }
+
     #[test]
     fn metrics_have_the_names_that_the_dashboards_ask_for() {
         let mut registry = Registry::default();

@@ -28,7 +28,7 @@ struct RestorePoint {
     contents: Vec<String>,
 }
 
-fn cli(build: &Build, action: &str, location: &Path, cluster: &Cluster) -> Command {
+pub(crate) fn cli(build: &Build, action: &str, location: &Path, cluster: &Cluster) -> Command {
     let mut cli = Command::new(build.binary(CLI));
     cli.env_clear()
         .env("HOME", cluster.directory())

@@ -41,13 +41,18 @@ impl Cluster {
 
     /// The same, with further flags for all members.
     pub(crate) fn bootstrap_with(build: &Build, flags: &'static [&'static str]) -> Self {
+        Self::bootstrap_as(build, flags, "00000000000000c1")
+    }
+
+    /// The same, with this cluster id.
+    pub(crate) fn bootstrap_as(build: &Build, flags: &'static [&'static str], id: &str) -> Self {
         let mut cluster = Self {
             members: Vec::new(),
             directory: tempfile::tempdir().unwrap(),
             flags,
         };
         cluster.start(0, build);
-        cluster.call_leader("POST", "/v1/bootstrap", &json!({"clusterId": "00000000000000c1"}));
+        cluster.call_leader("POST", "/v1/bootstrap", &json!({"clusterId": id}));
         cluster.wait_until_ready(0);
         cluster
     }

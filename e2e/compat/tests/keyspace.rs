@@ -80,6 +80,17 @@ impl KeyspaceClient {
         Ok(response.into_inner().header.unwrap().revision)
     }
 
+    /// The keys from `start` up to `end`.
+    pub(crate) async fn range(&self, start: &str, end: &str) -> tonic::Result<Vec<String>> {
+        let range = pb::RangeRequest {
+            key: start.to_owned().into(),
+            range_end: end.to_owned().into(),
+            ..Default::default()
+        };
+        let response = self.kv().range(self.request(range)).await?;
+        Ok(response.get_ref().kvs.iter().map(describe).collect())
+    }
+
     pub(crate) async fn delete(&self, key: &str) -> i64 {
         let delete = pb::DeleteRangeRequest {
             key: key.to_owned().into(),

@@ -9,6 +9,8 @@ mod interfaces;
 mod keyspace;
 mod large_clusters;
 mod records;
+mod tenant_states;
 mod upgrades;
 mod users;
+mod versions;
 mod volumes;

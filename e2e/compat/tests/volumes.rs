@@ -105,6 +105,16 @@ fn log_start(volume: &Path) -> Option<u64> {
     report["groups"].as_array()?.iter().find(|group| group["group"] == 1)?["logStart"].as_u64()
 }
 
+pub(crate) fn assert_not_rebuilt(volume: &Path) {
+    for entry in fs::read_dir(volume.join("state")).unwrap() {
+        let is_quarantine = entry.unwrap().file_name().to_string_lossy().starts_with("quarantine");
+        assert!(
+            !is_quarantine,
+            "the store was taken for damaged, and rebuilt from the log"
+        );
+    }
+}
+
 async fn assert_volumes_open(name: &str) {
     for file in records::all(name) {
         let (directory, mut record) = archive::unpack::<VolumeRecord>(&file);
@@ -135,13 +145,7 @@ async fn assert_volumes_open(name: &str) {
             client.enable_auth().await;
             client.assert_permissions_hold().await;
         }
-        for entry in fs::read_dir(volume.join("state")).unwrap() {
-            let is_quarantine = entry.unwrap().file_name().to_string_lossy().starts_with("quarantine");
-            assert!(
-                !is_quarantine,
-                "the store was taken for damaged, and rebuilt from the log"
-            );
-        }
+        assert_not_rebuilt(&volume);
     }
 }
 
@@ -195,7 +199,7 @@ fn formats_of(cluster: &Cluster) -> Formats {
     })
 }
 
-async fn cut_log(cluster: &Cluster) {
+pub(crate) async fn cut_log(cluster: &Cluster) {
     let client = cluster.client(0, DEFAULT);
     let deletes = stream::iter(0..ENTRIES_TO_CUT).map(|_| client.delete("a/absent"));
     deletes.buffer_unordered(CONCURRENT_REQUESTS).count().await;

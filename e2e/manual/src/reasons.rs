@@ -69,7 +69,8 @@ fn literals() -> Result<BTreeSet<String>> {
     let mut found = BTreeSet::new();
     for directory in SOURCES {
         for file in checkout::files(directory)? {
-            if !file.ends_with("tests.rs") && !SKIPPED.iter().any(|skipped| file.starts_with(skipped)) {
+            let is_source = file.extension().is_some_and(|extension| extension == "rs") && !file.ends_with("tests.rs");
+            if is_source && !SKIPPED.iter().any(|skipped| file.starts_with(skipped)) {
                 let source = checkout::read_without_tests(file)?;
                 found.extend(literal.captures_iter(&source).map(|name| name[1].to_owned()));
             }

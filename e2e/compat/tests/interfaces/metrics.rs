@@ -14,8 +14,12 @@ const SOURCES: [(&str, &[&str]); 3] = [
     ("operator/src/metrics.rs", &["althing_"]),
 ];
 
+/// A series of each of the operator's metrics. A test of the operator keeps it current.
+const OPERATOR_SCRAPE: &str = "operator/src/metrics/sample_scrape.txt";
+
 pub(super) fn metrics(build: &Build) -> Facts {
     let mut facts = Facts::default();
+    add_scrape(&mut facts, &build.source(OPERATOR_SCRAPE));
     for (file, prefixes) in SOURCES {
         for name in string_literals(&build.source(file), prefixes) {
             facts.add(name, "declared");

@@ -1,5 +1,8 @@
 //! Facts of the admin API, from a running member.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener};
+
 use althing_harness::http;
 
 use super::facts::Facts;
@@ -9,13 +12,46 @@ use crate::cluster::Cluster;
 
 const OPENAPI: &str = "/openapi.json";
 
+/// Whether a handler has responded. It may refuse a request without a body, and then says why.
+fn is_served(address: SocketAddr, method: &str, path: &str) -> bool {
+    let Err(error) = http::call(method, address, path, "") else {
+        return true;
+    };
+    let refusal = error.strip_prefix(&format!("{address}{path}: ")).unwrap();
+    // Only the router sends these two codes without a body.
+    let is_served = refusal.starts_with('4') && !["404 ", "405 "].contains(&refusal);
+    if !is_served {
+        println!("{method} {error}");
+    }
+    is_served
+}
+
+#[test]
+fn a_route_that_fails_or_does_not_respond_is_not_served() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    for (response, expected) in [
+        ("HTTP/1.0 200 OK\r\n\r\n", true),
+        ("HTTP/1.0 404 Not Found\r\n\r\nno such keyspace", true),
+        ("HTTP/1.0 404 Not Found\r\n\r\n", false),
+        ("HTTP/1.0 500 Internal Server Error\r\n\r\nit failed", false),
+        ("", false),
+    ] {
+        let client = std::thread::spawn(move || is_served(address, "GET", "/"));
+        let (mut socket, _) = listener.accept().unwrap();
+        BufReader::new(&socket)
+            .lines()
+            .find(|line| line.as_ref().unwrap().is_empty());
+        socket.write_all(response.as_bytes()).unwrap();
+        drop(socket);
+        assert_eq!(client.join().unwrap(), expected, "{response}");
+    }
+}
+
 pub(super) fn routes(build: &Build) -> Facts {
     let cluster = Cluster::bootstrap(build);
-    // Handlers explain their refusals. Only the router sends these two codes without a body.
-    let is_served = |method: &str, path: &str| {
-        let response = http::call(method, cluster.admin_address(0), &path.replace(['{', '}'], ""), "");
-        !response.is_err_and(|error| error.ends_with(": 404 ") || error.ends_with(": 405 "))
-    };
+    let is_served =
+        |method: &str, path: &str| is_served(cluster.admin_address(0), method, &path.replace(['{', '}'], ""));
     assert!(!is_served("GET", "/v1/no-such-route") && !is_served("PUT", OPENAPI));
 
     let mut facts = Facts::default();

@@ -31,7 +31,8 @@ pub(super) const CHECKS: &[Check] = &[
     Check::tests(
         "tests-with-tools",
         Suite::Ignored(
-            "(PRODUCT | package(xtask) | package(althing-manual) | binary_id(althing-e2e::observability) \
+            "(PRODUCT | package(xtask) | package(althing-manual) | package(althing-compat) \
+             | binary_id(althing-e2e::observability) \
              | (binary_id(althing-e2e::clients) & test(/^differential::kept_/)) \
              | (binary_id(althing-e2e::drop_in) & test(/^(image::|takeover_search::kept_)/))) - LONG",
         ),
