@@ -21,6 +21,7 @@ mod pictures;
 mod playground;
 mod setup;
 mod sim;
+mod some_tests;
 mod sql;
 mod test_build;
 mod tool;
@@ -49,7 +50,12 @@ enum Task {
     /// Build the project's images, and import them into the cluster that `cluster up` has started, if there is one.
     Images(cluster::Which),
     /// Format, lint and test the product, with real members. Needs only Rust and a C compiler.
-    Test(checks::Options),
+    Test {
+        #[command(flatten)]
+        selection: some_tests::Selection,
+        #[command(flatten)]
+        options: checks::Options,
+    },
     /// Run the checks that every landing adds to `test`: lints, recorded seeds, a real Kubernetes. Needs root and `setup --landing`.
     Ci(checks::Options),
     /// Run parts of the checks that a landing does not wait for. Needs root and `setup`.
@@ -149,7 +155,8 @@ fn run(task: Task) -> Result<ExitCode, Box<dyn Error>> {
         Task::Cluster(task) => cluster::run(task).map_err(Into::into),
         Task::Bench(arguments) => Err(forward::exec("althing-bench", "bench", &arguments).into()),
         Task::Images(which) => images::run(&which).map_err(Into::into),
-        Task::Test(options) => checks::run(&[CheckSet::Product], &options).map(exit_code),
+        Task::Test { selection, .. } if selection.is_given() => done(some_tests::run(&selection)),
+        Task::Test { options, .. } => checks::run(&[CheckSet::Product], &options).map(exit_code),
         Task::Ci(options) => checks::run(&[CheckSet::Landing], &options).map(exit_code),
         Task::Long { parts, options } => {
             let sets: Vec<CheckSet> = parts.into_iter().map(CheckSet::Long).collect();

@@ -27,6 +27,14 @@ impl Packages {
             Self::Workspace => &["--locked", "--workspace"],
         }
     }
+
+    pub(crate) fn names(self) -> Result<Vec<String>> {
+        let mut tree = command::cargo();
+        tree.args(["tree", "--depth=0", "--prefix=none"]).args(self.arguments());
+        let listed = run(tree.current_dir(paths::checkout()))?;
+        let names = listed.lines().filter_map(|line| line.split_whitespace().next());
+        Ok(names.map(str::to_owned).collect())
+    }
 }
 
 /// Cargo, as all builds and runs of tests must call it.
@@ -112,6 +120,18 @@ mod tests {
         assert!(
             twice.is_empty(),
             "add the missing features to the dev-dependencies in node/Cargo.toml: {twice:?}"
+        );
+    }
+
+    #[test]
+    fn no_dependency_of_the_products_macros_alone_is_one_of_another_crates_code() {
+        let [product, all] =
+            [Packages::Product, Packages::Workspace].map(|of| features(of, "normal,dev,no-proc-macro"));
+        let built = features(Packages::Product, "normal,build,dev");
+        let twice: Vec<_> = all.difference(&product).filter(|line| built.contains(*line)).collect();
+        assert!(
+            twice.is_empty(),
+            "add these to the dev-dependencies in node/Cargo.toml: {twice:?}"
         );
     }
 

@@ -2,8 +2,7 @@
 
 use std::process::Command;
 
-use althing_harness::command::{self, run as run_quietly};
-use althing_harness::paths;
+use althing_harness::command::run as run_quietly;
 
 use super::{CheckResult, CheckRun, CheckSet, checks_of};
 use crate::nextest;
@@ -67,12 +66,7 @@ pub(super) fn run(run: &mut CheckRun, suite: Suite) -> CheckResult {
 }
 
 fn product() -> althing_harness::Result<String> {
-    let mut tree = command::cargo();
-    let listed = run_quietly(
-        tree.args(["tree", "--locked", "--depth=0", "--prefix=none"])
-            .current_dir(paths::checkout()),
-    )?;
-    let names = listed.lines().filter_map(|line| line.split_whitespace().next());
+    let names = Packages::Product.names()?.into_iter();
     let packages: Vec<String> = names.map(|name| format!("package({name})")).collect();
     Ok(format!("({})", packages.join(" | ")))
 }
