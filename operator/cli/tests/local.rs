@@ -286,7 +286,8 @@ impl Drop for Harness {
 
 pub(super) fn yaml(members: u32) -> String {
     format!(
-        "apiVersion: althing.dev/v1alpha1\nkind: RaftCluster\nmetadata: {{name: t}}\nspec: {{members: {members}, version: 0.1.0, storage: {{size: 1Gi}}}}\n"
+        "apiVersion: althing.dev/v1alpha1\nkind: RaftCluster\nmetadata: {{name: t}}\nspec: {{members: {members}, version: {}, storage: {{size: 1Gi}}}}\n",
+        env!("CARGO_PKG_VERSION")
     )
 }
 

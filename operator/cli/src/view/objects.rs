@@ -214,7 +214,7 @@ mod tests {
     fn tables_have_the_columns_that_kubectl_prints() {
         expect![[r#"
             NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   AGE
-            orders   3         -         0.1.0     -        -       -        -
+            orders   3         -         0.1.1     -        -       -        -
 
             NAME     CLUSTER   KEYSPACE   SHARDS   CURRENT   READY   REASON   AGE
             orders   orders    default    1        -         -       -        -
@@ -222,7 +222,7 @@ mod tests {
         .assert_eq(&shown(Output::Table, false, false));
         expect![[r#"
             NAMESPACE   NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   AGE   MESSAGE
-            default     orders   3         -         0.1.0     -        -       -        -     -
+            default     orders   3         -         0.1.1     -        -       -        -     -
         "#]]
         .assert_eq(&shown(Output::Wide, true, true));
     }
