@@ -113,6 +113,36 @@ async fn a_rollback_to_a_backup_with_shorter_revisions_does_not_go_back() {
     }
 }
 
+/// The first run has saved and dropped the keyspace. Its layout may have brought it back, empty.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_rollback_that_is_repeated_under_another_name_does_not_go_back() {
+    for (file, is_created_again) in records::all(VOLUME)
+        .iter()
+        .flat_map(|file| [(file, false), (file, true)])
+    {
+        let (cluster, record) = open(file);
+        let (backups, _) = archive::unpack::<TenantRecord>(&file.with_file_name(BACKUPS));
+        let early = backups.path().join(EARLY_BACKUPS);
+        let run = |line: &str| {
+            althing(
+                &Build::Current,
+                &cluster,
+                &early,
+                &format!("{line} --keyspace={ROLLED_BACK}"),
+            )
+        };
+        run("backup --name=interrupted");
+        cluster.call_leader("DELETE", &format!("/v1/keyspaces/{ROLLED_BACK}"), &Value::Null);
+        cluster.wait_for_layout(1);
+        if is_created_again {
+            cluster.put_keyspace(ROLLED_BACK, &json!({"shards": 1}));
+        }
+        run("restore --replace=second");
+        let revision = cluster.client(0, ROLLED_BACK).put("a/next", "").await.unwrap();
+        assert!(revision > record.revision, "{revision}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_released_cluster_backup_is_restored_twice_with_new_revisions_and_histories() {
     for file in records::all(BACKUPS) {
@@ -179,6 +209,11 @@ async fn revisions_are_shortened_as_the_manual_says() {
     let mut limited = Command::new("timeout");
     limited.arg(TIMEOUT.as_secs().to_string());
     steps.follow(&mut limited, cluster.directory(), &prelude).unwrap();
+    let mut check = steps;
+    check.blocks.truncate(2);
+    check.expected.truncate(1);
+    let refusal = check.follow(&mut Command::new("env"), cluster.directory(), &prelude);
+    assert!(refusal.is_err(), "a keyspace with keys passes for a new one");
 
     // A line is `KEY: REVISIONS, lease ID, VALUE`.
     let unleased = |lines: &[String]| {

@@ -97,10 +97,31 @@ pub(super) async fn make_room(
     Ok(history)
 }
 
-/// The last revision of the keyspace that was saved under this name, by this run or an interrupted one.
-pub(super) async fn saved_revision(storage: &Storage, save_as: &str) -> Result<Option<Revision>, Error> {
-    let manifests = storage.manifests(save_as).await?;
-    Ok(manifests.iter().map(|backup| backup.content.through()).max())
+/// The last revision of the keyspace that [`make_room`] has dropped, in this run or an interrupted one.
+pub(super) async fn replaced_revision(
+    storage: &Storage,
+    reach: &Reach,
+    save_as: &str,
+) -> Result<Option<Revision>, Error> {
+    let target = reach.target()?;
+    let own = target.cluster().await?;
+    let saved_as = async |name: &str| {
+        let manifests = storage.list_readable(name).await?.0.manifests;
+        let of_cluster = manifests.iter().filter(|backup| backup.cluster == own);
+        Ok::<_, Error>(of_cluster.map(|backup| backup.content.through()).max())
+    };
+    let mut newest = saved_as(save_as).await?;
+    // The keyspace was closed or empty, so an interrupted run may have saved it under another name. A backup does not say which
+    // keyspace it has replaced: all count whose names are no keyspace's.
+    if newest <= Some(Revision(1)) {
+        let keyspaces = target.members.keyspaces().await?;
+        for name in storage.keyspaces().await? {
+            if keyspaces.iter().all(|keyspace| keyspace.name != name) {
+                newest = newest.max(saved_as(&name).await?);
+            }
+        }
+    }
+    Ok(newest)
 }
 
 /// Refuses a name that stands for other keys. So a command that is repeated after its success changes nothing, nor does one that
