@@ -1,5 +1,6 @@
 //! Signature algorithms, and the proof that the other end has its certificate's key.
 
+use crate::curves::ECDSA;
 use crate::normalize::NormalizedCertificate;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -7,26 +8,16 @@ use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::LazyLock;
 
-fn more_algorithms() -> Vec<(SignatureScheme, &'static dyn SignatureVerificationAlgorithm)> {
-    #[cfg(feature = "all-curves")]
-    return Vec::from_iter(
-        crate::curves::ECDSA
-            .iter()
-            .map(|(scheme, algorithm)| (*scheme, algorithm as _)),
-    );
-    #[cfg(not(feature = "all-curves"))]
-    Vec::new()
-}
-
 /// Those of ring, followed by the slower ones that it lacks.
 pub(crate) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let ring = crypto::ring::default_provider().signature_verification_algorithms;
     let (mut all, mut mapping) = (ring.all.to_vec(), ring.mapping.to_vec());
-    for (scheme, algorithm) in more_algorithms() {
+    for (scheme, algorithm) in &ECDSA {
+        let algorithm: &dyn SignatureVerificationAlgorithm = algorithm;
         all.push(algorithm);
-        match mapping.iter_mut().find(|(known, _)| *known == scheme) {
+        match mapping.iter_mut().find(|(known, _)| known == scheme) {
             Some((_, known)) => *known = [*known, &[algorithm]].concat().leak(),
-            None => mapping.push((scheme, vec![algorithm].leak())),
+            None => mapping.push((*scheme, vec![algorithm].leak())),
         }
     }
     WebPkiSupportedAlgorithms {

@@ -1,6 +1,7 @@
 //! A certificate with its private key.
 
 use crate::bundle::parse;
+use crate::curves;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -21,9 +22,7 @@ pub fn certified_key(
         PrivateKeyDer::Sec1(der.into()),
     ];
     let key = encodings.iter().find_map(|key| any_supported_type(key).ok());
-    #[cfg(feature = "all-curves")]
-    let key = key.or_else(|| crate::curves::signing_key(der));
-    let key = key.ok_or(
+    let key = key.or_else(|| curves::signing_key(der)).ok_or(
         "the key is malformed or not supported: reissue the certificate with an unencrypted key of P-256, P-384, P-521, Ed25519, or RSA \
          with 2048, 3072 or 4096 bits and the exponent 65537",
     )?;

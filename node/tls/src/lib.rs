@@ -7,7 +7,6 @@
 
 mod bundle;
 mod client;
-#[cfg(feature = "all-curves")]
 mod curves;
 mod handshake;
 mod key;
