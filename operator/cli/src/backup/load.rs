@@ -57,8 +57,8 @@ pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> 
     }
     let (mut history, mut options) = (args.history.clone(), RestoreOptions::default());
     if let Some(save_as) = &args.replace {
-        history = Some(replace::make_room(&args, (&storage, key.as_ref()), &reach, point, save_as).await?);
-        options.replaced = replace::replaced_revision(&storage, &reach, save_as).await?;
+        let (verified, replaced) = replace::make_room(&args, (&storage, key.as_ref()), &reach, point, save_as).await?;
+        (history, options.replaced) = (Some(verified), replaced);
     }
     options.history = history.as_deref();
     let (sentence, fields) = restore_keyspace(&args, &storage, key.as_ref(), &reach, (point, options)).await?;

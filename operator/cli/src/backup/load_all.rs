@@ -57,7 +57,8 @@ fn declared(keyspace: &KeyspaceStatus) -> Option<KeyspaceRequest> {
 /// Whether an interrupted restore has finished this keyspace: only a load makes revisions jump so far.
 fn is_restored(keyspace: &KeyspaceStatus, through: i64) -> bool {
     let has_jumped = |revision: i64| {
-        revision >= through.saturating_add(REVISION_JUMP / 2) || clock_time(Revision(revision)).is_some()
+        let is_from_clock = revision > through && clock_time(Revision(revision)).is_some();
+        is_from_clock || revision >= through.saturating_add(REVISION_JUMP / 2)
     };
     !keyspace.loading && keyspace.shards.iter().any(|shard| has_jumped(shard.revision))
 }

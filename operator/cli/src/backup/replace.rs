@@ -11,6 +11,7 @@ use althing_backup::target::admin::{AdminTarget, settings};
 use althing_backup::work::backup::Backups;
 use althing_backup::work::restore::{Restore as Restoration, RestoreOptions};
 use althing_crds::names::DEFAULT_KEYSPACE;
+use futures::{StreamExt, TryStreamExt, stream};
 
 use super::args::Restore;
 use super::meter::Meter;
@@ -19,14 +20,17 @@ use super::reach::Reach;
 use super::save::{now, warn_of_lost_keys};
 use crate::error::Error;
 
-/// Leaves the keyspace empty and closed, with its settings. Returns the history to restore from.
+const CONCURRENT_LISTINGS_MAX: usize = 16;
+
+/// Leaves the keyspace empty and closed, with its settings. Returns the history to restore from, and the last revision of the
+/// keyspace that this run or an interrupted one has dropped.
 pub(super) async fn make_room(
     args: &Restore,
     (storage, key): (&Storage, Option<&Key>),
     reach: &Reach,
     point: Point,
     save_as: &str,
-) -> Result<String, Error> {
+) -> Result<(String, Option<Revision>), Error> {
     let keyspace = reach.keyspace.as_str();
     if keyspace == DEFAULT_KEYSPACE {
         return Err(Error::Data(
@@ -53,7 +57,11 @@ pub(super) async fn make_room(
     let serving = present
         .as_ref()
         .filter(|present| present.state == KeyspaceState::Active && !present.loading);
-    check_name(storage, &target, (&own, serving.map(|present| present.id)), save_as).await?;
+    let mut replaced = check_name(storage, &target, (&own, serving.map(|present| present.id)), save_as).await?;
+    let is_unused = serving.is_none_or(|present| present.shards.iter().all(|shard| shard.revision <= 1));
+    if is_unused && replaced <= Some(Revision(1)) {
+        replaced = revision_saved_before(storage, &target, &own).await?;
+    }
     Notes::forget(&target).await?;
     if serving.is_some() {
         // An interrupted run may have left it frozen.
@@ -83,6 +91,7 @@ pub(super) async fn make_room(
             meter.say(&format!("warning: {keyspace} may still refuse writes: {error}"));
         }
         let revision = saved?;
+        replaced = replaced.max(Some(revision));
         warn_of_lost_keys(&source, &meter);
         meter.say(&format!("{keyspace} is backed up as {save_as} at revision {revision}"));
     }
@@ -94,44 +103,38 @@ pub(super) async fn make_room(
         target.drop_keyspace(present.id).await?;
         target.close(settings(present)).await?;
     }
-    Ok(history)
+    Ok((history, replaced))
 }
 
-/// The last revision of the keyspace that [`make_room`] has dropped, in this run or an interrupted one.
-pub(super) async fn replaced_revision(
+/// The newest revision that an interrupted run may have saved before it dropped the keyspace. A backup does not say which keyspace
+/// it has replaced, so all of this cluster count whose names are no keyspace's.
+async fn revision_saved_before(
     storage: &Storage,
-    reach: &Reach,
-    save_as: &str,
+    target: &AdminTarget,
+    cluster: &str,
 ) -> Result<Option<Revision>, Error> {
-    let target = reach.target()?;
-    let own = target.cluster().await?;
-    let saved_as = async |name: &str| {
-        let manifests = storage.list_readable(name).await?.0.manifests;
-        let of_cluster = manifests.iter().filter(|backup| backup.cluster == own);
-        Ok::<_, Error>(of_cluster.map(|backup| backup.content.through()).max())
-    };
-    let mut newest = saved_as(save_as).await?;
-    // The keyspace was closed or empty, so an interrupted run may have saved it under another name. A backup does not say which
-    // keyspace it has replaced: all count whose names are no keyspace's.
-    if newest <= Some(Revision(1)) {
-        let keyspaces = target.members.keyspaces().await?;
-        for name in storage.keyspaces().await? {
-            if keyspaces.iter().all(|keyspace| keyspace.name != name) {
-                newest = newest.max(saved_as(&name).await?);
-            }
-        }
+    let keyspaces = target.members.keyspaces().await?;
+    let mut names = storage.keyspaces().await?;
+    names.retain(|name| keyspaces.iter().all(|keyspace| keyspace.name != *name));
+    let listings = stream::iter(&names).map(|name| storage.list_readable(name));
+    let mut listings = listings.buffer_unordered(CONCURRENT_LISTINGS_MAX);
+    let mut newest = None;
+    while let Some((listing, _)) = listings.try_next().await? {
+        let of_cluster = listing.manifests.iter().filter(|backup| backup.cluster == cluster);
+        newest = newest.max(of_cluster.map(|backup| backup.content.through()).max());
     }
     Ok(newest)
 }
 
 /// Refuses a name that stands for other keys. So a command that is repeated after its success changes nothing, nor does one that
-/// is repeated in a restored cluster. `serving` is the keyspace's id, unless an interrupted run has closed it.
+/// is repeated in a restored cluster. `serving` is the keyspace's id, unless an interrupted run has closed it. Returns the newest
+/// revision that is saved under the name.
 async fn check_name(
     storage: &Storage,
     target: &AdminTarget,
     (cluster, serving): (&str, Option<u32>),
     save_as: &str,
-) -> Result<(), Error> {
+) -> Result<Option<Revision>, Error> {
     let (listing, unreadable) = storage.list_readable(save_as).await?;
     let mut backups = listing.manifests.iter();
     let has_others =
@@ -149,5 +152,5 @@ async fn check_name(
             target.keyspace
         )));
     }
-    Ok(())
+    Ok(listing.manifests.iter().map(|backup| backup.content.through()).max())
 }
