@@ -1,7 +1,9 @@
-//! What the admin page shows of real members.
+//! What a real member says of the others, on the admin page and in its API.
 
 use crate::support::{Node, eventually, http1, three};
+use althing_admin::KeyspaceRequest;
 use althing_admin::activity::HeatRange;
+use althing_admin::disruption::PATH;
 use althing_admin::overview::{ClusterRole, MemberOverview, Overview};
 use althing_api::pb::etcdserverpb::LeaseGrantRequest;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
@@ -108,4 +110,52 @@ async fn what_clients_read_and_write_at_any_member_is_counted_for_all() {
         .collect();
     assert_eq!(clients, [(1, 0)]);
     assert!(!activity.redacted, "without TLS every caller sees the keys");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_member_says_whether_another_one_may_stop_or_lose_its_volume() {
+    let mut nodes = three().await;
+    let single = KeyspaceRequest {
+        shards: 1,
+        replicas: Some(1),
+        ..KeyspaceRequest::default()
+    };
+    let holder = eventually("a member holds the only replica", || async {
+        for node in &nodes {
+            let Ok(keyspace) = node.admin().put_keyspace("single", &single).await else {
+                continue;
+            };
+            if let Some(leader) = keyspace.shards.first().and_then(|shard| shard.leader.clone()) {
+                return Ok(leader);
+            }
+        }
+        Err(String::new())
+    })
+    .await;
+    let says = async |node: &Node, member: &str, words: &str| {
+        let (address, path) = (node.admin_url().replace("http://", ""), PATH.replace("{id}", member));
+        eventually(words, || async {
+            let response = http1::get(&address, &path).await.unwrap();
+            response.contains(words).then_some(()).ok_or(response)
+        })
+        .await;
+    };
+    let mut other = 0;
+    for (at, node) in nodes.iter().enumerate() {
+        let only_copy = r#""keyspace":"single","stop":"UnreplicatedDowntime","volumeLoss":"Loss"}]"#;
+        says(node, &holder, only_copy).await;
+        says(node, &holder, r#""mayStop":true,"mayLoseVolume":false"#).await;
+        if node.status().await.member_id != holder {
+            says(node, &node.name, r#""mayStop":true,"mayLoseVolume":true,"shards":[]"#).await;
+            other = at;
+        }
+    }
+    says(&nodes[0], "nobody", "HTTP/1.1 404").await;
+
+    let mut lost = nodes.remove(other);
+    lost.kill();
+    says(&nodes[0], &holder, r#""mayStop":false"#).await;
+    says(&nodes[0], &lost.name, r#""mayStop":true,"mayLoseVolume":true"#).await;
+    nodes[1].kill();
+    says(&nodes[0], &holder, "HTTP/1.1 503").await;
 }

@@ -310,7 +310,7 @@ pub(super) async fn undrain(
     .await
 }
 
-/// Says where a member runs: replicas of one shard are spread over zones and nodes
+/// Says where a member runs: replicas of one shard are spread over `zone` and `node`. With `evacuate: "true"`, every shard keeps a replica elsewhere
 #[utoipa::path(put, path = paths::LABELS, request_body = LabelsRequest,
     params(("id" = String, Path, description = "member id")), responses(
     (status = 200, description = "the member now", body = LayoutMember),

@@ -2,6 +2,7 @@
 
 mod access;
 mod activity;
+mod disruption;
 mod error;
 mod freeze;
 mod health;
@@ -105,6 +106,7 @@ fn router(context: Context) -> Router {
         .route(paths::PROMOTE, post(members::promote))
         .route(paths::DRAIN, post(layout::drain).delete(layout::undrain))
         .route(paths::LABELS, put(layout::labels))
+        .route(althing_admin::disruption::PATH, get(disruption::disruption))
         .route(paths::LAYOUT, get(layout::layout))
         .route(paths::KEYSPACES, get(layout::keyspaces))
         .route(paths::KEYSPACE, put(layout::put_keyspace).delete(layout::drop_keyspace))

@@ -64,6 +64,7 @@ impl Describer for Context {
             Question::Activity => serde_json::to_vec(&of_this_member(self)),
             Question::Takeover => serde_json::to_vec(&self.member.takeover.status()),
             Question::TakeoverCheck => serde_json::to_vec(&self.member.takeover.check()),
+            Question::Disruption(id) => serde_json::to_vec(&super::disruption::impacts(self, MemberId(id))),
             Question::History(query) => serde_json::to_vec(&self.member.recorder.history(&query)),
         };
         json.expect("invariant: numbers, strings and lists always serialise")

@@ -88,6 +88,7 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         layout::drain,
         layout::undrain,
         layout::labels,
+        super::disruption::disruption,
         layout::layout,
         layout::keyspaces,
         layout::put_keyspace,

@@ -33,6 +33,8 @@ pub(crate) enum Question {
     Takeover,
     /// Whether that data is within its limits.
     TakeoverCheck,
+    /// What a disruption of the member with this id does to its shards.
+    Disruption(u64),
 }
 
 /// A question as it is sent.

@@ -13,6 +13,7 @@ mod retained;
 mod route;
 
 pub use operation::{MergePhase, Operation, SequencePhase, Work};
+pub(crate) use records::EVACUATE_LABEL;
 pub use records::{
     FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, Lineage, MemberRecord, MemberState, NODE_LABEL,
     OperationId, ShardBounds, ShardRecord, ZONE_LABEL,

@@ -15,6 +15,9 @@ use std::fmt;
 pub const ZONE_LABEL: &str = "zone";
 /// Label of the machine that a member runs on: replicas on one machine fail together.
 pub const NODE_LABEL: &str = "node";
+/// Label of a member whose volume is about to go, with the value `true`. Every shard keeps a replica elsewhere. Unlike a drain,
+/// that takes no replica away.
+pub(crate) const EVACUATE_LABEL: &str = "evacuate";
 
 /// Id of a keyspace. Never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

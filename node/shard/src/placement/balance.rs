@@ -113,9 +113,9 @@ impl Placement {
         found
     }
 
-    /// Whether a replica can move without more of them failing together.
+    /// Whether a replica can move without more of them failing together, to a volume that stays.
     pub(crate) fn not_worse(&self, members: &BTreeSet<MemberId>, from: MemberId, to: MemberId) -> bool {
-        if members.contains(&to) {
+        if members.contains(&to) || self.evacuating.contains(&to) {
             return false;
         }
         let mut after = members.clone();

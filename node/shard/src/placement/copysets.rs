@@ -26,7 +26,8 @@ impl Placement {
         let (clashes, load) = cost(&best);
         let is_as_good = |set: &BTreeSet<MemberId>| {
             let is_fit = |member: &MemberId| self.sites.get(member).is_some_and(|site| site.active && site.reachable);
-            set.len() == count && set.iter().all(is_fit) && cost(set).0 <= clashes && cost(set).1 <= load
+            let lasts = set.is_disjoint(&self.evacuating);
+            set.len() == count && set.iter().all(is_fit) && lasts && cost(set).0 <= clashes && cost(set).1 <= load
         };
         let sets: BTreeSet<&[MemberId]> = existing.filter(|set| set.len() == count).collect();
         let reused = sets

@@ -57,6 +57,8 @@ pub struct Placement {
     default_replicas: Option<u32>,
     /// Number of members that are about to become active: learners, and those that the map does not list yet.
     joining: usize,
+    /// Members whose volumes are about to go. They get a replica only if no other member can.
+    pub(super) evacuating: BTreeSet<MemberId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -125,6 +127,7 @@ impl Placement {
             sites,
             default_replicas: None,
             joining: 0,
+            evacuating: BTreeSet::new(),
         }
     }
 
@@ -141,6 +144,17 @@ impl Placement {
         self
     }
 
+    pub(crate) fn with_evacuating(mut self, members: BTreeSet<MemberId>) -> Self {
+        self.evacuating = members;
+        self
+    }
+
+    /// Whether all of these replicas are about to go with their volumes, and another member could get one.
+    fn needs_lasting_copy(&self, replicas: &BTreeSet<MemberId>) -> bool {
+        let lasts = |place: &Place| place.fit && !self.evacuating.contains(&place.member);
+        !replicas.is_empty() && replicas.is_subset(&self.evacuating) && self.places.iter().any(lasts)
+    }
+
     /// The fewest voters that a shard with so many may be left with.
     pub(crate) fn voters_min(&self, voters: usize, want: Option<u32>) -> usize {
         wanted(want.or(self.default_replicas))
@@ -153,6 +167,7 @@ impl Placement {
         Self::new(sites)
             .with_default_replicas(self.default_replicas)
             .with_joining(self.joining)
+            .with_evacuating(self.evacuating.clone())
     }
 
     /// The members and their state.
@@ -212,7 +227,7 @@ impl Placement {
             Some(PlacementFault::Dead)
         } else if spare && well < count {
             Some(PlacementFault::Missing)
-        } else if well >= count && current.iter().any(|member| !active(member)) {
+        } else if (well >= count && current.iter().any(|member| !active(member))) || self.needs_lasting_copy(current) {
             Some(PlacementFault::Leaving)
         } else if self.clashes(current) > self.fewest_clashes(current.len()) {
             Some(PlacementFault::Crowded)
@@ -235,12 +250,13 @@ impl Placement {
         let site = |member: &MemberId| self.sites.get(member);
         let well = |member: &&MemberId| site(member).is_some_and(|site| site.active && !site.dead);
         let mut kept: BTreeSet<MemberId> = current.iter().filter(well).copied().collect();
-        while kept.len() > count.max(1) {
+        let vacancies = usize::from(self.needs_lasting_copy(&kept));
+        while kept.len() > count.max(1) - vacancies {
             let worst = kept
                 .iter()
                 .copied()
-                .max_by_key(|member| self.rank(group, *member, &kept));
-            kept.remove(&worst.expect("invariant: more than one is kept"));
+                .max_by_key(|member| (self.evacuating.contains(member), self.rank(group, *member, &kept)));
+            kept.remove(&worst.expect("invariant: one is kept at least"));
         }
         while kept.len() < count {
             match self.best(group, &kept, &kept) {
@@ -278,7 +294,8 @@ impl Placement {
         for out in &kept {
             let mut rest = kept.clone();
             rest.remove(out);
-            let Some(new) = self.best(group, &rest, &kept) else {
+            let new = self.best(group, &rest, &kept);
+            let Some(new) = new.filter(|new| !self.evacuating.contains(new)) else {
                 continue;
             };
             rest.insert(new);
@@ -298,16 +315,17 @@ impl Placement {
         not: &BTreeSet<MemberId>,
     ) -> Option<MemberId> {
         let chosen: Vec<&Place> = chosen.iter().filter_map(|member| self.place(*member)).collect();
-        let mut best: Option<(Clashes, usize, MemberId)> = None;
+        let mut best: Option<((bool, Clashes, usize), MemberId)> = None;
         for place in self.places.iter().filter(|place| place.fit) {
-            let rank = (sum(chosen.iter().map(|other| place.clashes_with(other))), place.load);
-            let better = best.is_none_or(|(clashes, load, other)| match rank.cmp(&(clashes, load)) {
+            let clashes = sum(chosen.iter().map(|other| place.clashes_with(other)));
+            let rank = (self.evacuating.contains(&place.member), clashes, place.load);
+            let better = best.is_none_or(|(best, other)| match rank.cmp(&best) {
                 Ordering::Less => true,
                 Ordering::Equal => score(group, place.member) > score(group, other),
                 Ordering::Greater => false,
             });
             if better && !not.contains(&place.member) {
-                best = Some((rank.0, rank.1, place.member));
+                best = Some((rank, place.member));
             }
         }
         best.map(|(.., member)| member)

@@ -34,6 +34,7 @@ mod repair;
 mod retention;
 mod stoppable;
 mod view;
+mod voter_health;
 
 pub use action::{Action, CloseGuard, Pending, Plan, Step, Subject};
 pub use begin::to_begin;
@@ -42,6 +43,7 @@ pub use limits::Limits;
 pub use meta_voters::{META_VOTERS, meta_voters};
 pub use observed::{GroupReport, MemberView, Observed, PeerReport};
 pub use stoppable::{Unstoppable, stoppable};
+pub use voter_health::{VoterHealth, voter_health};
 
 use crate::map::{KeyspaceState, Operation, OperationId, Work};
 use crate::meta::MetaState;

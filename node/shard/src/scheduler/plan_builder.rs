@@ -57,6 +57,10 @@ impl<'a> PlanBuilder<'a> {
             is_new && !view.dead(**member)
         };
         let joining = seen.members.iter().filter(joins).count();
+        let evacuating = state.members.iter().filter_map(|(member, record)| {
+            let label = record.labels.get(crate::map::EVACUATE_LABEL)?;
+            (label == "true").then_some(*member)
+        });
         for shard in state.shards.values() {
             for member in &shard.replicas {
                 if let Some(site) = sites.get_mut(member) {
@@ -78,6 +82,7 @@ impl<'a> PlanBuilder<'a> {
             limits,
             placement: Placement::new(sites)
                 .with_joining(joining)
+                .with_evacuating(evacuating.collect())
                 .with_default_replicas(seen.has_non_voters().then_some(LARGE_CLUSTER_REPLICAS)),
             targets: BTreeMap::new(),
             plan: Plan::default(),

@@ -2,6 +2,7 @@
 
 use crate::meta::MetaState;
 use crate::scheduler::view::View;
+use crate::scheduler::voter_health::groups_of;
 use crate::scheduler::{Limits, Observed};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use std::collections::BTreeSet;
@@ -37,18 +38,7 @@ pub fn stoppable(
     member: MemberId,
 ) -> Result<(), Unstoppable> {
     let view = View::new(seen, now, limits);
-    let held = seen.members.get(&member).map(|view| &view.groups);
-    // A shard may be missing in the map: the child of a split that is not recorded yet.
-    let unknown = held.into_iter().flat_map(|held| held.keys().copied());
-    let unknown = unknown.filter(|group| !state.is_forgotten(*group));
-    let listed = state
-        .shards
-        .iter()
-        .filter(|(_, shard)| shard.replicas.contains(&member));
-    let mut groups: BTreeSet<GroupId> = listed.map(|(group, _)| *group).collect();
-    groups.extend(unknown);
-    groups.insert(GroupId::META);
-    for group in groups {
+    for group in groups_of(state, seen, member) {
         let Some(leader) = view.leader(group) else {
             return Err(Unstoppable::NoLeader { group });
         };

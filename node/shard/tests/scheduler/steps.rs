@@ -112,6 +112,29 @@ fn the_only_replica_of_a_shard_moves_without_a_moment_without_one() {
 }
 
 #[test]
+fn an_evacuating_member_gives_up_last_copies_gets_none_back_and_keeps_other_replicas() {
+    for (members, evacuating) in [(3, 1), (3, 2), (3, 3), (5, 3)] {
+        let mut world = World::new(4, members);
+        wish(&mut world, "single", &hashed(6, Some(1)));
+        wish(&mut world, "triple", &hashed(6, Some(3)));
+        world.settle(ROUNDS_MAX);
+        let counts = |world: &World| Vec::from_iter(world.meta.shards.values().map(|shard| shard.replicas.len()));
+        let before = counts(&world);
+        for member in 1..=evacuating {
+            let labels = [("evacuate".to_owned(), "true".to_owned())].into();
+            let change = world.meta.set_labels(MemberId(member), labels).unwrap();
+            world.wish(change);
+        }
+        world.settle(ROUNDS_MAX);
+        assert_eq!(counts(&world), before, "{evacuating} of {members}");
+        for shard in world.meta.shards.values() {
+            let lasts = shard.replicas.iter().any(|member| member.0 > evacuating);
+            assert_eq!(lasts, evacuating < members, "{evacuating} of {members}: {shard:?}");
+        }
+    }
+}
+
+#[test]
 fn a_learner_of_the_cluster_gets_no_vote_in_a_shard_or_sequencer_until_it_is_promoted() {
     let (voter, learner) = (MemberId(1), MemberId(2));
     let mut world = World::new(1, 1);
