@@ -37,6 +37,8 @@ pub const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 pub const PLACE_NODE: &str = "node";
 /// A member's label in the shard map: the zone in which it runs.
 pub const PLACE_ZONE: &str = "zone";
+/// A member's label in the shard map, with the value `true`: every shard is to have a replica on another member.
+pub const PLACE_EVACUATE: &str = "evacuate";
 /// The finalizer of a `ShardLayout`, or of the `RaftRestore` of a test, whose keyspace is deleted with it.
 pub const FINALIZER_KEYSPACE: &str = "althing.dev/keyspace";
 /// The annotation with the hash of everything that only a restart can change.
@@ -50,6 +52,12 @@ pub const ANNOTATION_CLUSTER_UID: &str = "althing.dev/cluster-uid";
 /// The annotation on the volume claim of a member beyond the declared number, which takes part only until another member
 /// has been replaced. The claim is deleted then, also if scaling down retains volumes.
 pub const ANNOTATION_STAND_IN: &str = "althing.dev/stand-in";
+/// The annotation on a volume claim, with the value `true`, by which a person has all last copies moved off its member.
+pub const ANNOTATION_EVACUATE: &str = "althing.dev/evacuate";
+/// The annotation on a volume claim with the `spec.storage` that it was made for.
+pub const ANNOTATION_DECLARED_STORAGE: &str = "althing.dev/declared-storage";
+/// The annotation on a `RaftCluster` with the sizes of volumes that are larger than declared.
+pub const ANNOTATION_ENLARGED_VOLUMES: &str = "althing.dev/enlarged-volumes";
 /// The annotation on a `RaftCluster` with the operator's installation that owns it: `namespace/name` of its Lease.
 pub const ANNOTATION_OPERATOR: &str = "althing.dev/operator";
 

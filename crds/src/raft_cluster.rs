@@ -173,8 +173,6 @@ pub enum PullPolicy {
 /// A member's volume.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
-    .message("spec.storage.storageClassName cannot change: volumes stay in the class they were made in; make a new cluster to use another class"))]
 pub struct Storage {
     /// Size of each volume. It can grow, if the storage class allows expansion. It can go back to the size that the volumes have, and
     /// never below.
@@ -182,7 +180,7 @@ pub struct Storage {
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))")
         .message("spec.storage.size must be a positive quantity such as 10Gi"))]
     pub size: String,
-    /// Storage class; the Kubernetes cluster's default if not given.
+    /// Storage class of new volumes; the Kubernetes cluster's default if not given. Existing volumes stay in their class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,

@@ -154,7 +154,7 @@ pub struct MemberStatus {
     pub member_id: Option<String>,
     /// Leader, Voter, NonVoter, Learner or None.
     pub role: String,
-    /// Whether it serves linearizable requests.
+    /// Whether it serves linearizable requests, and clients reach it.
     pub ready: bool,
     /// Why not, or what is going on; empty when ready.
     #[serde(default, skip_serializing_if = "String::is_empty")]

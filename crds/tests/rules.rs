@@ -172,23 +172,9 @@ fn a_size_goes_back_to_what_the_volumes_have() {
 }
 
 #[test]
-fn a_storage_class_is_neither_changed_nor_removed_nor_added() {
-    let with = cluster(|_| {});
-    let without = cluster(|raw| {
-        raw["spec"]["storage"]
-            .as_object_mut()
-            .expect("an object")
-            .remove("storageClassName");
-    });
-    with.validate_cel_update(&with).expect("unchanged");
-    without.validate_cel_update(&without).expect("still unset");
-    let says = "spec.storage.storageClassName cannot change";
-    refused(
-        cluster(set("/spec/storage/storageClassName", json!("slow"))).validate_cel_update(&with),
-        says,
-    );
-    refused(without.validate_cel_update(&with), says);
-    refused(with.validate_cel_update(&without), says);
+fn a_storage_class_can_be_corrected() {
+    let corrected = cluster(set("/spec/storage/storageClassName", json!("slow")));
+    assert!(corrected.validate_cel_update(&cluster(|_| {})).is_ok());
 }
 
 #[test]

@@ -4,6 +4,7 @@
 use std::fmt::Debug;
 
 use althing_crds::ValidatedCluster;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::core::NamespaceResourceScope;
 use kube::{Api, Resource, ResourceExt};
@@ -71,11 +72,7 @@ pub(crate) async fn resources(
             None,
             apply(context, client_service, clients).await,
         ),
-        outcome.apply(
-            "ApplyDisruptionBudget",
-            None,
-            apply_or_delete(context, cluster, disruption_budget.as_ref()).await,
-        ),
+        self::disruption_budget(context, cluster, disruption_budget.as_ref(), outcome).await,
         outcome.apply(
             "ApplyNetworkPolicy",
             None,
@@ -86,6 +83,20 @@ pub(crate) async fn resources(
         context.applied().set(key, content);
     }
     true
+}
+
+/// Applies the budget, or deletes it. Returns whether that has succeeded.
+pub(crate) async fn disruption_budget(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    wanted: Option<&PodDisruptionBudget>,
+    outcome: &mut Outcome,
+) -> bool {
+    outcome.apply(
+        "ApplyDisruptionBudget",
+        None,
+        apply_or_delete(context, cluster, wanted).await,
+    )
 }
 
 /// Whether these objects were applied last, and no watch has reported a change since.

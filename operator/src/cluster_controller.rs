@@ -159,7 +159,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
     }
     let answers = ask(&context.admin(&key), &raw, &objects.pods).await;
     let mut planned = PlannedCluster::new(context, &raw, &cluster, objects.clone(), held.clone(), answers).await;
-    planned.try_new_pod(context, &cluster).await;
+    planned.try_pods(context, &cluster).await;
     if planned.tenants.is_none() {
         let unlisted = Error::Stale("the ShardLayouts and their Services are not listed yet".to_owned());
         outcome.enter("ReadLayouts", None, Err(unlisted));
@@ -227,7 +227,7 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
         return None;
     }
     export(context, raw, &told);
-    let has_news = placement::tell(context, cluster, &planned.world).await;
+    let has_news = planned.acts() && placement::tell(context, cluster, &planned.world, &planned.plan.evacuate).await;
     let next = next_turn(cluster, &planned);
     // The plan for a silent member depends on its node too, and on the time.
     let mut slots = planned.world.observed.slots.values();

@@ -20,6 +20,16 @@ pub(crate) fn candidate(desired: &Desired, observed: &Observed, plan: &Plan) -> 
     })
 }
 
+/// A member that this plan starts as members served last.
+pub(crate) fn restored(plan: &Plan) -> Option<Ordinal> {
+    plan.steps.iter().find_map(|planned| {
+        let Step::RestoreMember(ordinal) = planned.step else {
+            return None;
+        };
+        Some(ordinal)
+    })
+}
+
 /// Why `new` cannot take the place of `old`; `None` if it can.
 pub(crate) async fn refusal(pods: &Api<Pod>, new: &Pod, old: Option<&Pod>) -> Option<Held> {
     let how = PostParams {

@@ -160,18 +160,22 @@ impl Executor<'_> {
     }
 
     async fn create_volume(&self, ordinal: Ordinal) -> Result<(), Error> {
-        let mut claim = build::volume_claim(self.cluster, ordinal);
-        if ordinal.0 >= self.cluster.members.get() {
-            let mark = (names::ANNOTATION_STAND_IN.to_owned(), "true".to_owned());
-            claim.annotations_mut().extend([mark]);
-        }
-        let name = claim.name_any();
         self.is_free(ordinal)?;
         let claims: Api<PersistentVolumeClaim> = self.api();
-        created(
-            claims.create(&manager(), &claim).await,
-            format!("create volume claim {name}"),
-        )
+        let create = async |size: Option<u64>| {
+            let claim = build::new_volume_claim(self.cluster, ordinal, size);
+            let doing = format!("create volume claim {}", claim.name_any());
+            created(claims.create(&manager(), &claim).await, doing)
+        };
+        let size = self.world.enlarged.size_for(ordinal, self.cluster.members.get());
+        match create(size).await {
+            // The declared size may still fit a quota, and a smaller member is better than none.
+            Err(error) if size.is_some() && error.is_refusal() => {
+                tracing::warn!(cluster = self.cluster.name, %error, "the volume gets the declared size, and not that of its predecessor");
+                create(None).await
+            }
+            other => other,
+        }
     }
 
     async fn start(&self, ordinal: Ordinal, pod: &Pod) -> Result<(), Error> {
@@ -208,8 +212,13 @@ impl Executor<'_> {
         };
         let name = names::volume(&self.cluster.name, ordinal.0);
         let claims: Api<PersistentVolumeClaim> = self.api();
+        let mut how = exactly(claim.uid());
+        // It may have got a volume since.
+        if self.world.observed.unbound.contains_key(&ordinal) {
+            how.preconditions.get_or_insert_default().resource_version = claim.resource_version();
+        }
         deleted(
-            claims.delete(&name, &exactly(claim.uid())).await.map(drop),
+            claims.delete(&name, &how).await.map(drop),
             format!("delete volume claim {name}"),
         )
     }

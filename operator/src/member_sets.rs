@@ -59,6 +59,10 @@ impl MemberSet {
         format!("{LABEL_PREFIX}{name}")
     }
 
+    pub(crate) fn ordinals(&self) -> impl Iterator<Item = Ordinal> {
+        self.0.iter().copied()
+    }
+
     /// Whether its pods have the label.
     pub(crate) fn is_labelled(&self, pods: &BTreeMap<Ordinal, Pod>) -> bool {
         let label = self.label();

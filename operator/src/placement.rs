@@ -1,10 +1,11 @@
-//! Tells the meta group where members run, so that the replicas of a shard are spread over zones and nodes. Best
-//! effort: a cluster works without it, and the next reconciliation tries again.
+//! Tells the meta group where members run, so that the replicas of a shard are spread over zones and nodes, and which
+//! members are to keep no last copy. Best effort: a cluster works without it, and the next reconciliation tries again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::LabelsRequest;
 use althing_crds::{ValidatedCluster, names};
+use althing_plan::model::{MemberId, Slot};
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, ResourceExt};
 
@@ -40,33 +41,43 @@ fn telling(seen: &BTreeMap<String, String>, known: &BTreeMap<String, String>) ->
 }
 
 /// Reports to the leader, if there is one. Returns whether there was something to report.
-pub(crate) async fn tell(context: &Context, cluster: &ValidatedCluster, world: &ObservedCluster) -> bool {
+pub(crate) async fn tell(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    world: &ObservedCluster,
+    evacuate: &BTreeSet<MemberId>,
+) -> bool {
     let mut has_news = false;
     let (Some(places), Some(leader)) = (&world.observed.places, world.leader()) else {
         return has_news;
     };
-    for slot in world.observed.slots.values() {
-        let Some(report) = &slot.report else { continue };
-        let Some(place) = places.get(&report.member_id) else {
-            continue;
-        };
-        let labels = match telling(&slot.labels, &place.labels) {
-            Telling::Known => continue,
+    let slots = world.observed.slots.values();
+    let slots: BTreeMap<&MemberId, &Slot> = slots
+        .filter_map(|slot| Some((&slot.report.as_ref()?.member_id, slot)))
+        .collect();
+    for (member, place) in places {
+        let seen = slots.get(member).map(|slot| &slot.labels);
+        let mut labels = match seen.map_or(Telling::Known, |seen| telling(seen, &place.labels)) {
+            Telling::Known => place.labels.clone(),
             Telling::Say(labels) => labels,
             Telling::AskZone { node } => {
-                let mut labels = slot.labels.clone();
-                labels.extend(
-                    zone(context, &node)
-                        .await
-                        .map(|zone| (names::PLACE_ZONE.to_owned(), zone)),
-                );
-                labels
+                let zone = zone(context, &node)
+                    .await
+                    .map(|zone| (names::PLACE_ZONE.to_owned(), zone));
+                [(names::PLACE_NODE.to_owned(), node)].into_iter().chain(zone).collect()
             }
         };
+        labels.remove(names::PLACE_EVACUATE);
+        if evacuate.contains(member) {
+            labels.insert(names::PLACE_EVACUATE.to_owned(), "true".to_owned());
+        }
+        if labels == place.labels {
+            continue;
+        }
         has_news = true;
         let request = LabelsRequest { labels };
-        if let Err(error) = world.admin.set_labels(leader, &report.member_id.0, &request).await {
-            tracing::warn!(cluster = cluster.name, member = %report.member_id, %error, "cannot tell the leader where the member runs");
+        if let Err(error) = world.admin.set_labels(leader, &member.0, &request).await {
+            tracing::warn!(cluster = cluster.name, %member, %error, "cannot tell the leader the member's labels");
         }
     }
     has_news

@@ -11,7 +11,7 @@ pub(crate) struct Rule {
 
 /// Rights in the namespaces that are watched. All that the operator may adopt has `delete`: the admission plugin
 /// OwnerReferencesPermissionEnforcement, as on OpenShift, demands it for a change of owners.
-pub(crate) const RULES: [Rule; 17] = [
+pub(crate) const RULES: [Rule; 18] = [
     // Read by name before they are applied (create, patch), because another application may have the name; watched for
     // changes.
     Rule {
@@ -44,7 +44,7 @@ pub(crate) const RULES: [Rule; 17] = [
         resources: &["certificates/status"],
         verbs: &["patch"],
     },
-    // Patched for one annotation, which names the installation of the operator that owns the cluster.
+    // Patched for annotations: the installation of the operator that owns the cluster, and the sizes of enlarged volumes.
     Rule {
         group: "althing.dev",
         resources: &["raftclusters"],
@@ -113,6 +113,12 @@ pub(crate) const RULES: [Rule; 17] = [
         group: "networking.k8s.io",
         resources: &["networkpolicies"],
         verbs: &["create", "delete", "get", "list", "patch", "watch"],
+    },
+    // Say which members clients reach.
+    Rule {
+        group: "discovery.k8s.io",
+        resources: &["endpointslices"],
+        verbs: &["list", "watch"],
     },
     // Shows whether another installation that owns a cluster still exists.
     Rule {

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject};
@@ -240,6 +241,8 @@ async fn clusters(
     // Claims may have no owner, so the operator finds objects by their labels.
     let controller = watched::<Pod>(controller, context, scope, false);
     let controller = watched::<PersistentVolumeClaim>(controller, context, scope, false);
+    // They have the labels of their Service.
+    let controller = watched::<EndpointSlice>(controller, context, scope, false);
     let controller = watched::<Service>(controller, context, scope, true);
     let controller = watched::<ConfigMap>(controller, context, scope, true);
     let controller = watched::<ServiceAccount>(controller, context, scope, true);

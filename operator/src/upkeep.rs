@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use althing_crds::{Bytes, Retention, ValidatedCluster, names};
-use althing_plan::Reason;
+use althing_crds::{Bytes, RaftCluster, Retention, ValidatedCluster, names};
 use althing_plan::model::{Held, Ordinal};
+use althing_plan::{ClusterState, Reason};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{Patch, PatchParams};
@@ -22,7 +22,7 @@ use crate::apply::namespace;
 use crate::build;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
-use crate::observe::{ObservedCluster, has_tls};
+use crate::observe::{ObservedCluster, has_tls, reached, requested};
 use crate::outcome::Outcome;
 use crate::ownership::{Owner, is_cluster, owner};
 
@@ -63,10 +63,31 @@ pub(crate) async fn claims(
             let result = change(context, cluster, claim, "update the metadata of", &patch).await;
             outcome.apply("KeepVolume", member.clone(), result);
         }
-        if declared && let Some(patch) = growth(claim, &wanted) {
+        // Kubernetes resizes only claims that are bound.
+        if declared
+            && !world.observed.unbound.contains_key(ordinal)
+            && let Some(patch) = growth(claim, &wanted)
+        {
             let result = change(context, cluster, claim, "grow", &patch).await;
             outcome.apply("GrowVolume", member, result);
         }
+    }
+}
+
+/// Records on the cluster which volumes are larger than declared: a claim may be gone when its successor is made.
+pub(crate) async fn enlarged_volumes(
+    context: &Context,
+    raw: &RaftCluster,
+    cluster: &ValidatedCluster,
+    world: &ObservedCluster,
+    outcome: &mut Outcome,
+) {
+    let sizes = world.enlarged.text();
+    if world.observed.bootstrapped && raw.annotations().get(names::ANNOTATION_ENLARGED_VOLUMES) != sizes.as_ref() {
+        let annotations = json!({(names::ANNOTATION_ENLARGED_VOLUMES): sizes});
+        let patch = json!({"metadata": {"uid": raw.uid(), "annotations": annotations}});
+        let result = change(context, cluster, raw, "record the volumes' sizes in", &patch).await;
+        outcome.apply("KeepVolume", None, result);
     }
 }
 
@@ -161,14 +182,18 @@ pub(crate) fn unfinished_growth(
 }
 
 /// The size that every declared member's volume has, and to which `spec.storage.size` may return. A requested size
-/// counts only after the volume has reached it.
+/// counts only after the volume has reached it. While all claims are empty, any size may be declared.
 pub(crate) fn volume_size(
     cluster: &ValidatedCluster,
     claims: &BTreeMap<Ordinal, PersistentVolumeClaim>,
+    state: &ClusterState,
 ) -> Option<String> {
+    if !claims.is_empty() && claims.keys().all(|ordinal| state.has_empty_claim(*ordinal)) {
+        return Some("0".to_owned());
+    }
     claims
         .iter()
-        .filter(|(ordinal, _)| ordinal.0 < cluster.members.get())
+        .filter(|(ordinal, _)| ordinal.0 < cluster.members.get() && !state.has_empty_claim(**ordinal))
         .filter_map(|(_, claim)| {
             [reached(claim), requested(claim)]
                 .into_iter()
@@ -180,19 +205,8 @@ pub(crate) fn volume_size(
         .map(|(_, size)| size.to_owned())
 }
 
-fn requested(claim: &PersistentVolumeClaim) -> Option<&str> {
-    let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref()?;
-    requests.get("storage").map(|size| size.0.as_str())
-}
-
 fn asked(claim: &PersistentVolumeClaim) -> Option<Bytes> {
     requested(claim)?.parse().ok()
-}
-
-/// The size that the volume has.
-fn reached(claim: &PersistentVolumeClaim) -> Option<&str> {
-    let capacity = claim.status.as_ref()?.capacity.as_ref()?;
-    capacity.get("storage").map(|size| size.0.as_str())
 }
 
 /// The patch that grows a claim. Volumes never shrink: a retained one of an earlier cluster may be larger than the
@@ -359,7 +373,8 @@ mod tests {
         let labels = found.labels.get_or_insert_default();
         labels.remove("app.kubernetes.io/instance");
         labels.insert("team".into(), "shop".into());
-        found.annotations = Some([("althing.dev/cluster-uid".to_owned(), "u-0".to_owned())].into());
+        let annotations = found.annotations.get_or_insert_default();
+        annotations.insert("althing.dev/cluster-uid".to_owned(), "u-0".to_owned());
         assert_eq!(
             metadata(&found, &wanted, "orders").expect("a difference"),
             json!({"metadata": {
@@ -379,13 +394,16 @@ mod tests {
             claim
         };
         let claims = |claims: Vec<PersistentVolumeClaim>| (0..).map(Ordinal).zip(claims).collect();
-        assert_eq!(volume_size(&cluster(), &claims(vec![])), None);
+        assert_eq!(volume_size(&cluster(), &claims(vec![]), &ClusterState::default()), None);
         for (volumes, size) in [
             (vec![sized("2Gi", Some("2Gi")), sized("1Gi", Some("1Gi"))], "1Gi"),
             (vec![sized("2Gi", Some("1024Mi")), sized("2Gi", Some("2Gi"))], "1024Mi"),
             (vec![sized("2Gi", None)], "2Gi"),
         ] {
-            assert_eq!(volume_size(&cluster(), &claims(volumes)).as_deref(), Some(size));
+            assert_eq!(
+                volume_size(&cluster(), &claims(volumes), &ClusterState::default()).as_deref(),
+                Some(size)
+            );
         }
     }
 }

@@ -10,7 +10,7 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "standalone.labels" $ | nindent 4 }}
   # The volumes stay when the release is uninstalled, and so does their password.
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, kustomize.toolkit.fluxcd.io/prune: disabled, argocd.argoproj.io/sync-options: Delete=false}
 data:
   etcd-root-password: {{ coalesce .rootPassword $kept (randAlphaNum 24) | b64enc | quote }}
 {{- end }}

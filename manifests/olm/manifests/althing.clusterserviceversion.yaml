@@ -316,6 +316,13 @@ spec:
           - patch
           - watch
         - apiGroups:
+          - discovery.k8s.io
+          resources:
+          - endpointslices
+          verbs:
+          - list
+          - watch
+        - apiGroups:
           - coordination.k8s.io
           resources:
           - leases

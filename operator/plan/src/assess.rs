@@ -5,10 +5,14 @@ use std::collections::BTreeSet;
 use crate::Reason;
 use althing_crds::names::ordinal_of;
 
+use crate::advice::Advice;
+use crate::disruption::DisruptionJudge;
 use crate::guard::{count_voters, margin, quorum, weakest, without_quorum};
 use crate::model::{Consensus, Desired, MemberId, Observed, Ordinal, Plan, Slot, Volume, Wait, Workload};
+use crate::remedies::to_replace_now;
 use crate::space::enough_space;
 use crate::spread::spread;
+use crate::state::{ClusterPlan, ClusterState};
 use crate::view::FIRST_SHARD;
 
 /// The conditions of a cluster.
@@ -144,7 +148,7 @@ pub struct MemberRow {
     pub member_id: Option<MemberId>,
     /// The member's role.
     pub role: Role,
-    /// Whether it serves linearizable requests.
+    /// Whether it serves linearizable requests, and clients reach it.
     pub ready: bool,
     /// Why it is not ready, or refuses writes; else empty.
     pub reason: String,
@@ -175,9 +179,35 @@ pub struct Assessment {
     pub current_members: u32,
 }
 
-/// Judges the observed state.
+/// The state of a cluster, and all that its messages ask of a person.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ClusterAssessment {
+    /// Conditions and members.
+    pub assessment: Assessment,
+    /// The plan's advice, and that of the conditions.
+    pub advice: Vec<Advice>,
+}
+
+impl From<Assessment> for ClusterAssessment {
+    fn from(assessment: Assessment) -> Self {
+        Self {
+            assessment,
+            advice: Vec::new(),
+        }
+    }
+}
+
+/// As [`assess_cluster`], for an executor whose clients reach every member that is ready.
 #[must_use]
 pub fn assess(desired: &Desired, observed: &Observed, plan: &Plan) -> Assessment {
+    assess_cluster(desired, &observed.clone().into(), &plan.clone().into()).assessment
+}
+
+/// Judges the observed state.
+#[must_use]
+pub fn assess_cluster(desired: &Desired, state: &ClusterState, plan: &ClusterPlan) -> ClusterAssessment {
+    let observed = &state.with_silent_groups();
     let members = table(desired, observed);
     let ready_members = count(members.iter().filter(|row| row.ready));
     let current_members = count(observed.slots.values().filter(|slot| match slot.workload {
@@ -193,22 +223,31 @@ pub fn assess(desired: &Desired, observed: &Observed, plan: &Plan) -> Assessment
         .as_ref()
         .and_then(|consensus| consensus.names.get(leader(observed, consensus)))
         .cloned();
+    let mut advice = plan.advice.clone();
+    // While something else is under way, the members' nodes are not final.
+    let to_move = |row: &MemberRow| {
+        let judge = DisruptionJudge::new(desired, state);
+        let replace = to_replace_now(&judge, state, row.ordinal, &row.name).filter(|_| plan.done);
+        advice.extend(replace.clone());
+        replace
+    };
     let conditions = vec![
         ready(desired, observed, plan, &members),
         available(desired, observed, ready_members),
         progressing(desired, observed, plan),
         degraded(desired, observed, plan, &members),
         quorum_healthy(desired, observed, plan),
-        spread(&without_non_voters(observed, &members)),
+        spread(&without_non_voters(observed, &members), to_move),
         enough_space(desired, observed),
     ];
-    Assessment {
+    let assessment = Assessment {
         conditions,
         members,
         leader,
         ready_members,
         current_members,
-    }
+    };
+    ClusterAssessment { assessment, advice }
 }
 
 /// The role does not tell: the leader that clients see may be a non-voter.
@@ -222,7 +261,7 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).expect("invariant: a cluster has fewer than 2^32 members")
 }
 
-fn table(desired: &Desired, observed: &Observed) -> Vec<MemberRow> {
+fn table(desired: &Desired, observed: &ClusterState) -> Vec<MemberRow> {
     let in_configuration = observed
         .consensus
         .iter()
@@ -246,7 +285,7 @@ fn table(desired: &Desired, observed: &Observed) -> Vec<MemberRow> {
         .collect()
 }
 
-fn row(desired: &Desired, observed: &Observed, ordinal: Ordinal) -> MemberRow {
+fn row(desired: &Desired, observed: &ClusterState, ordinal: Ordinal) -> MemberRow {
     let name = ordinal.member(&desired.name);
     let slot = observed.slots.get(&ordinal);
     let report = slot.and_then(|slot| slot.report.as_ref());
@@ -271,12 +310,14 @@ fn row(desired: &Desired, observed: &Observed, ordinal: Ordinal) -> MemberRow {
         (Some(places), Some(id)) => places.get(id),
         (Some(_) | None, Some(_) | None) => None,
     };
-    let ready = report.is_some_and(|report| report.ready);
+    let ready = observed.serves(ordinal);
+    let cause = observed.unreachable.get(&ordinal);
+    let cause = cause.filter(|_| report.is_some_and(|report| report.ready));
     MemberRow {
         replicas: place.map(|place| place.replicas),
         draining: place.is_some_and(|place| place.draining),
         reason: match report.and_then(|report| report.writes_refused.as_ref()) {
-            _ if !ready => why_not_ready(slot),
+            _ if !ready => cause.map_or_else(|| why_not_ready(slot), |cause| format!("Unreachable: {cause}")),
             Some(why) => format!("{}: {why}", Reason::WritesRefused),
             None => String::new(),
         },
@@ -426,15 +467,12 @@ pub(crate) fn hibernating(kind: ConditionKind, status: ConditionStatus) -> Condi
     state(kind, status, Reason::Hibernating, message)
 }
 
-fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> ConditionState {
+fn available(desired: &Desired, observed: &ClusterState, ready_members: u32) -> ConditionState {
     use ConditionStatus::{False, True};
     let kind = ConditionKind::Available;
     let ready = || {
-        observed
-            .slots
-            .values()
-            .filter_map(|slot| slot.report.as_ref())
-            .filter(|report| report.ready)
+        let serving = observed.slots.iter().filter(|(ordinal, _)| observed.serves(**ordinal));
+        serving.filter_map(|(_, slot)| slot.report.as_ref())
     };
     let refusing = ready().filter(|report| report.writes_refused.is_some()).count();
     let all_refuse = ready_members > 0 && (refusing == ready().count() || observed.writes_refused.is_some());
@@ -460,7 +498,7 @@ fn available(desired: &Desired, observed: &Observed, ready_members: u32) -> Cond
             kind,
             False,
             Reason::NoMemberReady,
-            "there is a leader, and no member is ready to serve yet".to_owned(),
+            "there is a leader, and no member is ready on the Service".to_owned(),
         )
     } else if desired.members == 0 {
         hibernating(kind, False)
@@ -518,6 +556,7 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
                 Reason::NodeLost,
                 Reason::MemberPending,
                 Reason::MemberFailing,
+                Reason::MemberUnreachable,
                 Reason::QuorumLost,
                 Reason::VolumesDeleted,
             ],

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Reason;
+use crate::advice::{Action, Advice, Correction, Precondition};
 use crate::guard::quorum;
 use crate::model::{Ordinal, Report, Step, Volume, Workload};
 use crate::planner::Draft;
@@ -39,14 +40,9 @@ pub(crate) fn create(draft: &mut Draft<'_>) {
                 .iter()
                 .map(|(id, of)| format!("{id} in {}", names(draft, of).join(" and ")))
                 .collect();
-            draft.block(
-                &cluster,
-                Reason::OtherCluster,
-                format!(
-                    "the volumes hold different clusters ({}); delete the volumes that are not wanted",
-                    seen.join(", ")
-                ),
-            );
+            let finding = format!("the volumes hold different clusters ({})", seen.join(", "));
+            let message = draft.advise(&finding, give_up(draft, found.values().filter_map(|of| of.first())));
+            draft.block(&cluster, Reason::OtherCluster, message);
         }
         (None, Some((id, of)), _) => {
             draft.step(
@@ -66,15 +62,19 @@ pub(crate) fn create(draft: &mut Draft<'_>) {
             );
         }
         (Some(recorded), Some((id, of)), _) => {
-            let of = names(draft, of).join(" and ");
-            draft.block(
-                &cluster,
-                Reason::OtherCluster,
-                format!("the volume of {of} holds the cluster {id}, not {recorded}; delete that volume to go on without its data"),
-            );
+            let holders = names(draft, of).join(" and ");
+            let finding = format!("the volume of {holders} holds the cluster {id}, not {recorded}");
+            let message = draft.advise(&finding, give_up(draft, of.first().into_iter()));
+            draft.block(&cluster, Reason::OtherCluster, message);
         }
         (recorded, None, _) => found_nothing(draft, recorded.as_ref()),
     }
+}
+
+/// Advice to delete these members' data.
+fn give_up<'a>(draft: &Draft<'_>, members: impl Iterator<Item = &'a Ordinal>) -> Vec<Advice> {
+    let delete = |ordinal: &Ordinal| draft.command(Action::DeletePodAndClaim, *ordinal, Precondition::DataUnwanted);
+    members.map(delete).collect()
 }
 
 fn found_nothing(draft: &mut Draft<'_>, recorded: Option<&String>) {
@@ -86,6 +86,7 @@ fn found_nothing(draft: &mut Draft<'_>, recorded: Option<&String>) {
         .filter(|ordinal| {
             observed.slots.get(ordinal).is_some_and(|slot| {
                 slot.report.is_none()
+                    && !observed.has_empty_claim(*ordinal)
                     && match &slot.volume {
                         Volume::Present | Volume::Unusable { .. } => true,
                         Volume::Absent | Volume::Terminating | Volume::Lost { .. } => false,
@@ -95,11 +96,12 @@ fn found_nothing(draft: &mut Draft<'_>, recorded: Option<&String>) {
         .collect();
     if let Some(outside) = silent.iter().find(|ordinal| !draft.is_desired(**ordinal)) {
         let name = draft.name(*outside);
-        draft.block(
-            &name,
-            Reason::RetainedVolume,
-            format!("the volume of {name} is older than this cluster and may hold data, but spec.members is too small to start {name}; raise spec.members, or delete the volume"),
+        let finding = format!(
+            "the volume of {name} is older than this cluster and may hold data, but spec.members is too small to start {name}"
         );
+        let delete = draft.command(Action::DeleteClaim, *outside, Precondition::DataUnwanted);
+        let message = draft.advise(&finding, [Advice::Correct(Correction::Members), delete]);
+        draft.block(&name, Reason::RetainedVolume, message);
         return;
     }
     if !silent.is_empty() {

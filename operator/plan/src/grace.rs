@@ -116,6 +116,10 @@ impl ConditionHistory<'_> {
                 Reason::WouldLoseQuorum,
                 Reason::MemberNotReady,
             ]);
+        // A pod is ready a moment after its member.
+        if is(&[Reason::MemberUnreachable]) {
+            return Some(if is_planned { PLANNED_QUORUM } else { ELECTION });
+        }
         if !is_planned {
             return is_regrouping.then_some(ELECTION);
         }

@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use althing_crds::MemberCount;
+
+use crate::disruption::DisruptionJudge;
 use crate::model::{Consensus, Desired, Group, MemberId, Observed, Plan, Step};
+use crate::state::ClusterState;
 use crate::view::META;
 
 /// How many of `voters` are a majority.
@@ -75,24 +79,6 @@ pub(crate) fn may_stop(consensus: &Consensus, member: &MemberId) -> Result<(), Q
     }
 }
 
-/// Why a member must not stop now; `None` if every group keeps a quorum of up-to-date voters without it. Groups with
-/// one voter do not count: they are down during each restart, as declared.
-pub(crate) fn needed_by(groups: &BTreeMap<u64, Group>, member: &MemberId) -> Option<String> {
-    groups
-        .values()
-        .filter(|group| group.voters.len() > 1 && group.active.contains(member))
-        .find_map(|group| {
-            let name = &group.name;
-            if group.leader.is_none() {
-                return Some(format!("{name} has no leader that answers"));
-            }
-            let left = group.caught_up.iter().filter(|voter| *voter != member).count();
-            let needed = quorum(group.voters.len());
-            (left < needed)
-                .then(|| format!("without it {left} voters of {name} would be caught up, and {needed} are needed"))
-        })
-}
-
 /// How many voters every group can lose at the same time. Groups with one voter can lose none, and do not count.
 #[must_use]
 pub fn spare(groups: &BTreeMap<u64, Group>) -> Option<usize> {
@@ -123,6 +109,35 @@ pub fn spare_for_drains(observed: &Observed, voters: usize) -> Option<usize> {
             working.len().saturating_sub(quorum(group.voters.len()))
         });
     Some(spare(&observed.groups)?.min(unready + margins.min()?))
+}
+
+/// Whether an eviction might lose data, because a claim is being deleted under a pod whose shards cannot spare it.
+#[must_use]
+pub fn holds_drains(desired: &Desired, state: &ClusterState) -> bool {
+    DisruptionJudge::new(desired, state).holds_drains()
+}
+
+/// How many pods a disruption budget must keep ready; `None` if it could only block drains. Drains may stop as many members as
+/// the weakest group can spare. Voters and non-voters count, because a learner is never ready.
+#[must_use]
+pub fn min_available(desired: &Desired, state: &ClusterState, plan: &Plan) -> Option<usize> {
+    if holds_drains(desired, state) {
+        // More than there can be, with a member that stands in: a budget that is met lets unready pods go.
+        return Some(state.slots.len().max(desired.members as usize) + 2);
+    }
+    let voters = voters(desired, state, plan);
+    needed_ready(voters, spare_for_drains(state, voters))
+}
+
+/// `shards` is how many members the weakest shard can spare.
+fn needed_ready(voters: usize, shards: Option<usize>) -> Option<usize> {
+    if voters <= 1 {
+        return None;
+    }
+    // Unknown groups of a large cluster may have three voters.
+    let shards = shards.or((voters >= MemberCount::LARGE_MIN as usize).then_some(1));
+    let most = (voters - 1) / 2;
+    Some(voters - shards.map_or(most, |shards| shards.min(most)))
 }
 
 /// How many more members may fail before the weakest group loses its quorum: negative if it has, and `None` if no group was
@@ -165,6 +180,7 @@ pub(crate) fn count_voters(group: &Group) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disruption::needed_by;
 
     fn consensus(voters: &[&str], active: &[&str]) -> Consensus {
         let ids = |names: &[&str]| {
@@ -222,6 +238,25 @@ mod tests {
         );
     }
 
+    #[test]
+    fn drains_may_stop_what_the_voters_and_the_weakest_shard_can_spare() {
+        for (voters, shards, needed) in [
+            (1, None, None),
+            (1, Some(0), None),
+            (2, None, Some(2)),
+            (3, None, Some(2)),
+            (4, None, Some(3)),
+            (5, None, Some(3)),
+            (5, Some(1), Some(4)),
+            (5, Some(2), Some(3)),
+            (30, None, Some(29)),
+            (30, Some(1), Some(29)),
+            (30, Some(2), Some(28)),
+        ] {
+            assert_eq!(needed_ready(voters, shards), needed, "{voters} voters, {shards:?}");
+        }
+    }
+
     fn group(name: &str, voters: &[&str], caught_up: &[&str]) -> Group {
         let of = consensus(voters, caught_up);
         Group {
@@ -248,7 +283,8 @@ mod tests {
         assert_eq!(needed_by(&groups, &id("d")), None, "it is down already");
         assert_eq!(needed_by(&groups, &id("c")), None, "one replica was asked for");
         let mut behind = groups;
-        behind.get_mut(&7).expect("a group").leader = None;
+        let leaderless = behind.get_mut(&7).expect("a group");
+        (leaderless.leader, leaderless.caught_up) = (None, BTreeSet::new());
         assert_eq!(
             needed_by(&behind, &id("a")).as_deref(),
             Some("shard 7 has no leader that answers")

@@ -4,7 +4,9 @@ use crate::Reason;
 use althing_crds::MemberCount;
 use althing_crds::names::ordinal_of;
 
-use crate::guard::{QuorumShortage, count_voters, may_remove, needed_by, quorum, without_quorum};
+use crate::advice::{Action, Precondition};
+use crate::disruption::needed_by;
+use crate::guard::{QuorumShortage, count_voters, may_remove, quorum, without_quorum};
 use crate::model::{Consensus, MemberId, Ordinal, Place, Report, Slot, Step, Volume, Workload};
 use crate::planner::{Draft, finds_no_node};
 use crate::repair::{abandon, gone, is_doomed, repair, replaced_now, sound, still_there};
@@ -217,13 +219,11 @@ fn add(draft: &mut Draft<'_>, consensus: &Consensus) {
                 }
             }
             (Some(theirs), Some(ours)) if theirs == ours => former_member(draft, ordinal, slot, report),
-            (Some(theirs), _) => draft.block(
-                &name,
-                Reason::OtherCluster,
-                format!(
-                    "the volume of {name} holds the cluster {theirs}; delete the volume if that data is not needed"
-                ),
-            ),
+            (Some(theirs), _) => {
+                let delete = draft.command(Action::DeleteClaim, ordinal, Precondition::DataUnwanted);
+                let message = draft.advise(&format!("the volume of {name} holds the cluster {theirs}"), [delete]);
+                draft.block(&name, Reason::OtherCluster, message);
+            }
         }
     }
 }
@@ -233,11 +233,19 @@ fn add(draft: &mut Draft<'_>, consensus: &Consensus) {
 fn former_member(draft: &mut Draft<'_>, ordinal: Ordinal, slot: &Slot, report: &Report) {
     let name = draft.name(ordinal);
     if draft.desired.keep_volumes && !slot.stand_in {
-        draft.block(
-            &name,
-            Reason::RetainedVolume,
-            format!("the volume of {name} was retained from member {}, which has left the cluster; delete the volume to let {name} join again", report.member_id),
+        let finding = format!(
+            "{name} cannot join with the volume that was retained from member {}, which has left the cluster",
+            report.member_id
         );
+        // These data may be the last copy.
+        let precondition = if without_quorum(&draft.observed.groups).is_some() {
+            Precondition::DataUnwanted
+        } else {
+            Precondition::ShardsCanSpareIt
+        };
+        let delete = draft.command(Action::DeleteClaim, ordinal, precondition);
+        let message = draft.advise(&finding, (slot.volume == Volume::Present).then_some(delete));
+        draft.block(&name, Reason::RetainedVolume, message);
     } else if let Some(told) = without_quorum(&draft.observed.groups).map(count_voters) {
         // These data may be the last copy.
         let message = format!("{name} is to start anew with an empty volume, but {told}");
@@ -386,13 +394,12 @@ fn tell_growth(draft: &mut Draft<'_>, placed: &[Placed<'_>], beyond: Ordinal) {
         let votes = voters().any(|member| member.ordinal == *ordinal);
         !votes && observed.slots.get(ordinal).is_some_and(finds_no_node)
     });
-    // With fewer voters, the member may have the only copy.
-    if let Some(cramped) = cramped.filter(|_| voters().count() > 2) {
-        let (cramped, claim) = (draft.name(cramped), althing_crds::names::volume_of(&name));
-        message.push_str(&format!(
-            "; {cramped} finds no node: make room for it, or, if all others serve, `kubectl delete pod/{name} pvc/{claim} --wait=false` gives \
-             it the room of {name}, with one copy fewer meanwhile"
-        ));
+    if let Some(cramped) = cramped {
+        let finding = format!(
+            "{message}. {} finds no node, and could have the room of {name}",
+            draft.name(cramped)
+        );
+        message = draft.advise_room(&finding, cramped, beyond);
     }
     draft.wait(&name, Reason::FinishingGrowth, message);
 }

@@ -11,12 +11,22 @@
 use std::collections::BTreeSet;
 
 use crate::Reason;
+use crate::advice::{Action, Advice, Correction, Precondition, with_advice};
+use crate::disruption::DisruptionJudge;
 use crate::model::{Desired, Observed, Ordinal, Plan, Planned, Report, Slot, Step, Volume, Wait, Workload};
+use crate::state::{ClusterPlan, ClusterState};
+use crate::trial::is_stuck;
 use crate::{bootstrap, membership, rollout, surge};
+
+/// As [`plan_cluster`], for an executor whose clients reach every member that is ready.
+#[must_use]
+pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
+    plan_cluster(desired, &observed.clone().into()).plan
+}
 
 /// Decides what to do now.
 #[must_use]
-pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
+pub fn plan_cluster(desired: &Desired, observed: &ClusterState) -> ClusterPlan {
     let mut draft = Draft::new(desired, observed);
     if desired.deleting {
         draft.wait(
@@ -25,11 +35,9 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Plan {
             "the cluster is being deleted; garbage collection removes what it owns".into(),
         );
     } else if desired.paused {
-        draft.wait(
-            &desired.name,
-            Reason::Paused,
-            "spec.paused is true: nothing is changed until it is false, and only lost pods are started again".into(),
-        );
+        let finding = "the cluster is paused: nothing is changed, and only lost pods are started again";
+        let message = draft.advise(finding, [Advice::Correct(Correction::Paused)]);
+        draft.wait(&desired.name, Reason::Paused, message);
         start_lost_pods(&mut draft);
     } else if desired.members == 0 {
         hibernate(&mut draft);
@@ -146,19 +154,17 @@ fn hibernate(draft: &mut Draft<'_>) {
             && matches!(slot.workload, Workload::Running | Workload::Failed { .. })
             && !has_left(slot)
     };
-    let doomed: Vec<String> = observed
-        .slots
-        .iter()
-        .filter(|(_, slot)| lost_with_its_pod(slot))
-        .map(|(ordinal, _)| draft.name(*ordinal))
-        .collect();
-    if !doomed.is_empty() {
+    let doomed = observed.slots.iter().filter(|(_, slot)| lost_with_its_pod(slot));
+    let doomed: Vec<Ordinal> = doomed.map(|(ordinal, _)| *ordinal).collect();
+    if let Some(first) = doomed.first() {
         let cluster = draft.desired.name.clone();
-        let message = format!(
-            "spec.members is 0, but volumes are being deleted, and their data would go with the pods of {}; set spec.members back until \
-             they have new volumes, or delete these pods if their data is not needed",
-            doomed.join(" and ")
+        let names: Vec<String> = doomed.iter().map(|ordinal| draft.name(*ordinal)).collect();
+        let finding = format!(
+            "spec.members is 0, but volumes are being deleted, and their data would go with the pods of {}",
+            names.join(" and ")
         );
+        let give_up = draft.command(Action::DeletePod, *first, Precondition::DataUnwanted);
+        let message = draft.advise(&finding, [Advice::Correct(Correction::Members), give_up]);
         draft.block(&cluster, Reason::VolumesDeleted, message);
         return;
     }
@@ -166,7 +172,12 @@ fn hibernate(draft: &mut Draft<'_>) {
         let name = draft.name(*ordinal);
         match &slot.workload {
             Workload::Absent => {}
-            Workload::Terminating => draft.wait(&name, Reason::MemberTerminating, format!("{name} is being stopped")),
+            Workload::Terminating => {
+                let node = slot.lost_node.as_ref();
+                let node = node.map(|node| Advice::Correct(Correction::Node(node.name.clone())));
+                let message = draft.advise(&format!("{name} is being stopped"), node);
+                draft.wait(&name, Reason::MemberTerminating, message);
+            }
             Workload::Pending { .. } | Workload::Running | Workload::Failed { .. } | Workload::Ended { .. } => draft
                 .step(
                     Step::StopMember(*ordinal),
@@ -182,9 +193,6 @@ pub(crate) const STARTING: [&str; 3] = ["Starting", "ContainerCreating", "PodIni
 /// The reason of a pod that no node takes, as Kubernetes' scheduler names it.
 const UNSCHEDULABLE: &str = "Unschedulable";
 
-/// How releases of Kubernetes' scheduler say that a volume rules nodes out.
-const VOLUME_AFFINITY: [&str; 2] = ["volume node affinity conflict", "PersistentVolume's node affinity"];
-
 /// Whether no node takes the member's pod.
 pub(crate) fn finds_no_node(slot: &Slot) -> bool {
     matches!(&slot.workload, Workload::Pending { reason, .. } if reason == UNSCHEDULABLE)
@@ -193,8 +201,12 @@ pub(crate) fn finds_no_node(slot: &Slot) -> bool {
 /// A plan in progress.
 pub(crate) struct Draft<'a> {
     pub(crate) desired: &'a Desired,
-    pub(crate) observed: &'a Observed,
+    pub(crate) observed: &'a ClusterState,
     plan: Plan,
+    advice: Vec<Advice>,
+    pub(crate) judge: DisruptionJudge<'a>,
+    /// Whether some advice stops a member that runs.
+    pub(crate) has_advised_replacement: bool,
     /// The declared members for which one more member takes part.
     surge_for: Vec<Ordinal>,
     /// That member.
@@ -207,7 +219,7 @@ pub(crate) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    fn new(desired: &'a Desired, observed: &'a Observed) -> Self {
+    fn new(desired: &'a Desired, observed: &'a ClusterState) -> Self {
         let surge_for = surge::needed_for(desired, observed);
         let recorded = observed.trial.as_ref();
         let trial = recorded.filter(|trial| trial.workload_hash == desired.workload_hash);
@@ -215,6 +227,9 @@ impl<'a> Draft<'a> {
             desired,
             observed,
             plan: Plan::default(),
+            advice: Vec::new(),
+            judge: DisruptionJudge::new(desired, observed),
+            has_advised_replacement: false,
             surge: (!surge_for.is_empty()).then(|| surge::stand_in(desired, observed)),
             surge_for,
             touched: BTreeSet::new(),
@@ -318,9 +333,26 @@ impl<'a> Draft<'a> {
         );
     }
 
-    fn finish(mut self) -> Plan {
+    /// The message for a finding and its alternative remedies, which become part of the plan.
+    pub(crate) fn advise(&mut self, finding: &str, advice: impl IntoIterator<Item = Advice>) -> String {
+        let first = self.advice.len();
+        self.advice.extend(advice);
+        with_advice(finding, &self.advice[first..])
+    }
+
+    /// Advice to run a command about a member.
+    pub(crate) fn command(&self, action: Action, ordinal: Ordinal, precondition: Precondition) -> Advice {
+        let namespace = self.observed.namespace.as_deref();
+        Advice::run(action, &self.name(ordinal), namespace, precondition)
+    }
+
+    fn finish(mut self) -> ClusterPlan {
         self.plan.done = self.plan.steps.is_empty() && self.plan.waits.is_empty() && self.plan.blocked.is_empty();
-        self.plan
+        ClusterPlan {
+            plan: self.plan,
+            advice: self.advice,
+            evacuate: self.judge.to_evacuate(),
+        }
     }
 }
 
@@ -340,9 +372,39 @@ fn workloads(draft: &mut Draft<'_>) {
             draft.start(ordinal, format!("{} and does not run", draft.why_desired(ordinal)));
             continue;
         };
-        volume(draft, ordinal, &name, slot);
-        workload(draft, ordinal, &name, slot);
+        if !replace_empty_claim(draft, ordinal, &name, slot) {
+            volume(draft, ordinal, &name, slot);
+            workload(draft, ordinal, &name, slot);
+        }
     }
+    // A member beyond the declared number may be needed until it has left.
+    for (ordinal, slot) in &draft.observed.slots {
+        let is_stuck = slot.report.is_none() && (slot.lost_node.is_some() || is_stuck(slot));
+        let is_leaderless = draft.observed.bootstrapped && draft.observed.consensus.is_none();
+        if is_stuck && !draft.is_desired(*ordinal) && (is_leaderless || draft.judge.is_member(*ordinal)) {
+            workload(draft, *ordinal, &draft.name(*ordinal), slot);
+        }
+    }
+}
+
+/// Deletes a claim that has never had a volume, and is not as declared. Returns whether that is under way.
+fn replace_empty_claim(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) -> bool {
+    let claim = draft.observed.unbound.get(&ordinal);
+    let Some(claim) = claim.filter(|claim| !claim.has_source) else {
+        return false;
+    };
+    let is_pending = matches!(slot.workload, Workload::Pending { .. });
+    let deletes =
+        claim.is_outdated && slot.volume == Volume::Present && (is_pending || slot.workload == Workload::Absent);
+    let stops = is_pending && (deletes || slot.volume == Volume::Terminating);
+    let why = format!("the claim of {name} has never had a volume, and a new one is made as declared");
+    if stops {
+        draft.step(Step::StopMember(ordinal), why.clone());
+    }
+    if deletes {
+        draft.step(Step::DeleteVolume(ordinal), why);
+    }
+    stops || deletes
 }
 
 fn volume(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
@@ -370,7 +432,7 @@ fn volume(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
 
 fn workload(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
     if let Some(node) = slot.lost_node.as_ref().filter(|_| slot.report.is_none()) {
-        let message = on_lost_node(draft, ordinal, &node.name);
+        let message = draft.on_lost_node(ordinal, &node.name);
         draft.wait(name, Reason::NodeLost, message);
         return;
     }
@@ -389,22 +451,14 @@ fn workload(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
             );
         }
         Workload::Pending { reason, message } => {
-            let mut told = format!("{name} cannot start yet ({reason}): {message}");
-            if VOLUME_AFFINITY.iter().any(|words| message.contains(words)) {
-                let claim = althing_crds::names::volume_of(name);
-                told.push_str(&format!(
-                    " Its volume ties it to a node or zone. Uncordon that node or make room there; or, if other members have all \
-                     its shards, `kubectl delete pvc {claim} --wait=false` replaces it with an empty member elsewhere"
-                ));
-            }
+            let told = draft.on_pending(ordinal, slot, reason, message);
             draft.wait(name, Reason::MemberPending, told);
         }
         Workload::Failed { reason, message } => {
-            draft.wait(
-                name,
-                Reason::MemberFailing,
-                format!("{name} does not stay up ({reason}): {message}"),
-            );
+            let finding = format!("{name} does not stay up ({reason}): {message}");
+            let corrections = [Correction::Process(name.to_owned()), Correction::PodTemplate];
+            let message = draft.advise(&finding, corrections.map(Advice::Correct));
+            draft.wait(name, Reason::MemberFailing, message);
         }
         Workload::Ended { reason, message } => {
             draft.step(
@@ -428,23 +482,12 @@ fn workload(draft: &mut Draft<'_>, ordinal: Ordinal, name: &str, slot: &Slot) {
                     format!("{name} is not ready: {}", report.not_ready_reason),
                 );
             }
-            Some(_) => {}
+            Some(_) => {
+                if let Some(cause) = draft.observed.unreachable.get(&ordinal) {
+                    let message = draft.on_unreachable(ordinal, cause);
+                    draft.wait(name, Reason::MemberUnreachable, message);
+                }
+            }
         },
     }
-}
-
-/// What happens to a member on a lost node. The text has no elapsed time, because each reconciliation would then change
-/// the status.
-fn on_lost_node(draft: &Draft<'_>, ordinal: Ordinal, node: &str) -> String {
-    let name = draft.name(ordinal);
-    let claim = althing_crds::names::volume(&draft.desired.name, ordinal.0);
-    let replace = format!("`kubectl delete pvc {claim} --wait=false`");
-    let cure = match draft.desired.replace_lost_after {
-        Some(after) => format!(
-            "After {} s a new member with an empty volume takes its place, if the others have a quorum; {replace} does so at once",
-            after.as_secs()
-        ),
-        None => format!("{replace} has a new member with an empty volume take its place, if the others have a quorum"),
-    };
-    format!("node {node} of {name} does not answer, and {name} comes back with it. {cure}")
 }

@@ -35,7 +35,7 @@ reasons! {
     RestartPending, WouldLoseQuorum, ShardAtRisk, UnknownMember, OtherCluster, RetainedVolume, VolumeGrowing,
     VolumeTerminating, VolumesDeleted, VersionRefused, VersionPending, PodSpecRefused, WritesRefused, FullSoon,
     NoMemberAnswers, NodeEach, NodeShared, OneVoter, OneNodeHoldsQuorum, NoVoterSeen, VotersUnknown, Deleting,
-    PodRefused, PlannedChange, Settling, QuotasOvercommitted,
+    PodRefused, PlannedChange, Settling, QuotasOvercommitted, MemberUnreachable,
     // Certificates
     Valid, NotSigned, CertificatePending, EndsSoon, Ended, AuthorityChanges, ClientsMove, CertificateRefused,
     SecretUnavailable, TlsHeld,

@@ -3,6 +3,7 @@
 //! A member's own answer comes first: if it answers with its id, it has its data, whatever the lists of objects say.
 
 use crate::Reason;
+use crate::disruption::holds_deleted_volume;
 use crate::guard::{count_voters, may_remove, without_quorum};
 use crate::membership::{Placed, is_draining, remove, reported};
 use crate::model::{Consensus, Ordinal, Slot, Step, Volume, Workload};
@@ -27,10 +28,7 @@ fn without(consensus: &Consensus, placed: &[Placed<'_>], lost: impl Fn(&Placed<'
 pub(crate) fn is_doomed(member: &Placed<'_>) -> bool {
     member.promoted
         && member.slot.is_some_and(|slot| {
-            slot.volume == Volume::Terminating
-                && matches!(slot.workload, Workload::Running | Workload::Failed { .. })
-                && slot.lost_node.is_none()
-                && reported(slot).is_none_or(|report| report.member_id == *member.id)
+            holds_deleted_volume(slot) && reported(slot).is_none_or(|report| report.member_id == *member.id)
         })
 }
 
@@ -46,6 +44,9 @@ pub(crate) fn gone(draft: &Draft<'_>, member: &Placed<'_>) -> Option<String> {
             report.member_id
         )),
         (Volume::Absent, None) => Some(format!("{name} has lost its volume")),
+        (Volume::Present, None) if draft.observed.has_empty_claim(member.ordinal) => {
+            Some(format!("{name} has lost its volume"))
+        }
         (Volume::Lost { reason }, _) => Some(format!("the data of {name} is gone: {reason}")),
         (Volume::Unusable { reason }, _) => Some(format!("{name} cannot be started from its volume: {reason}")),
         (Volume::Terminating, _) => Some(format!("the volume of {name} is being deleted")),
@@ -153,7 +154,7 @@ fn tell_deleted_volumes(draft: &mut Draft<'_>, placed: &[Placed<'_>]) {
         .map(|member| member.ordinal)
         .collect();
     doomed.sort_unstable();
-    let names: Vec<String> = doomed.into_iter().map(|ordinal| draft.name(ordinal)).collect();
+    let names: Vec<String> = doomed.iter().map(|ordinal| draft.name(*ordinal)).collect();
     let mut message = match names.as_slice() {
         [] => return,
         [one] => format!(
@@ -166,23 +167,20 @@ fn tell_deleted_volumes(draft: &mut Draft<'_>, placed: &[Placed<'_>]) {
             names.join(" and ")
         ),
     };
+    let mut losses = doomed
+        .iter()
+        .filter_map(|one| Some((draft.name(*one), draft.judge.loss(*one)?)));
+    if let Some((name, loss)) = losses.next() {
+        message += &format!(". Evictions are refused while {name} {loss}");
+    }
     if let Some(more) = draft.surge() {
-        let slot = draft.observed.slots.get(&more);
-        let more = draft.name(more);
-        if slot.is_some_and(finds_no_node) {
-            message.push_str(&format!(
-                "; {more}, which is to stand in meanwhile, finds no node: make room for it"
-            ));
-            // With fewer voters, the pod may have the only copy.
-            if placed.iter().filter(|member| member.promoted).count() > 2 {
-                let first = &names[0];
-                message.push_str(&format!(
-                    ", or, if all others serve, `kubectl delete pod {first}` has {first} replaced with one copy fewer meanwhile"
-                ));
-            }
+        let name = draft.name(more);
+        message = if draft.observed.slots.get(&more).is_some_and(finds_no_node) {
+            let finding = format!("{message}. {name}, which is to stand in meanwhile, finds no node");
+            draft.advise_room(&finding, more, doomed[0])
         } else {
-            message.push_str(&format!("; until then {more} is one member more"));
-        }
+            format!("{message}; until then {name} is one member more")
+        };
     }
     let cluster = draft.desired.name.clone();
     draft.wait(&cluster, Reason::VolumesDeleted, message);

@@ -6,15 +6,19 @@
 //! without the member that restarts. The only member of a cluster restarts too: there is no successor, and a person asked
 //! for the change.
 //!
+//! A member that clients do not reach restarts first, whenever its shards can spare it: the new revision may be the correction.
+//!
 //! While the declared version is refused, no member that runs restarts into another image. While the API server
 //! refuses the new pod, none restarts at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Reason;
-use crate::guard::{QuorumShortage, may_stop, needed_by};
+use crate::disruption::needed_by;
+use crate::guard::{QuorumShortage, may_stop};
 use crate::model::{Consensus, FIELD_IMAGE, Group, MemberId, Ordinal, Slot, Step, Volume, Workload};
-use crate::planner::Draft;
+use crate::planner::{Draft, finds_no_node};
+use crate::trial::is_stuck;
 
 /// One of so many members may restart at a time: the others take its clients.
 const MEMBERS_PER_RESTART: u32 = 10;
@@ -28,8 +32,10 @@ pub(crate) fn restart(draft: &mut Draft<'_>) {
         .slots
         .iter()
         .filter(|(ordinal, slot)| {
+            // A member that is stuck may keep others from leaving, or have what they need.
+            let is_in_the_way = || is_stuck(slot) && draft.judge.is_member(**ordinal);
             // A pod without a hash may be of any version.
-            (draft.is_desired(**ordinal) || leaderless)
+            (draft.is_desired(**ordinal) || leaderless || is_in_the_way())
                 && slot.workload_hash.as_ref() != Some(&draft.desired.workload_hash)
         })
         .map(|(ordinal, slot)| (*ordinal, slot))
@@ -97,15 +103,16 @@ fn what(draft: &Draft<'_>, slot: &Slot) -> String {
 }
 
 fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal, &Slot)]) {
-    // First members without a vote or without an answer, then followers from the highest ordinal, then the leader.
-    let rank = |slot: &Slot| match id_of(slot) {
-        Some(id) if *id == consensus.leader => 2,
-        Some(id) if consensus.is_promoted(id) && consensus.active.contains(id) => 1,
-        Some(_) | None => 0,
+    // First members without a vote or without an answer, then those that clients do not reach. Of equals, followers from the
+    // highest ordinal, then the leader.
+    let rank = |ordinal: Ordinal, slot: &Slot| {
+        let id = id_of(slot);
+        let votes = id.is_some_and(|id| consensus.is_promoted(id) && consensus.active.contains(id));
+        (votes, draft.observed.serves(ordinal), id == Some(&consensus.leader))
     };
     let Some((ordinal, slot)) = serving
         .iter()
-        .min_by_key(|(ordinal, slot)| (rank(slot), std::cmp::Reverse(*ordinal)))
+        .min_by_key(|(ordinal, slot)| (rank(*ordinal, slot), std::cmp::Reverse(*ordinal)))
         .copied()
     else {
         return;
@@ -159,7 +166,7 @@ fn restart_one(draft: &mut Draft<'_>, consensus: &Consensus, serving: &[(Ordinal
         hand_over(draft, consensus, ordinal, id, &why);
     } else {
         draft.renew(ordinal, why);
-        if consensus.active.contains(id) && !draft.is_untried() {
+        if consensus.active.contains(id) && draft.observed.serves(ordinal) && !draft.is_untried() {
             restart_beside(draft, consensus, id, serving);
         }
     }
@@ -201,9 +208,10 @@ fn hand_over(draft: &mut Draft<'_>, consensus: &Consensus, ordinal: Ordinal, id:
         .slots
         .iter()
         .filter(|(other, slot)| {
+            // A leader that clients do not reach may be the first to restart.
             **other != ordinal
                 && draft.is_desired(**other)
-                && slot.workload_hash.as_deref() == Some(&draft.desired.workload_hash)
+                && (draft.is_present(slot) || !draft.observed.serves(ordinal))
         })
         .filter_map(|(_, slot)| id_of(slot))
         .find(|heir| consensus.voters.contains(*heir) && consensus.caught_up.contains(*heir));
@@ -229,17 +237,27 @@ fn hand_over(draft: &mut Draft<'_>, consensus: &Consensus, ordinal: Ordinal, id:
 /// What must become of another declared member first, as a clause: it does not serve yet, or is to be replaced.
 fn unsettled(draft: &Draft<'_>, ordinal: Ordinal) -> Option<String> {
     let consensus = draft.observed.consensus.as_ref()?;
+    let is_settled = |other: Ordinal, slot: &Slot| {
+        slot.volume == Volume::Present
+            && draft.observed.serves(other)
+            && id_of(slot).is_some_and(|id| consensus.is_promoted(id) && consensus.caught_up.contains(id))
+    };
+    // Clients lose nothing with a member that they do not reach, so it waits only for a restart that is under way.
+    let is_cut_off = !draft.observed.serves(ordinal) && draft.observed.slots[&ordinal].report.is_some();
+    let is_restarting = |slot: &Slot| {
+        let has_pod = !matches!(
+            slot.workload,
+            Workload::Absent | Workload::Ended { .. } | Workload::Terminating
+        );
+        slot.lost_node.is_none() && (!has_pod || (draft.is_present(slot) && !finds_no_node(slot)))
+    };
     draft
         .desired_ordinals()
         .filter(|other| *other != ordinal)
         .find(|other| {
-            !draft.observed.slots.get(other).is_some_and(|slot| {
-                slot.volume == Volume::Present
-                    && slot.report.as_ref().is_some_and(|report| {
-                        report.ready
-                            && consensus.is_promoted(&report.member_id)
-                            && consensus.caught_up.contains(&report.member_id)
-                    })
+            let slot = draft.observed.slots.get(other);
+            slot.is_none_or(|slot| {
+                !is_settled(*other, slot) && (!is_cut_off || draft.touched(*other) || is_restarting(slot))
             })
         })
         .map(|other| {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::Reason;
+use crate::advice::Advice;
 use crate::assess::{ConditionKind, ConditionState, ConditionStatus, MemberRow, Role, state};
 use crate::guard::quorum;
 
-/// Judges the nodes of the voters in the member table.
-pub(crate) fn spread(members: &[MemberRow]) -> ConditionState {
+/// Judges the nodes of the voters in the member table. `to_move` advises how to move one.
+pub(crate) fn spread(members: &[MemberRow], to_move: impl FnOnce(&MemberRow) -> Option<Advice>) -> ConditionState {
     use ConditionStatus::{False, True, Unknown};
     let kind = ConditionKind::Spread;
     let voters: Vec<&MemberRow> = members
@@ -50,12 +51,12 @@ pub(crate) fn spread(members: &[MemberRow]) -> ConditionState {
             state(kind, True, Reason::NodeShared, message)
         }
         _ => {
-            let last = names.last().copied().unwrap_or_default();
-            let claim = althing_crds::names::volume_of(last);
-            let message = format!(
-                "{together} share node {node}: its loss ends the quorum. With another node free, `kubectl delete pod/{last} pvc/{claim} \
-                 --wait=false` has a new member start there; otherwise add a node"
-            );
+            let last = voters.iter().rfind(|row| row.host.as_deref() == Some(node));
+            let finding = format!("{together} share node {node}: its loss ends the quorum");
+            let message = match last.and_then(|last| to_move(last)) {
+                Some(advice) => format!("{finding}. Add a node, unless one is free; then, {advice}"),
+                None => finding,
+            };
             state(kind, False, Reason::OneNodeHoldsQuorum, message)
         }
     }
@@ -81,7 +82,7 @@ mod tests {
             version: None,
         };
         let rows: Vec<MemberRow> = (0..).zip(hosts).map(row).collect();
-        let judged = spread(&rows);
+        let judged = spread(&rows, |_| None);
         (judged.status, judged.reason)
     }
 

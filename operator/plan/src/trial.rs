@@ -14,7 +14,7 @@ use crate::planner::{Draft, STARTING, finds_no_node};
 const CRASH_LOOP: &str = "CrashLoopBackOff";
 
 /// Whether the member does not run, and will not by itself within seconds.
-fn is_stuck(slot: &Slot) -> bool {
+pub(crate) fn is_stuck(slot: &Slot) -> bool {
     match &slot.workload {
         Workload::Pending { reason, .. } => !STARTING.contains(&reason.as_str()),
         Workload::Failed { reason, .. } => reason == CRASH_LOOP,
@@ -23,10 +23,11 @@ fn is_stuck(slot: &Slot) -> bool {
 }
 
 impl Draft<'_> {
-    /// Starts a member: as declared if members have served so, or if this one tries it. Else as members served last.
+    /// Starts a member: as declared if members have served so, if this one tries it, or if nothing else can start. Else as members
+    /// served last.
     pub(crate) fn start(&mut self, ordinal: Ordinal, why: String) {
         let tries = self.tries(ordinal) && self.is_desired(ordinal);
-        if self.is_untried() && (self.is_held(Reason::PodRefused) || !tries) {
+        if self.is_untried() && !self.observed.is_served_refused && (self.is_held(Reason::PodRefused) || !tries) {
             let why = format!("{why}, and no member has served with the new declaration yet");
             self.step(Step::RestoreMember(ordinal), why);
         } else {
@@ -85,13 +86,11 @@ impl Draft<'_> {
 
     /// Whether no member has served with the present declaration, and another one is known to work.
     pub(crate) fn is_untried(&self) -> bool {
-        let mut slots = self.observed.slots.values();
-        let served = slots.any(|slot| self.is_present(slot) && slot.report.as_ref().is_some_and(|report| report.ready));
-        self.desired.served_hash.is_some() && !served
+        self.desired.served_hash.is_some() && !self.observed.serves_with(&self.desired.workload_hash)
     }
 
     /// Whether the member's pod has the present declaration.
-    fn is_present(&self, slot: &Slot) -> bool {
+    pub(crate) fn is_present(&self, slot: &Slot) -> bool {
         slot.workload_hash.as_ref() == Some(&self.desired.workload_hash)
     }
 

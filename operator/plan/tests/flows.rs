@@ -220,13 +220,13 @@ fn shrinking_below_quorum_while_a_member_is_down_is_blocked_and_says_why() {
         &mut world,
         2,
         expect![[r#"
-        turn 1
-          Blocked (WouldLoseQuorum): spec.members is 1 and x-2 is beyond it, but without x-2 only 1 voters would answer and 2 are needed; bring back x-0 first.
-          Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available.
-        turn 2
-          Blocked (WouldLoseQuorum): spec.members is 1 and x-2 is beyond it, but without x-2 only 1 voters would answer and 2 are needed; bring back x-0 first.
-          Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available.
-    "#]],
+            turn 1
+              Blocked (WouldLoseQuorum): spec.members is 1 and x-2 is beyond it, but without x-2 only 1 voters would answer and 2 are needed; bring back x-0 first.
+              Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available; uncordon or free a node for x-0; or correct spec.podTemplate.
+            turn 2
+              Blocked (WouldLoseQuorum): spec.members is 1 and x-2 is beyond it, but without x-2 only 1 voters would answer and 2 are needed; bring back x-0 first.
+              Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available; uncordon or free a node for x-0; or correct spec.podTemplate.
+        "#]],
     );
     assert_eq!(world.voters(), ["x-0", "x-1", "x-2"]);
 }
@@ -521,24 +521,24 @@ fn a_volume_that_no_member_starts_from_is_replaced_as_long_as_others_have_the_da
         &mut world,
         6,
         expect![[r#"
-        turn 1
-          Doing: remove x-1 (m2-1), because x-1 cannot be started from its volume: its log is damaged.
-          Waiting (MemberFailing): x-1 does not stay up (CrashLoopBackOff): its process ended with code 65.
-        turn 2
-          Doing: stop x-1, because x-1 has no volume any more and starts anew with an empty one.
-          Doing: delete the volume of x-1, because x-1 needs a new volume, and the other members have the data.
-          Waiting (MemberFailing): x-1 does not stay up (CrashLoopBackOff): its process ended with code 65.
-        turn 3
-          Doing: create the volume of x-1, because x-1 has no volume.
-          Doing: start x-1, because x-1 is declared and does not run.
-        turn 4
-          Doing: add x-1 (m4-1) as a learner, because x-1 runs and is not in the configuration yet.
-          Waiting (MemberNotReady): x-1 is not ready: it has no vote.
-        turn 5
-          Doing: give x-1 (m4-1) its vote, because x-1 has caught up.
-          Waiting (MemberNotReady): x-1 is not ready: it has no vote.
-        turn 6
-    "#]],
+            turn 1
+              Doing: remove x-1 (m2-1), because x-1 cannot be started from its volume: its log is damaged.
+              Waiting (MemberFailing): x-1 does not stay up (CrashLoopBackOff): its process ended with code 65; mend what the log of x-1 names; or correct spec.podTemplate.
+            turn 2
+              Doing: stop x-1, because x-1 has no volume any more and starts anew with an empty one.
+              Doing: delete the volume of x-1, because x-1 needs a new volume, and the other members have the data.
+              Waiting (MemberFailing): x-1 does not stay up (CrashLoopBackOff): its process ended with code 65; mend what the log of x-1 names; or correct spec.podTemplate.
+            turn 3
+              Doing: create the volume of x-1, because x-1 has no volume.
+              Doing: start x-1, because x-1 is declared and does not run.
+            turn 4
+              Doing: add x-1 (m4-1) as a learner, because x-1 runs and is not in the configuration yet.
+              Waiting (MemberNotReady): x-1 is not ready: it has no vote.
+            turn 5
+              Doing: give x-1 (m4-1) its vote, because x-1 has caught up.
+              Waiting (MemberNotReady): x-1 is not ready: it has no vote.
+            turn 6
+        "#]],
     );
 
     let mut alone = World::settled(1);
@@ -548,13 +548,13 @@ fn a_volume_that_no_member_starts_from_is_replaced_as_long_as_others_have_the_da
         &mut alone,
         2,
         expect![[r#"
-        turn 1
-          Waiting (MemberFailing): x-0 does not stay up (CrashLoopBackOff): its process ended with code 65.
-          Waiting (QuorumLost): 0 of 1 members answer, 1 are needed; bring the others back with their volumes.
-        turn 2
-          Waiting (MemberFailing): x-0 does not stay up (CrashLoopBackOff): its process ended with code 65.
-          Waiting (QuorumLost): 0 of 1 members answer, 1 are needed; bring the others back with their volumes.
-    "#]],
+            turn 1
+              Waiting (MemberFailing): x-0 does not stay up (CrashLoopBackOff): its process ended with code 65; mend what the log of x-0 names; or correct spec.podTemplate.
+              Waiting (QuorumLost): 0 of 1 members answer, 1 are needed; bring the others back with their volumes.
+            turn 2
+              Waiting (MemberFailing): x-0 does not stay up (CrashLoopBackOff): its process ended with code 65; mend what the log of x-0 names; or correct spec.podTemplate.
+              Waiting (QuorumLost): 0 of 1 members answer, 1 are needed; bring the others back with their volumes.
+        "#]],
     );
 }
 
@@ -599,7 +599,7 @@ fn a_cluster_that_refuses_writes_is_not_ready_and_says_why() {
     expect![[r#"
         Ready False WritesRefused: x-0 refuses writes: 0 MiB are free
         Available False WritesRefused: 3 members serve reads and refuse writes: see Ready
-        Progressing False Paused: spec.paused is true: nothing is changed until it is false, and only lost pods are started again
+        Progressing False Paused: the cluster is paused: nothing is changed, and only lost pods are started again; set spec.paused to false
         Degraded True WritesRefused: x-0 refuses writes: 0 MiB are free
         QuorumHealthy True QuorumHolds: 3 of 3 voters answer, 2 are needed
         Spread True NodeEach: every voter has a node of its own

@@ -1,5 +1,6 @@
 //! The tests that use this crate from outside. They are one program, because linking takes longer than most of them.
 
+mod administrator;
 mod backups;
 mod certificate_steps;
 mod certificates;

@@ -65,7 +65,7 @@ const REFUSED: [&str; 5] = [
     "AbandonMember",
 ];
 
-fn event() -> impl Strategy<Value = Event> {
+pub(crate) fn event() -> impl Strategy<Value = Event> {
     event_among(7, prop_oneof![Just(0u32), Just(1), Just(3), Just(5), Just(7)])
 }
 

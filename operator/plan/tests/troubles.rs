@@ -27,14 +27,14 @@ fn when_every_volume_is_being_deleted_one_more_member_saves_the_data() {
         &mut world,
         1,
         expect![[r#"
-        turn 1
-          Doing: create the volume of x-3, because x-3 has no volume.
-          Doing: start x-3, because x-3 stands in for x-0 and x-1 and x-2 and does not run.
-          Waiting (VolumeTerminating): the volume of x-0 is being deleted; a new one follows.
-          Waiting (VolumeTerminating): the volume of x-1 is being deleted; a new one follows.
-          Waiting (VolumeTerminating): the volume of x-2 is being deleted; a new one follows.
-          Waiting (VolumesDeleted): the volumes of x-0 and x-1 and x-2 are being deleted, and their data goes when the pods stop. Do not restart these pods or drain their nodes: they are replaced one after the other, each when the other members have everything; until then x-3 is one member more.
-    "#]],
+            turn 1
+              Doing: create the volume of x-3, because x-3 has no volume.
+              Doing: start x-3, because x-3 stands in for x-0 and x-1 and x-2 and does not run.
+              Waiting (VolumeTerminating): the volume of x-0 is being deleted; a new one follows.
+              Waiting (VolumeTerminating): the volume of x-1 is being deleted; a new one follows.
+              Waiting (VolumeTerminating): the volume of x-2 is being deleted; a new one follows.
+              Waiting (VolumesDeleted): the volumes of x-0 and x-1 and x-2 are being deleted, and their data goes when the pods stop. Do not restart these pods or drain their nodes: they are replaced one after the other, each when the other members have everything. Evictions are refused while x-0 is needed for the quorum of the meta group; until then x-3 is one member more.
+        "#]],
     );
     let (status, reason, _) = condition(&mut world, ConditionKind::Degraded);
     assert_eq!((status, reason.as_str()), (ConditionStatus::True, "VolumesDeleted"));
@@ -149,34 +149,34 @@ fn a_member_on_a_lost_node_is_named_and_after_the_declared_time_replaced() {
         &mut world,
         12,
         expect![[r#"
-        turn 1
-          Waiting (NodeLost): node n1 of x-1 does not answer, and x-1 comes back with it. After 900 s a new member with an empty volume takes its place, if the others have a quorum; `kubectl delete pvc data-x-1 --wait=false` does so at once.
-        turn 2
-          Waiting (NodeLost): node n1 of x-1 does not answer, and x-1 comes back with it. After 900 s a new member with an empty volume takes its place, if the others have a quorum; `kubectl delete pvc data-x-1 --wait=false` does so at once.
-        turn 3
-          Waiting (NodeLost): node n1 of x-1 does not answer, and x-1 comes back with it. After 900 s a new member with an empty volume takes its place, if the others have a quorum; `kubectl delete pvc data-x-1 --wait=false` does so at once.
-        turn 4
-          Waiting (NodeLost): node n1 of x-1 does not answer, and x-1 comes back with it. After 900 s a new member with an empty volume takes its place, if the others have a quorum; `kubectl delete pvc data-x-1 --wait=false` does so at once.
-        turn 5
-          Doing: remove x-1 (m2-1), because node n1 of x-1 has not answered for longer than spec.replaceLostMembersAfterSeconds.
-          Waiting (NodeLost): node n1 of x-1 does not answer, and x-1 comes back with it. After 900 s a new member with an empty volume takes its place, if the others have a quorum; `kubectl delete pvc data-x-1 --wait=false` does so at once.
-        turn 6
-          Doing: delete the volume of x-1, because it is bound to node n1, which does not answer, and the other members have the data.
-          Doing: delete the pod of x-1 without its node, because node n1 cannot confirm that x-1 has stopped: it has left the configuration and starts anew elsewhere.
-          Waiting (NodeLost): node n1 of x-1 does not answer, and x-1 comes back with it. After 900 s a new member with an empty volume takes its place, if the others have a quorum; `kubectl delete pvc data-x-1 --wait=false` does so at once.
-        turn 7
-          Doing: create the volume of x-1, because x-1 has no volume.
-          Doing: start x-1, because x-1 is declared and does not run.
-        turn 8
-          Doing: add x-1 (m4-1) as a learner, because x-1 runs and is not in the configuration yet.
-          Waiting (MemberNotReady): x-1 is not ready: it has no vote.
-        turn 9
-          Doing: give x-1 (m4-1) its vote, because x-1 has caught up.
-          Waiting (MemberNotReady): x-1 is not ready: it has no vote.
-        turn 10
-        turn 11
-        turn 12
-    "#]],
+            turn 1
+              Waiting (NodeLost): node n1 of x-1 does not answer. After 900 s an empty member takes its place, if the others have a quorum; bring node n1 back; or while other members have all its shards, delete the volume of x-1: `kubectl delete pvc data-x-1 -n n --wait=false`.
+            turn 2
+              Waiting (NodeLost): node n1 of x-1 does not answer. After 900 s an empty member takes its place, if the others have a quorum; bring node n1 back; or while other members have all its shards, delete the volume of x-1: `kubectl delete pvc data-x-1 -n n --wait=false`.
+            turn 3
+              Waiting (NodeLost): node n1 of x-1 does not answer. After 900 s an empty member takes its place, if the others have a quorum; bring node n1 back; or while other members have all its shards, delete the volume of x-1: `kubectl delete pvc data-x-1 -n n --wait=false`.
+            turn 4
+              Waiting (NodeLost): node n1 of x-1 does not answer. After 900 s an empty member takes its place, if the others have a quorum; bring node n1 back; or while other members have all its shards, delete the volume of x-1: `kubectl delete pvc data-x-1 -n n --wait=false`.
+            turn 5
+              Doing: remove x-1 (m2-1), because node n1 of x-1 has not answered for longer than spec.replaceLostMembersAfterSeconds.
+              Waiting (NodeLost): node n1 of x-1 does not answer. After 900 s an empty member takes its place, if the others have a quorum; bring node n1 back; or while other members have all its shards, delete the volume of x-1: `kubectl delete pvc data-x-1 -n n --wait=false`.
+            turn 6
+              Doing: delete the volume of x-1, because it is bound to node n1, which does not answer, and the other members have the data.
+              Doing: delete the pod of x-1 without its node, because node n1 cannot confirm that x-1 has stopped: it has left the configuration and starts anew elsewhere.
+              Waiting (NodeLost): node n1 of x-1 does not answer. After 900 s an empty member takes its place, if the others have a quorum; bring node n1 back; or while other members have all its shards, delete the volume of x-1: `kubectl delete pvc data-x-1 -n n --wait=false`.
+            turn 7
+              Doing: create the volume of x-1, because x-1 has no volume.
+              Doing: start x-1, because x-1 is declared and does not run.
+            turn 8
+              Doing: add x-1 (m4-1) as a learner, because x-1 runs and is not in the configuration yet.
+              Waiting (MemberNotReady): x-1 is not ready: it has no vote.
+            turn 9
+              Doing: give x-1 (m4-1) its vote, because x-1 has caught up.
+              Waiting (MemberNotReady): x-1 is not ready: it has no vote.
+            turn 10
+            turn 11
+            turn 12
+        "#]],
     );
     assert_ne!(world.member(1), before);
 }
@@ -357,12 +357,12 @@ fn while_paused_only_lost_pods_are_started_again() {
         &mut world,
         2,
         expect![[r#"
-        turn 1
-          Doing: start x-2, because x-2 is declared and does not run.
-          Waiting (Paused): spec.paused is true: nothing is changed until it is false, and only lost pods are started again.
-        turn 2
-          Waiting (Paused): spec.paused is true: nothing is changed until it is false, and only lost pods are started again.
-    "#]],
+            turn 1
+              Doing: start x-2, because x-2 is declared and does not run.
+              Waiting (Paused): the cluster is paused: nothing is changed, and only lost pods are started again; set spec.paused to false.
+            turn 2
+              Waiting (Paused): the cluster is paused: nothing is changed, and only lost pods are started again; set spec.paused to false.
+        "#]],
     );
     assert_eq!((world.pods.len(), world.voters().len()), (3, 3));
 }

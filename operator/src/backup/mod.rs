@@ -235,6 +235,10 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
     if !has_step || world.observed.finalizer != Finalizer::Awaited {
         write(context, &raw, &world, &state).await?;
     }
+    if world.written.is_held_by_sidecar && matches!(state, RunState::Complete(_) | RunState::Failed { .. }) {
+        // Its pod would keep the backups' volume for a day.
+        stop(context, &raw).await?;
+    }
     Ok(Action::requeue(if has_step {
         SOON
     } else {

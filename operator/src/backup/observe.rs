@@ -68,6 +68,9 @@ pub(super) struct Written {
     pub(super) conflict: Option<String>,
     /// Why one of all keyspaces is not saved, or not restored.
     failure: Option<String>,
+    /// The program has ended for good, and its Job never will by itself.
+    #[serde(skip)]
+    pub(super) is_held_by_sidecar: bool,
 }
 
 /// The name of the object's Job.
@@ -183,9 +186,15 @@ async fn job<K: Run>(
     let said = last_words(&pods);
     let mut written = parse(said.as_deref());
     let said = written.failure.take().or(said);
+    let is_held_by_sidecar = end.is_none() && raw.wanted().work != Work::Follow && pods.iter().any(outlives_program);
+    written.is_held_by_sidecar = is_held_by_sidecar;
     let seen = match end {
+        None if is_held_by_sidecar && has_succeeded(&pods) => JobSeen::Succeeded(report(&written)),
         // Kubernetes completes the Job a moment later. The last words are the report, and no trouble.
         None if has_succeeded(&pods) => JobSeen::Running { trouble: None },
+        None if is_held_by_sidecar => JobSeen::Failed {
+            message: said.unwrap_or_default(),
+        },
         None => {
             let trouble = said
                 .or_else(|| hindrance(&pods))
@@ -232,6 +241,26 @@ fn states(pods: &[Pod]) -> impl Iterator<Item = &ContainerState> {
     let containers = statuses.flat_map(|status| status.container_statuses.iter().flatten());
     let ours = containers.filter(|container| container.name == CONTAINER);
     ours.flat_map(|container| container.last_state.iter().chain(&container.state))
+}
+
+/// Whether the program has ended, and is not started again, while an injected container keeps its pod from ending.
+fn outlives_program(pod: &Pod) -> bool {
+    let is_restarted = pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()) == Some("OnFailure");
+    let containers = pod
+        .status
+        .iter()
+        .flat_map(|status| status.container_statuses.iter().flatten());
+    let (mut has_ended, mut has_sidecar) = (false, false);
+    for container in containers {
+        let ended = container.state.as_ref().and_then(|state| state.terminated.as_ref());
+        if container.name == CONTAINER {
+            has_ended = ended.is_some_and(|ended| ended.exit_code == 0 || !is_restarted);
+        } else {
+            has_sidecar |= ended.is_none();
+        }
+    }
+    // One that is being deleted, as by a drain, gets a successor.
+    has_ended && has_sidecar && pod.metadata.deletion_timestamp.is_none()
 }
 
 /// Whether the program has ended well in one of its tries.

@@ -7,6 +7,7 @@ mod extra_metadata;
 mod network_policy;
 mod otlp;
 mod pod;
+mod prune_marks;
 mod service;
 mod service_account;
 mod volume;
@@ -26,10 +27,12 @@ use kube::Resource;
 use crate::settings::Access;
 
 pub(crate) use certificates::{SHARED_CERTIFICATE, certificate_holder};
+pub(crate) use disruption_budget::disruption_budget;
 pub(crate) use extra_metadata::{has_metadata, inherit};
 pub(crate) use pod::{CONTAINER, pod, pull_policy, pull_secrets, restricted, security_context};
+pub(crate) use prune_marks::{has_prune_marks, mark_unprunable};
 pub(crate) use service::client_service;
-pub(crate) use volume::volume_claim;
+pub(crate) use volume::{declared_storage, new_volume_claim, volume_claim};
 pub(crate) use workload_fields::{changed_fields, workload_fields};
 pub(crate) use workload_hash::workload_hash;
 
@@ -50,10 +53,8 @@ pub(crate) struct Resources {
 /// The part of a cluster's state that its objects depend on.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Follows {
-    /// Voters of the members' present configuration.
-    pub(crate) voters: usize,
-    /// Voters that every shard can spare; `None` if no member has reported its shards.
-    pub(crate) spare: Option<usize>,
+    /// Pods that drains must leave ready; `None` if a budget could only block them.
+    pub(crate) min_available: Option<usize>,
     /// Names of keyspaces, and their ports.
     pub(crate) ports: Vec<(String, u16)>,
     /// Whether a keyspace has a Service.
@@ -66,7 +67,7 @@ pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: A
         config_map: config_map::config_map(cluster),
         peer_service: service::peers(cluster),
         client_service: service::clients(cluster, &follows.ports),
-        disruption_budget: disruption_budget::disruption_budget(cluster, follows.voters, follows.spare),
+        disruption_budget: follows.min_available.map(|pods| disruption_budget(cluster, pods)),
         network_policy: network_policy::network_policy(cluster, &follows.ports, access).map(|policy| {
             if follows.has_services {
                 network_policy::with_services(policy, access)

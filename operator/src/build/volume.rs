@@ -37,7 +37,37 @@ pub(crate) fn volume_claim(cluster: &ValidatedCluster, ordinal: Ordinal) -> Pers
         ..PersistentVolumeClaim::default()
     };
     super::inherit(cluster, &mut claim.metadata);
+    super::mark_unprunable(&mut claim.metadata);
     claim
+}
+
+/// The same with what is set only at its creation. `size` is in bytes, and replaces the declared one.
+pub(crate) fn new_volume_claim(
+    cluster: &ValidatedCluster,
+    ordinal: Ordinal,
+    size: Option<u64>,
+) -> PersistentVolumeClaim {
+    let mut claim = volume_claim(cluster, ordinal);
+    let annotations = claim.metadata.annotations.get_or_insert_default();
+    annotations.insert(names::ANNOTATION_DECLARED_STORAGE.to_owned(), declared_storage(cluster));
+    if ordinal.0 >= cluster.members.get() {
+        annotations.insert(names::ANNOTATION_STAND_IN.to_owned(), "true".to_owned());
+    }
+    let resources = claim.spec.get_or_insert_default().resources.get_or_insert_default();
+    let size = size.map(|bytes| ("storage".to_owned(), quantity(bytes)));
+    resources.requests.get_or_insert_default().extend(size);
+    claim
+}
+
+/// The API server writes whole mebibytes with the largest unit that fits.
+fn quantity(bytes: u64) -> Quantity {
+    Quantity(format!("{}Mi", bytes.div_ceil(1 << 20)))
+}
+
+/// The declared class and size.
+pub(crate) fn declared_storage(cluster: &ValidatedCluster) -> String {
+    let class = cluster.volumes.storage_class_name.as_deref();
+    format!("{}/{}", class.unwrap_or("(default)"), cluster.volumes.size)
 }
 
 /// Whether volumes are deleted with the cluster.
@@ -63,6 +93,9 @@ mod tests {
             metadata:
               annotations:
                 althing.dev/cluster-uid: u-1
+                argocd.argoproj.io/compare-options: IgnoreExtraneous
+                argocd.argoproj.io/sync-options: Prune=false,Delete=false
+                kustomize.toolkit.fluxcd.io/prune: disabled
               labels:
                 althing.dev/ordinal: "1"
                 app.kubernetes.io/component: member
@@ -93,6 +126,9 @@ mod tests {
             metadata:
               annotations:
                 althing.dev/cluster-uid: u-1
+                argocd.argoproj.io/compare-options: IgnoreExtraneous
+                argocd.argoproj.io/sync-options: Prune=false,Delete=false
+                kustomize.toolkit.fluxcd.io/prune: disabled
               labels:
                 althing.dev/ordinal: "0"
                 app.kubernetes.io/component: member

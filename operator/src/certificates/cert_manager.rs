@@ -380,6 +380,10 @@ mod tests {
               size: 256
             secretName: orders-issued
             secretTemplate:
+              annotations:
+                argocd.argoproj.io/compare-options: IgnoreExtraneous
+                argocd.argoproj.io/sync-options: Prune=false,Delete=false
+                kustomize.toolkit.fluxcd.io/prune: disabled
               labels:
                 app.kubernetes.io/component: member
                 app.kubernetes.io/instance: orders

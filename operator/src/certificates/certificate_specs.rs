@@ -99,7 +99,7 @@ fn common(cluster: &ValidatedCluster, issuer: &IssuerRef, secret: &str, usages: 
         KeyType::RSA3072 => ("RSA", 3072),
         KeyType::RSA4096 => ("RSA", 4096),
     };
-    let metadata = build::metadata(cluster, secret.to_owned());
+    let mut metadata = build::metadata(cluster, secret.to_owned());
     let mut spec = json!({
         "secretName": secret,
         "issuerRef": issuer,
@@ -107,6 +107,8 @@ fn common(cluster: &ValidatedCluster, issuer: &IssuerRef, secret: &str, usages: 
         "usages": usages,
         "secretTemplate": {"labels": metadata.labels},
     });
+    // cert-manager's Secrets have no owner.
+    build::mark_unprunable(&mut metadata);
     if let Some(annotations) = metadata.annotations {
         spec["secretTemplate"]["annotations"] = json!(annotations);
     }

@@ -1,17 +1,18 @@
 //! The Secret of a layout with `spec.service`. Its certificate has a CA of its own, which only the keyspace's port trusts, so it can
 //! be revoked alone. The key of that CA is discarded: a renewal makes another CA, and the former one is trusted until it ends.
+//! A rotation of the cluster's own CA renews it, and revokes the former ones with that CA.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use althing_crds::{ShardLayout, ValidatedCluster, names};
+use althing_crds::{CertificateSource, ShardLayout, ValidatedCluster, names};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource, ResourceExt};
 
 use super::inspect::{Bundle, Pair, bundle, signed, to_pem, validity};
-use super::secrets::{OWN, entry, pair};
+use super::secrets::{self, OWN, entry, pair};
 use super::{issue, now, provided};
 use crate::apply::namespace;
 use crate::build;
@@ -23,6 +24,8 @@ use crate::ownership::{Owner, owner};
 const ENTRY_ISSUERS: &str = "issuers.crt";
 /// The annotation with the `spec.tls.revokedAt` that was followed last.
 const ANNOTATION_REVOKED_AT: &str = "althing.dev/revoked-at";
+/// The annotation of a Secret that has two CAs of the cluster, and a certificate that is newer than both.
+const ANNOTATION_FOLLOWS_ROTATIONS: &str = "althing.dev/renewed-for-rotation";
 
 /// Without `Debug`: it has a private key.
 #[derive(Clone)]
@@ -35,11 +38,31 @@ pub(crate) struct KeyspaceCredentials {
     pub(crate) version: String,
 }
 
+/// How the cluster's CAs have changed since a Secret was written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Rotation {
+    has_begun: bool,
+    has_ended: bool,
+}
+
+impl Rotation {
+    fn since(secret: &Secret, trusted: &Bundle) -> Self {
+        let before = secrets::trusted(secret);
+        // An earlier release has written the new CA without a new certificate.
+        let is_missed = before.len() > 1 && !secret.annotations().contains_key(ANNOTATION_FOLLOWS_ROTATIONS);
+        Self {
+            has_begun: is_missed || trusted.keys().any(|id| !before.contains_key(id)),
+            has_ended: before.keys().any(|id| !trusted.contains_key(id)),
+        }
+    }
+}
+
 /// The certificate to use from now on, and the CAs to trust. Pure, but for new keys.
 fn renewed(
     cluster: &ValidatedCluster,
     keyspace: &str,
     present: Option<&Secret>,
+    rotation: Rotation,
     now: Duration,
 ) -> Result<(Pair, Bundle), rcgen::Error> {
     let mut issuers = bundle(
@@ -49,7 +72,13 @@ fn renewed(
     );
     let is_good =
         |pair: &Pair| pair.fits() && signed(&pair.chain(), &issuers).is_some_and(|signed| !signed.valid.is_due(now));
-    if let Some(pair) = present.and_then(|secret| pair(secret, OWN)).filter(is_good) {
+    let kept = present.and_then(|secret| pair(secret, OWN));
+    let kept = kept.filter(|pair| !rotation.has_begun && is_good(pair));
+    if rotation.has_ended {
+        let own = kept.as_ref().and_then(|pair| signed(&pair.chain(), &issuers));
+        issuers.retain(|id, _| own.as_ref().is_some_and(|own| own.by == *id));
+    }
+    if let Some(pair) = kept {
         return Ok((pair, issuers));
     }
     issuers.retain(|_, issuer| validity(&issuer.certificate).is_some_and(|valid| valid.ends > now));
@@ -88,9 +117,20 @@ pub(crate) async fn keep_credentials(
         .as_ref()
         .filter(|_| its_owner == Some(Owner::Cluster) && revoked_at == recorded);
     let mut entries = BTreeMap::from([(names::ENTRY_ENDPOINT.to_owned(), ByteString(url.into_bytes()))]);
-    let mut issuers = None;
+    let (mut issuers, mut is_rotating) = (None, false);
     if let Some(trusted) = trusted {
-        let made = renewed(cluster, &layout.spec.keyspace, present, now());
+        let mut rotation = Rotation::default();
+        // The bundles of other modes change for other reasons too.
+        if cluster
+            .tls
+            .as_ref()
+            .is_some_and(|tls| tls.source == CertificateSource::Operator)
+        {
+            let authorities = bundle(trusted.as_bytes());
+            is_rotating = authorities.len() > 1;
+            rotation = present.map_or(rotation, |secret| Rotation::since(secret, &authorities));
+        }
+        let made = renewed(cluster, &layout.spec.keyspace, present, rotation, now());
         let (pair, bundle) = made.map_err(|error| Error::Certificate(error.to_string()))?;
         let files = [
             (names::ENTRY_AUTHORITIES, trusted.into_bytes()),
@@ -113,7 +153,7 @@ pub(crate) async fn keep_credentials(
     } else {
         let mut secret = Secret {
             metadata: build::metadata(cluster, name.clone()),
-            type_: Some(super::secrets::TLS.to_owned()),
+            type_: Some(secrets::TLS.to_owned()),
             data: Some(data),
             ..Secret::default()
         };
@@ -121,6 +161,8 @@ pub(crate) async fn keep_credentials(
         secret
             .annotations_mut()
             .extend(revoked_at.map(|at| (ANNOTATION_REVOKED_AT.to_owned(), at.clone())));
+        let mark = is_rotating.then(|| (ANNOTATION_FOLLOWS_ROTATIONS.to_owned(), "true".to_owned()));
+        secret.annotations_mut().extend(mark);
         // One that has changed since it was read stays as it is.
         secret.metadata.uid = found.as_ref().and_then(ResourceExt::uid);
         secret.metadata.resource_version = found.as_ref().and_then(ResourceExt::resource_version);
@@ -152,7 +194,7 @@ mod tests {
         let (mut pairs, mut before) = (0, None::<Pair>);
         for month in 0..60 {
             let now = Duration::from_secs(1_800_000_000 + month * 30 * 86400);
-            let (pair, issuers) = renewed(&cluster, "blue", secret.as_ref(), now).unwrap();
+            let (pair, issuers) = renewed(&cluster, "blue", secret.as_ref(), Rotation::default(), now).unwrap();
             assert!(issuers.len() <= 2);
             assert!(
                 before

@@ -261,7 +261,9 @@ impl<'a> Files<'a> {
             } else {
                 Owner::Cluster
             };
-            if owner != wanted || !crate::build::has_metadata(cluster, &secret.metadata) {
+            let is_prunable =
+                name == names::authority_secret(&cluster.name) && !crate::build::has_prune_marks(&secret.metadata);
+            if owner != wanted || is_prunable || !crate::build::has_metadata(cluster, &secret.metadata) {
                 self.stale.insert(name.clone());
             }
             self.remember(name, secret);

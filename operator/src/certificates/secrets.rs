@@ -133,6 +133,7 @@ impl Authorities {
         if is_retained(cluster, &secret.name_any()) {
             secret.metadata.owner_references = None;
         }
+        build::mark_unprunable(&mut secret.metadata);
         let renewed_at = self.renewed_at.clone();
         let renewed_at = renewed_at.map(|at| (names::ANNOTATION_AUTHORITY_RENEWED_AT.to_owned(), at));
         secret.annotations_mut().extend(renewed_at);

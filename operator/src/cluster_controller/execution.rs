@@ -1,13 +1,14 @@
 //! The stage that changes the cluster's objects, and takes the plan's steps.
 
 use althing_crds::{RaftCluster, ValidatedCluster};
+use althing_plan::{holds_drains, min_available};
 use kube::ResourceExt;
 
 use super::planning::PlannedCluster;
 use crate::context::Context;
 use crate::execute::Executor;
 use crate::outcome::{Outcome, Refusal, TAKE_NAME};
-use crate::{apply, events, placement, upkeep};
+use crate::{apply, build, events, placement, upkeep};
 
 pub(super) async fn execute(
     context: &Context,
@@ -21,6 +22,7 @@ pub(super) async fn execute(
         // Also while the cluster is paused: a volume that is declared to be retained must not be deleted with the
         // cluster.
         upkeep::claims(context, cluster, world, outcome).await;
+        upkeep::enlarged_volumes(context, raw, cluster, world, outcome).await;
     }
     if planned.acts() {
         if !apply_resources(context, cluster, planned, outcome).await {
@@ -29,7 +31,12 @@ pub(super) async fn execute(
         let version = planned.standing.as_ref().map(|standing| standing.version.as_str());
         let version = version.filter(|version| !version.is_empty());
         upkeep::pods(context, cluster, world, version, outcome).await;
-        placement::tell(context, cluster, world).await;
+        placement::tell(context, cluster, world, &planned.plan.evacuate).await;
+    } else if !planned.desired.deleting && holds_drains(&planned.desired, &world.observed) {
+        // A pause must not let a drain delete data.
+        let needed = min_available(&planned.desired, &world.observed, &planned.plan);
+        let budget = needed.map(|pods| build::disruption_budget(cluster, pods));
+        apply::disruption_budget(context, cluster, budget.as_ref(), outcome).await;
     }
     // Also while the cluster is paused: a pod that was started again must get its clients back.
     if let Some(tenants) = planned.tenants.as_ref().filter(|_| !planned.desired.deleting) {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use althing_crds::{RaftCluster, RejectedImage, ValidatedCluster};
 use althing_plan::layout::ownership::ports;
-use althing_plan::model::{Desired, Held, Observed, Plan};
+use althing_plan::model::{Desired, Held, Observed};
 use althing_plan::release::Program;
-use althing_plan::{Reason, plan, release, spare_for_drains, voters};
+use althing_plan::{ClusterPlan, Reason, min_available, plan_cluster, release};
 use kube::Api;
 
 use super::tenants::ClusterTenants;
@@ -30,7 +30,7 @@ pub(super) struct PlannedCluster {
     pub(super) standing: Option<Standing>,
     pub(super) rejected_image: Option<RejectedImage>,
     pub(super) desired: Desired,
-    pub(super) plan: Plan,
+    pub(super) plan: ClusterPlan,
     /// `None` before their watches have reported.
     pub(super) tenants: Option<ClusterTenants>,
 }
@@ -94,7 +94,7 @@ impl PlannedCluster {
             });
         }
         desired.held.extend(restoring);
-        let plan = plan(&desired, &world.observed);
+        let plan = plan_cluster(&desired, &world.observed);
         Self {
             tenants: ClusterTenants::of(context, cluster),
             world,
@@ -108,16 +108,26 @@ impl PlannedCluster {
         }
     }
 
-    /// Plans again, without restarts, if the API server would not take the new pod.
-    pub(super) async fn try_new_pod(&mut self, context: &Context, cluster: &ValidatedCluster) {
-        let Some(ordinal) = dry_run::candidate(&self.desired, &self.world.observed, &self.plan) else {
-            return;
-        };
+    /// Plans again if the API server would not take a pod: without restarts if it is the new one, and without falling back if
+    /// it is the one that has served last.
+    pub(super) async fn try_pods(&mut self, context: &Context, cluster: &ValidatedCluster) {
         let pods = Api::namespaced(context.client.clone(), apply::namespace(cluster));
-        let new = build::pod(cluster, ordinal, &self.image, &self.workload_hash);
-        if let Some(held) = dry_run::refusal(&pods, &new, self.world.pods.get(&ordinal)).await {
-            self.desired.held.push(held);
-            self.plan = plan(&self.desired, &self.world.observed);
+        if let Some(ordinal) = dry_run::candidate(&self.desired, &self.world.observed, &self.plan) {
+            let new = build::pod(cluster, ordinal, &self.image, &self.workload_hash);
+            if let Some(held) = dry_run::refusal(&pods, &new, self.world.pods.get(&ordinal)).await {
+                self.desired.held.push(held);
+                self.plan = plan_cluster(&self.desired, &self.world.observed);
+            }
+        }
+        if let (Some(ordinal), Some(served)) = (dry_run::restored(&self.plan), &self.served) {
+            let old = build::pod(&served.cluster, ordinal, &served.image, &served.workload_hash);
+            if dry_run::refusal(&pods, &old, None)
+                .await
+                .is_some_and(|held| !held.passes)
+            {
+                self.world.observed.is_served_refused = true;
+                self.plan = plan_cluster(&self.desired, &self.world.observed);
+            }
         }
     }
 
@@ -134,10 +144,8 @@ impl PlannedCluster {
         cluster: &ValidatedCluster,
         tenants: &ClusterTenants,
     ) -> Resources {
-        let voters = voters(&self.desired, &self.world.observed, &self.plan);
         let follows = Follows {
-            voters,
-            spare: spare_for_drains(&self.world.observed, voters),
+            min_available: min_available(&self.desired, &self.world.observed, &self.plan),
             ports: ports(&tenants.claims, &self.world.ports),
             has_services: tenants.layouts.values().any(|layout| layout.has_service),
         };
@@ -151,11 +159,7 @@ impl PlannedCluster {
 
     /// Whether a member serves as new ones would start.
     pub(super) fn serves(&self) -> bool {
-        let mut slots = self.world.observed.slots.values();
-        slots.any(|slot| {
-            slot.workload_hash.as_ref() == Some(&self.workload_hash)
-                && slot.report.as_ref().is_some_and(|report| report.ready)
-        })
+        self.world.observed.serves_with(&self.workload_hash)
     }
 }
 

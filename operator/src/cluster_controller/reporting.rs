@@ -1,12 +1,12 @@
 //! The stage that computes the cluster's status, writes it, and exports it as metrics.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use althing_crds::{RaftCluster, RaftClusterStatus, TlsMode, ValidatedCluster};
 use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::undeclared;
 use althing_plan::model::Plan;
-use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, assess, explain, spare_now};
+use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, assess_cluster, explain, spare_now};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -53,8 +53,8 @@ pub(super) fn status_report(
         told.conditions.extend(standing);
         return told;
     }
-    let observed = world.with_silent_groups();
-    let assessment = assess(desired, &observed, plan);
+    let observed = world.observed.with_silent_groups();
+    let assessment = assess_cluster(desired, &world.observed, plan).assessment;
     let is_lost =
         |state: &ConditionState| (state.kind, state.status) == (ConditionKind::QuorumHealthy, ConditionStatus::False);
     let lacks_quorum = assessment.conditions.iter().any(is_lost);
@@ -103,7 +103,7 @@ pub(super) fn status_report(
         conditions,
         assessment: Some(assessment),
         activity,
-        volume_size: upkeep::volume_size(cluster, &world.claims),
+        volume_size: upkeep::volume_size(cluster, &world.claims, &world.observed),
         image: planned.serves().then(|| planned.image.reference.clone()),
         served: planned
             .serves()
@@ -119,7 +119,7 @@ pub(super) fn status_report(
                 .collect(),
         },
         availability: match &world.available {
-            Some(each) => KeyspaceAvailability::Each(each.clone()),
+            Some(each) => KeyspaceAvailability::Each(for_clients(each, &cluster.name, planned)),
             None if lacks_quorum && world.observed.consensus.is_none() && cluster.members.get() > 0 => {
                 KeyspaceAvailability::NoQuorum
             }
@@ -129,10 +129,22 @@ pub(super) fn status_report(
     }
 }
 
+/// Whether each keyspace serves, and its Service has an endpoint.
+fn for_clients(serves: &BTreeMap<String, bool>, cluster: &str, planned: &PlannedCluster) -> BTreeMap<String, bool> {
+    let world = &planned.world;
+    let has_endpoint = world.pods.keys().any(|ordinal| world.is_endpoint(*ordinal));
+    let cut_off = planned.tenants.as_ref().map(|all| all.without_endpoint(cluster, world));
+    let cut_off = cut_off.unwrap_or_default();
+    let is_reached = |keyspace: &String| has_endpoint && !cut_off.contains(keyspace);
+    let each = serves.iter();
+    each.map(|(keyspace, serves)| (keyspace.clone(), *serves && is_reached(keyspace)))
+        .collect()
+}
+
 /// The plan without steps that were not taken: refused ones, the later steps of their members, and all of them if
 /// another application has the cluster's names.
 fn without_refused(planned: &PlannedCluster, refused: &[&Refusal]) -> Plan {
-    let mut plan = planned.plan.clone();
+    let mut plan = planned.plan.plan.clone();
     let names_taken = refused.iter().any(|refusal| refusal.step == TAKE_NAME);
     let mut given_up: BTreeSet<Option<String>> = BTreeSet::new();
     plan.steps.retain(|next| {

@@ -45,6 +45,14 @@ impl ClusterTenants {
         served.map(|claim| (claim, members(claim))).collect()
     }
 
+    /// The keyspaces whose own Services have no endpoint.
+    pub(super) fn without_endpoint(&self, cluster: &str, world: &ObservedCluster) -> BTreeSet<&String> {
+        let is_cut_off = |members: &MemberSet| !members.ordinals().any(|ordinal| world.is_endpoint(ordinal));
+        let holders = self.holders(cluster, world).into_iter();
+        let cut_off = holders.filter(|(_, members)| members.as_ref().is_some_and(is_cut_off));
+        cut_off.map(|(claim, _)| &claim.keyspace).collect()
+    }
+
     /// See [`label_changes`]: for the sets that Services select, and those that they are to select next.
     pub(super) fn label_changes(
         &self,

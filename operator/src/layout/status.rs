@@ -95,6 +95,10 @@ impl LayoutTurn<'_> {
             let (member, _) = listeners.ports.iter().find(|(_, ports)| !ports.contains(&port))?;
             Some((member, port))
         });
+        let has_endpoint = match self.holders().filter(|_| self.raw.spec.service.is_some()) {
+            Some(holders) => holders.ordinals().any(|holder| listeners.endpoints.contains(&holder)),
+            None => !listeners.endpoints.is_empty(),
+        };
         let (reason, message) = if let Some((member, port)) = deaf {
             let field = if self.raw.spec.port.is_some() {
                 "spec.port"
@@ -107,11 +111,11 @@ impl LayoutTurn<'_> {
                     "{member} does not listen on {field} {port}; if that lasts, a sidecar may have the port: see the member's log"
                 ),
             )
-        } else if !listeners.has_endpoint && matches!(self.observed.layout, Seen::Layout(_)) {
+        } else if !has_endpoint && matches!(self.observed.layout, Seen::Layout(_)) {
             (
                 Reason::NoMemberReady,
                 format!(
-                    "no member is ready, so the Service has no endpoint: see RaftCluster {}",
+                    "no member behind the Service is ready, so it has no endpoint: see RaftCluster {}",
                     self.layout.cluster
                 ),
             )

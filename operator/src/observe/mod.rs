@@ -1,6 +1,7 @@
 //! Observes a cluster before anything is decided: pods, volume claims, and the status that every member reports.
 
 mod claims;
+mod endpoints;
 mod lost_nodes;
 mod nodes;
 mod objects;
@@ -9,15 +10,17 @@ mod pods;
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_crds::{KeyspaceSummary, RaftCluster, ValidatedCluster, names};
-use althing_plan::model::{Group, Observed, Ordinal, Slot, Trial, Volume, Workload};
-use althing_plan::told_hours;
+use althing_plan::model::{Observed, Ordinal, Slot, Trial, Volume, Workload};
+use althing_plan::{ClusterState, EnlargedVolumes, told_hours};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
+pub(crate) use claims::{reached, requested};
 pub(crate) use nodes::{Listeners, MemberAnswers, ask};
 pub(crate) use objects::{Objects, Taken, read};
 
 use crate::admin::AdminClient;
+use crate::build::declared_storage;
 
 pub(crate) use lost_nodes::find_lost_nodes;
 pub(crate) use pods::{has_files, has_tls, refuses_format};
@@ -25,15 +28,15 @@ pub(crate) use pods::{has_files, has_tls, refuses_format};
 /// The planner's input, and the objects that the steps change.
 #[derive(Clone, Debug)]
 pub(crate) struct ObservedCluster {
-    pub(crate) observed: Observed,
+    pub(crate) observed: ClusterState,
+    /// With the sizes that the claims have now.
+    pub(crate) enlarged: EnlargedVolumes,
     pub(crate) pods: BTreeMap<Ordinal, Pod>,
     pub(crate) claims: BTreeMap<Ordinal, PersistentVolumeClaim>,
     /// Members whose names another owner has.
     pub(crate) taken: BTreeMap<Ordinal, Taken>,
     /// The keyspaces that members serve at ports of their own, by port; none if the leader does not say.
     pub(crate) ports: BTreeMap<u16, String>,
-    /// Shards that only the shard map knows of.
-    silent_groups: BTreeMap<u64, Group>,
     /// The keyspaces of the shard map; none if the leader does not say.
     pub(crate) keyspaces: Vec<KeyspaceSummary>,
     /// The format that each member writes.
@@ -49,13 +52,9 @@ pub(crate) struct ObservedCluster {
 }
 
 impl ObservedCluster {
-    /// What the status is about: also the shards that no member reports, and that no step can help.
-    pub(crate) fn with_silent_groups(&self) -> Observed {
-        let mut observed = self.observed.clone();
-        for (id, group) in &self.silent_groups {
-            observed.groups.entry(*id).or_insert_with(|| group.clone());
-        }
-        observed
+    /// Whether the member runs, and the Service leads to it. It need not have responded to the operator.
+    pub(crate) fn is_endpoint(&self, ordinal: Ordinal) -> bool {
+        self.admin_urls.contains_key(&ordinal) && !self.observed.unreachable.contains_key(&ordinal)
     }
 
     /// The admin URL of the leader.
@@ -74,7 +73,7 @@ pub(crate) async fn leader_url(admin: &AdminClient, cluster: &RaftCluster, objec
 }
 
 pub(crate) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Listeners {
-    nodes::listeners(admin, cluster, &objects.pods).await
+    nodes::listeners(admin, cluster, objects).await
 }
 
 /// The cluster id in the status.
@@ -102,7 +101,12 @@ pub(crate) fn observe(
     objects: Objects,
     answers: MemberAnswers,
 ) -> ObservedCluster {
-    let Objects { pods, claims, taken } = objects;
+    let Objects {
+        pods,
+        claims,
+        taken,
+        endpoints,
+    } = objects;
     let admin_urls = admin_urls(&pods, cluster.uid.as_deref());
     let status = raw.status.clone().unwrap_or_default();
     // A claim that may belong to another owner is no lost volume. The member stays in the configuration, and its pod is
@@ -156,7 +160,7 @@ pub(crate) fn observe(
             workload_hash: trial.workload_hash,
         })
     });
-    let observed = Observed {
+    let mut observed = ClusterState::from(Observed {
         cluster_id: status.cluster_id,
         bootstrapped: status.bootstrapped,
         trial,
@@ -167,14 +171,33 @@ pub(crate) fn observe(
         places: answers.places,
         writes_refused: answers.writes_refused,
         told_hours,
-    };
+    });
+    observed.namespace.clone_from(&cluster.namespace);
+    observed.silent_groups = answers.silent_groups;
+    let obstacle = |ordinal: &Ordinal| Some((*ordinal, endpoints.obstacle(&pods[ordinal])?));
+    observed.unreachable = admin_urls.keys().filter_map(obstacle).collect();
+    let declared = declared_storage(cluster);
+    for (ordinal, claim) in &claims {
+        let is_unschedulable = pods.get(ordinal).is_some_and(pods::is_unschedulable);
+        let unbound = claims::unbound(claim, &declared, is_unschedulable);
+        observed.unbound.extend(unbound.map(|unbound| (*ordinal, unbound)));
+        observed
+            .evacuating
+            .extend(claims::is_evacuating(claim).then_some(*ordinal));
+    }
+    let recorded = raw.annotations().get(names::ANNOTATION_ENLARGED_VOLUMES);
+    let mut enlarged = EnlargedVolumes::parse(recorded.map_or("", String::as_str));
+    let sizes = claims
+        .iter()
+        .filter_map(|(ordinal, claim)| Some((*ordinal, claims::size(claim)?)));
+    enlarged.update(sizes, cluster.members.get(), cluster.volumes.bytes.0);
     ObservedCluster {
         observed,
+        enlarged,
         pods,
         claims,
         taken,
         ports: answers.ports,
-        silent_groups: answers.silent_groups,
         keyspaces: answers.keyspaces,
         volume_formats: answers.volume_formats,
         available: answers.available,

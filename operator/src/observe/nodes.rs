@@ -12,6 +12,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
+use super::Objects;
 use crate::admin::AdminClient;
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -128,13 +129,14 @@ pub(crate) struct Listeners {
     pub(crate) leader: Option<String>,
     /// The ports of keyspaces, by the name of each member that gets clients and reports them.
     pub(crate) ports: BTreeMap<String, BTreeSet<u16>>,
-    /// Whether a member is ready, and so an endpoint of the Service.
-    pub(crate) has_endpoint: bool,
+    /// The members that are ready, and that clients reach.
+    pub(crate) endpoints: BTreeSet<Ordinal>,
     /// See [`doubt`].
     pub(crate) doubt: Option<String>,
 }
 
-pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, pods: &BTreeMap<Ordinal, Pod>) -> Listeners {
+pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Listeners {
+    let pods = &objects.pods;
     let urls = &super::admin_urls(pods, cluster.uid().as_deref());
     let statuses = statuses(admin, &cluster.name_any(), urls).await;
     let doubt = doubt(&unanswered(&cluster.name_any(), pods, urls, &statuses), &statuses);
@@ -142,7 +144,11 @@ pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, pods: 
     Listeners {
         doubt,
         leader: leader(&statuses).and_then(|(ordinal, _)| urls.get(&ordinal).cloned()),
-        has_endpoint: statuses.values().any(|status| status.ready),
+        endpoints: statuses
+            .iter()
+            .filter(|(ordinal, status)| status.ready && objects.endpoints.obstacle(&pods[ordinal]).is_none())
+            .map(|(ordinal, _)| *ordinal)
+            .collect(),
         ports: statuses
             .into_values()
             .filter(|status| status.ready)

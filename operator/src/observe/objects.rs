@@ -13,6 +13,7 @@ use kube::core::NamespaceResourceScope;
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 
+use super::endpoints::Endpoints;
 use crate::apply::namespace_of;
 use crate::error::Error;
 use crate::ownership::{Owner, owner};
@@ -24,6 +25,7 @@ pub(crate) struct Objects {
     pub(crate) claims: BTreeMap<Ordinal, PersistentVolumeClaim>,
     /// Members whose pod or claim has another owner.
     pub(crate) taken: BTreeMap<Ordinal, Taken>,
+    pub(crate) endpoints: Endpoints,
 }
 
 /// An object of another owner that has the name of a member's pod or volume claim.
@@ -61,11 +63,15 @@ pub(crate) async fn read(client: &Client, cluster: &RaftCluster) -> Result<Objec
     let name = cluster.name_any();
     let pod_name = |ordinal: Ordinal| ordinal.member(&name);
     let claim_name = |ordinal: Ordinal| names::volume(&name, ordinal.0);
-    let (pods, claims) = futures::try_join!(
+    let (pods, claims, endpoints) = futures::try_join!(
         find::<Pod>(client, cluster, &pod_name, "pods"),
         find::<PersistentVolumeClaim>(client, cluster, &claim_name, "volume claims"),
+        Endpoints::read(client, cluster),
     )?;
-    Ok(sort_out(cluster, pods, claims))
+    Ok(Objects {
+        endpoints,
+        ..sort_out(cluster, pods, claims)
+    })
 }
 
 async fn find<K>(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use althing_admin::volume::{EXIT_OTHER_RELEASE, EXIT_REMOVED, EXIT_VOLUME_UNUSABLE};
 use althing_crds::names;
 use althing_plan::model::Workload;
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodCondition};
 use kube::ResourceExt;
 
 use crate::build::CONTAINER;
@@ -73,17 +73,40 @@ pub(super) fn workload(pod: &Pod, uid: Option<&str>) -> Workload {
             let message = status.message.clone().unwrap_or_else(|| "the pod ended".to_owned());
             Workload::Ended { reason, message }
         }
-        _ => container.map_or_else(|| not_scheduled(pod), of_container),
+        _ => match container.map_or_else(|| not_scheduled(pod), of_container) {
+            waiting @ Workload::Pending { .. } => stuck_init_container(pod).unwrap_or(waiting),
+            other @ (Workload::Absent
+            | Workload::Running
+            | Workload::Failed { .. }
+            | Workload::Ended { .. }
+            | Workload::Terminating) => other,
+        },
     }
 }
 
+/// An init container, or a sidecar among them, that keeps the member from starting.
+fn stuck_init_container(pod: &Pod) -> Option<Workload> {
+    let containers = pod.status.as_ref()?.init_container_statuses.as_ref()?;
+    containers.iter().find_map(|container| {
+        let waiting = container.state.as_ref()?.waiting.as_ref()?;
+        let reason = waiting.reason.as_deref()?;
+        let message = waiting.message.as_deref().unwrap_or("it does not start");
+        let is_starting = ["PodInitializing", "ContainerCreating"].contains(&reason);
+        (!is_starting).then(|| pending(reason, &format!("init container {}: {message}", container.name)))
+    })
+}
+
+fn unscheduled(pod: &Pod) -> Option<&PodCondition> {
+    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+    conditions.find(|condition| condition.type_ == "PodScheduled" && condition.status == "False")
+}
+
+pub(super) fn is_unschedulable(pod: &Pod) -> bool {
+    unscheduled(pod).is_some()
+}
+
 fn not_scheduled(pod: &Pod) -> Workload {
-    let conditions = pod.status.as_ref().and_then(|status| status.conditions.as_ref());
-    let unscheduled = conditions
-        .into_iter()
-        .flatten()
-        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
-    match unscheduled {
+    match unscheduled(pod) {
         Some(condition) => pending(
             condition.reason.as_deref().unwrap_or("Unschedulable"),
             condition.message.as_deref().unwrap_or("no node takes it"),
@@ -154,8 +177,7 @@ fn last_words(container: &ContainerStatus) -> Option<String> {
     let ended = ended(&container.state).or_else(|| ended(&container.last_state))?;
     if ended.exit_code == i32::from(EXIT_OTHER_RELEASE) {
         return Some(
-            "another release wrote its volume, in a format that this one does not read: declare that release again. If only \
-             this member ran it and the others have the data, its volume claim can also be deleted"
+            "another release wrote its volume, in a format that this one does not read: declare that release again"
                 .to_owned(),
         );
     }
@@ -217,6 +239,19 @@ mod tests {
             message: "althing-node:9.9.9: not found".into(),
         };
         assert_eq!(state_of(container(waiting, 0, json!({}))), expected);
+    }
+
+    #[test]
+    fn an_init_container_that_does_not_start_is_named() {
+        let mut status = container(json!({"waiting": {"reason": "PodInitializing"}}), 0, json!({}));
+        let mut proxy = status["containerStatuses"][0].clone();
+        proxy["name"] = json!("proxy");
+        proxy["state"] = json!({"waiting": {"reason": "ErrImagePull", "message": "not found"}});
+        status["initContainerStatuses"] = json!([proxy]);
+        assert_eq!(
+            state_of(status),
+            pending("ErrImagePull", "init container proxy: not found")
+        );
     }
 
     #[test]

@@ -144,6 +144,14 @@ impl Objects {
         if method == "POST" && resource == "pods" && body["spec"]["priorityClassName"] == "missing" {
             return refuse(403, "Forbidden", "no PriorityClass with name missing was found");
         }
+        let lacks_priority = self.refusals.needs_priority && body["spec"]["priorityClassName"].is_null();
+        if method == "POST" && resource == "pods" && lacks_priority {
+            return refuse(
+                403,
+                "Forbidden",
+                "admission webhook denied the request: no priority class",
+            );
+        }
         if query.contains("dryRun=All") {
             return match self.get(&resource, target) {
                 Some(_) => refuse(409, "AlreadyExists", "it exists already"),

@@ -387,7 +387,14 @@ impl Harness {
             let selects_nodes = server
                 .get("pods", &pod)
                 .is_some_and(|pod| pod["spec"]["nodeSelector"].is_object());
-            let status = match claim {
+            let never_binds = claim
+                .as_ref()
+                .is_some_and(|claim| claim["spec"]["storageClassName"] == "bde");
+            if never_binds && claim.as_ref().is_some_and(|claim| claim["status"].is_null()) {
+                let pending = |claim: &mut Value| claim["status"] = json!({"phase": "Pending"});
+                server.edit("persistentvolumeclaims", &format!("data-{pod}"), pending);
+            }
+            let mut status = match claim {
                 _ if waits_for_files => json!({"phase": "Pending"}),
                 _ if tag == self.missing_tag => json!({"phase": "Pending", "containerStatuses": [{
                     "name": "member", "image": "x", "imageID": "", "ready": false, "restartCount": 0,
@@ -398,7 +405,7 @@ impl Harness {
                     "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 78}}
                 }]}),
                 // No node has labels.
-                Some(claim) if !self.unschedulable && !selects_nodes => {
+                Some(claim) if !self.unschedulable && !selects_nodes && !never_binds => {
                     let uid = claim["metadata"]["uid"]
                         .as_str()
                         .expect("a uid")
@@ -415,6 +422,15 @@ impl Harness {
                     {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes are available"}
                 ]}),
             };
+            let sidecar = server.get("pods", &pod).map(|pod| &pod["spec"]["containers"][1]);
+            let missing = format!("exporter:{}", self.missing_tag);
+            if sidecar.is_some_and(|sidecar| sidecar["image"] == missing) && status["phase"] == "Running" {
+                status["conditions"] = json!([{"type": "Ready", "status": "False"}]);
+                status["containerStatuses"].as_array_mut().expect("a list").push(json!({
+                    "name": "exporter", "image": "x", "imageID": "", "ready": false, "restartCount": 0,
+                    "state": {"waiting": {"reason": "ErrImagePull"}}
+                }));
+            }
             if server
                 .get("pods", &pod)
                 .is_some_and(|object| object["status"] != status)

@@ -13,6 +13,7 @@ mod bad_edits;
 mod certificates;
 mod cluster_backups;
 mod complaints;
+mod day_two;
 mod harness;
 mod layouts;
 mod members;

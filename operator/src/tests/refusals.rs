@@ -19,6 +19,8 @@ pub(super) struct Refusals {
     pub(super) requests: Vec<Refusal>,
     /// The most objects of a resource that a namespace may have.
     pub(super) quota: Option<(&'static str, usize)>,
+    /// A policy refuses pods without a priority class.
+    pub(super) needs_priority: bool,
 }
 
 impl Refusals {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use althing_plan::model::{Ordinal, Slot, Trial};
+use althing_plan::model::{Held, Ordinal, Slot, Trial};
+use althing_plan::{ClusterState, Reason};
 
 use super::World;
 
@@ -10,6 +11,8 @@ use super::World;
 pub(crate) const MISSING_IMAGE: &str = "missing";
 /// A declaration whose pods no node takes, because of a typing error in the node selector.
 pub(crate) const NO_NODE: &str = "nowhere";
+/// How the declarations begin that a quota takes.
+pub(crate) const WITH_LIMITS: &str = "limits";
 
 /// Whether no member ever serves with this declaration.
 pub(crate) fn is_mistake(hash: &str) -> bool {
@@ -17,13 +20,38 @@ pub(crate) fn is_mistake(hash: &str) -> bool {
 }
 
 impl World {
+    /// Whether the member runs, and its pod is not ready because of a sidecar.
+    pub(crate) fn is_cut_off(&self, ordinal: Ordinal) -> bool {
+        self.runs(ordinal) && self.trouble.broken_sidecars.contains(&self.pods[&ordinal].hash)
+    }
+
+    pub(crate) fn exceeds_quota(&self, hash: &str) -> bool {
+        self.trouble.quota && !hash.starts_with(WITH_LIMITS)
+    }
+
+    /// Asks whether the declared pod would be taken, and the one that has served last.
+    pub(super) fn dry_run(&mut self, state: &mut ClusterState) {
+        let (declared, served) = (&self.desired.workload_hash, self.desired.served_hash.as_ref());
+        state.is_served_refused = served.is_some_and(|served| self.exceeds_quota(served));
+        let is_new = served.is_some() || self.pods.values().any(|pod| pod.hash != *declared);
+        let is_refused = is_new && self.exceeds_quota(declared);
+        let held = Held {
+            reason: Reason::PodRefused.word(),
+            message: "no member is restarted: the quota needs limits".to_owned(),
+            passes: false,
+        };
+        self.desired.held.retain(|other| *other != held);
+        self.desired.held.extend(is_refused.then_some(held));
+    }
+
     /// Remembers what members serve with, as the operator's status does.
     pub(super) fn tell_served(&mut self, slots: &BTreeMap<Ordinal, Slot>) {
         let present = &self.desired.workload_hash;
-        let serves = |slot: &Slot| {
-            slot.workload_hash.as_ref() == Some(present) && slot.report.as_ref().is_some_and(|report| report.ready)
+        let serves = |(ordinal, slot): (&Ordinal, &Slot)| {
+            let is_ready = slot.report.as_ref().is_some_and(|report| report.ready);
+            slot.workload_hash.as_ref() == Some(present) && is_ready && !self.is_cut_off(*ordinal)
         };
-        if slots.values().any(serves) {
+        if slots.iter().any(serves) {
             self.served = Some(present.clone());
         }
         self.desired.served_hash = self.served.clone().filter(|served| served != present);
@@ -55,8 +83,9 @@ impl World {
             ordinal,
             workload_hash: hash.clone(),
         };
+        let served = self.desired.served_hash.as_ref();
         assert!(
-            self.desired.served_hash.is_none() || self.trial == Some(tries),
+            served.is_none_or(|served| self.exceeds_quota(served)) || self.trial == Some(tries),
             "{ordinal} tries a declaration without a record"
         );
         self.start(ordinal, hash);

@@ -1,6 +1,8 @@
 //! A model cluster that carries out steps as an executor, Kubernetes and Raft would, and asserts what must never happen.
 
+mod claims;
 mod declarations;
+mod evictions;
 mod pods;
 mod shards;
 mod trouble;
@@ -9,14 +11,18 @@ mod votes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use althing_plan::model::{Consensus, Desired, Group, MemberId, Observed, Ordinal, Plan, Slot, Step, Trial};
-use althing_plan::{ConditionState, explain, plan};
+use althing_plan::model::{Consensus, Desired, Group, MemberId, Observed, Ordinal, Slot, Step, Trial};
+use althing_plan::{
+    ClusterPlan, ClusterState, ConditionState, EnlargedVolumes, UnreachableCause, explain, plan_cluster,
+};
 use expect_test::Expect;
 
-pub(crate) use declarations::{MISSING_IMAGE, NO_NODE, is_mistake};
-use pods::Pod;
+pub(crate) use claims::{Claim, DECLARED_SIZE, MISSING_CLASS};
+pub(crate) use declarations::{MISSING_IMAGE, NO_NODE, WITH_LIMITS, is_mistake};
+pub(crate) use pods::Pod;
 pub(crate) use shards::Shards;
 use shards::group;
+pub(crate) use trouble::Refusal;
 use trouble::{OBSERVED_EVERY, Trouble, subject};
 
 /// Compares what the planner says in so many turns.
@@ -53,6 +59,7 @@ pub(crate) struct Disk {
     pub(crate) away: Option<Duration>,
     /// It was created for a member beyond the declared number.
     pub(crate) stand_in: bool,
+    pub(crate) claim: Claim,
 }
 
 /// The configuration of the members' Raft group.
@@ -93,6 +100,11 @@ pub(crate) struct World {
     trial: Option<Trial>,
     /// The hours within which a volume is full, as the status tells them.
     pub(crate) told_hours: Option<u64>,
+    /// `spec.storage.storageClassName`.
+    pub(crate) class: &'static str,
+    /// What the operator remembers of the volumes' sizes, and what it has seen.
+    enlarged: EnlargedVolumes,
+    seen_sizes: BTreeMap<Ordinal, u64>,
     ids: u32,
 }
 
@@ -126,6 +138,9 @@ impl World {
             served: None,
             trial: None,
             told_hours: None,
+            class: "standard",
+            enlarged: EnlargedVolumes::default(),
+            seen_sizes: BTreeMap::new(),
             ids: 0,
         }
     }
@@ -170,7 +185,7 @@ impl World {
             && self
                 .disks
                 .get(&ordinal)
-                .is_some_and(|disk| !disk.lost && disk.away.is_none())
+                .is_some_and(|disk| !disk.lost && disk.away.is_none() && disk.claim.is_bound())
     }
 
     /// Members that answer.
@@ -195,6 +210,7 @@ impl World {
     /// Elects a leader, lets learners catch up, tells members their cluster id, and finishes deletions.
     fn pass_time(&mut self) {
         self.nodes_stay_away();
+        self.remember_sizes();
         // The operator takes the mark off volumes that are declared now.
         for (ordinal, disk) in &mut self.disks {
             disk.stand_in &= ordinal.0 >= self.desired.members;
@@ -241,9 +257,7 @@ impl World {
             });
             self.move_votes(&mut config, &alive);
             if let Some(shards) = &mut self.shards {
-                let doomed = self.disks.values().filter(|disk| disk.terminating || disk.lost);
-                let doomed = doomed.map(|disk| disk.member.clone()).collect();
-                shards.conduct(&config.voters, &alive, &doomed);
+                shards.conduct(&config.voters, &alive);
             }
         } else {
             config.leader = None;
@@ -299,6 +313,28 @@ impl World {
         }
     }
 
+    /// Observes as the operator does: only the shard map tells of silent groups, and pods are tried in a dry run.
+    pub(crate) fn state(&mut self) -> ClusterState {
+        let mut state = ClusterState::from(self.observe());
+        state.namespace = Some("n".to_owned());
+        let (reported, silent) = std::mem::take(&mut state.groups)
+            .into_iter()
+            .partition(|(id, group)| *id == 0 || !group.active.is_empty());
+        state.groups = reported;
+        if state.consensus.is_some() {
+            state.silent_groups = silent;
+        }
+        for ordinal in self.pods.keys().copied().filter(|ordinal| self.is_cut_off(*ordinal)) {
+            let (name, reason) = ("exporter".to_owned(), "ErrImagePull".to_owned());
+            state
+                .unreachable
+                .insert(ordinal, UnreachableCause::Container { name, reason });
+        }
+        self.observe_claims(&mut state);
+        self.dry_run(&mut state);
+        state
+    }
+
     /// The Raft groups, as far as a member that answers has a replica.
     fn groups(&self, alive: &BTreeSet<MemberId>) -> BTreeMap<u64, Group> {
         let shards = self.shards.as_ref();
@@ -337,6 +373,7 @@ impl World {
                 if !self.disks.contains_key(ordinal) {
                     self.ids += 1;
                     let member = MemberId(format!("m{}-{}", self.ids, ordinal));
+                    let claim = self.new_claim(*ordinal);
                     self.disks.insert(
                         *ordinal,
                         Disk {
@@ -349,6 +386,7 @@ impl World {
                             full_within_hours: None,
                             away: None,
                             stand_in: ordinal.0 >= self.desired.members,
+                            claim,
                         },
                     );
                     self.retained.remove(ordinal);
@@ -505,9 +543,16 @@ impl World {
     }
 
     /// Plans, and executes at most `limit` steps before a crash.
-    pub(crate) fn turn(&mut self, limit: usize) -> Plan {
-        let observed = self.observe();
-        let plan = plan(&self.desired, &observed);
+    pub(crate) fn turn(&mut self, limit: usize) -> ClusterPlan {
+        let state = self.state();
+        let plan = plan_cluster(&self.desired, &state);
+        if let Some(shards) = self
+            .shards
+            .as_mut()
+            .filter(|_| state.consensus.is_some() && !self.desired.paused)
+        {
+            shards.evacuating.clone_from(&plan.evacuate);
+        }
         let changes = plan
             .steps
             .iter()
@@ -524,7 +569,7 @@ impl World {
             assert!(!planned.reason.is_empty(), "every step has a reason");
             let of = subject(&planned.step);
             if let Some(ordinal) = of
-                && (refused.contains(&ordinal) || self.trouble.refused.contains(&(planned.step.word(), ordinal)))
+                && (refused.contains(&ordinal) || self.refusal(&planned.step).is_some())
             {
                 // A refused step skips only the later steps of its member.
                 refused.insert(ordinal);
@@ -539,8 +584,8 @@ impl World {
     pub(crate) fn settle(&mut self) -> Vec<String> {
         let mut story = Vec::new();
         for _ in 0..600.max(4 * self.disks.len().max(self.desired.members as usize)) {
-            let observed = self.observe();
-            let told = explain(&self.desired, &observed, &plan(&self.desired, &observed));
+            let state = self.state();
+            let told = explain(&self.desired, &state, &plan_cluster(&self.desired, &state));
             let plan = self.turn(usize::MAX);
             story.extend(told);
             if plan.done {
@@ -558,8 +603,8 @@ impl World {
     pub(crate) fn story(&mut self, turns: usize) -> String {
         let mut text = String::new();
         for turn in 1..=turns {
-            let observed = self.observe();
-            let told = explain(&self.desired, &observed, &plan(&self.desired, &observed));
+            let state = self.state();
+            let told = explain(&self.desired, &state, &plan_cluster(&self.desired, &state));
             self.turn(usize::MAX);
             text.push_str(&format!("turn {turn}\n"));
             for line in told {

@@ -11,6 +11,8 @@ pub(crate) struct Pod {
     pub(crate) hash: String,
     /// No node takes it.
     pub(crate) pending: bool,
+    /// With `pending`: its volume is on a node that is cordoned.
+    pub(crate) is_pinned: bool,
     /// Its process ends again and again. A new pod's does not.
     pub(crate) failing: bool,
     /// It is being stopped, and its node does not confirm that it has.
@@ -24,7 +26,7 @@ impl Pod {
     }
 
     /// Whether it has started on a node, and keeps its volume from being deleted.
-    fn holds_volume(&self) -> bool {
+    pub(super) fn holds_volume(&self) -> bool {
         !self.pending && !is_mistake(&self.hash)
     }
 }
@@ -72,6 +74,14 @@ impl World {
                     reason: "ErrImagePull".into(),
                     message: "the image was not found".into(),
                 },
+                Some(_) if disk.is_some_and(|disk| !disk.claim.is_bound()) => Workload::Pending {
+                    reason: "Unschedulable".into(),
+                    message: "pod has unbound immediate PersistentVolumeClaims".into(),
+                },
+                Some(pod) if pod.pending && pod.is_pinned => Workload::Pending {
+                    reason: "Unschedulable".into(),
+                    message: "2 node(s) had volume node affinity conflict".into(),
+                },
                 Some(pod) if pod.pending || pod.hash == NO_NODE || disk.is_none_or(|disk| disk.lost) => {
                     Workload::Pending {
                         reason: "Unschedulable".into(),
@@ -87,7 +97,7 @@ impl World {
             workload_hash: pod.map(|pod| pod.hash.clone()),
             changed: Vec::new(),
             report,
-            host: pod.map(|_| format!("n{ordinal}")),
+            host: pod.map(|_| format!("n{}", disk.and_then(|disk| disk.claim.node).unwrap_or(ordinal))),
             labels: BTreeMap::new(),
             lost_node: self.lost_node(ordinal),
         }
@@ -97,6 +107,7 @@ impl World {
         self.pods.entry(ordinal).or_insert(Pod {
             hash,
             pending: false,
+            is_pinned: false,
             failing: false,
             terminating: false,
         });
@@ -216,7 +227,13 @@ impl World {
 
     /// A further copy leaves only if as many are left as declared.
     pub(super) fn assert_copies(&self, member: &MemberId) {
-        let copies = self.copies();
+        // Until a member has run on a new volume, nothing tells that it is not the old one.
+        let config = self.config.as_ref().expect("it was changed");
+        let unnoticed = self.disks.iter().filter(|(ordinal, disk)| {
+            let mut named = config.names.iter().filter(|(_, name)| **name == ordinal.member("x"));
+            !self.runs(**ordinal) && disk.claim.is_bound() && named.any(|(id, _)| *id != disk.member)
+        });
+        let copies = self.copies() + unnoticed.count();
         assert!(
             copies >= self.desired.members as usize,
             "{member} has its data, and {copies} others do: {:?}",

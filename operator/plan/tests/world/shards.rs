@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use althing_crds::names::PLACE_EVACUATE;
 use althing_plan::model::{Group, MemberId, Place};
 
 /// The shards and their voters.
@@ -10,6 +11,10 @@ pub(crate) struct Shards {
     pub(crate) voters: BTreeMap<u64, BTreeSet<MemberId>>,
     pub(crate) draining: BTreeSet<MemberId>,
     pub(crate) replicas: usize,
+    /// Shards with one replica, whatever the others have.
+    pub(crate) unreplicated: BTreeSet<u64>,
+    /// Members with the label for that.
+    pub(crate) evacuating: BTreeSet<MemberId>,
 }
 
 /// The Raft group of the first shard. The members' own group is 0.
@@ -22,43 +27,52 @@ impl Shards {
             voters: ids.map(|id| (id, BTreeSet::new())).collect(),
             draining: BTreeSet::new(),
             replicas,
+            unreplicated: BTreeSet::new(),
+            evacuating: BTreeSet::new(),
         }
     }
 
     /// Moves one shard to its place by a joint configuration. This succeeds at once, if the old and the new voters both
-    /// have a majority that answers. `doomed` members answer now, and will lose their data. The real scheduler does not
-    /// know that; the model gives them a replica only if a shard has no other place.
-    pub(crate) fn conduct(
-        &mut self,
-        members: &BTreeSet<MemberId>,
-        alive: &BTreeSet<MemberId>,
-        doomed: &BTreeSet<MemberId>,
-    ) {
+    /// have a majority that answers. Evacuating members get a replica only if there is no other place, and keep no last copy.
+    pub(crate) fn conduct(&mut self, members: &BTreeSet<MemberId>, alive: &BTreeSet<MemberId>) {
         for (id, voters) in &mut self.voters {
+            let replicas = if self.unreplicated.contains(id) {
+                1
+            } else {
+                self.replicas
+            };
             let may_hold = |member: &&MemberId| !self.draining.contains(*member);
             // A member keeps its replica, also while it is down for a moment.
             let holders = voters.iter().filter(|voter| members.contains(*voter)).filter(may_hold);
-            let others: Vec<&MemberId> = members
-                .intersection(alive)
-                .filter(may_hold)
-                .filter(|member| !doomed.contains(*member))
-                .collect();
+            let fit = members.intersection(alive).filter(may_hold);
+            let (evacuating, others): (Vec<&MemberId>, Vec<&MemberId>) =
+                fit.partition(|member| self.evacuating.contains(*member));
             let from = usize::try_from(*id).expect("few") % others.len().max(1);
             let others = others.iter().copied().cycle().skip(from).take(others.len());
+            let is_last = holders.clone().all(|holder| self.evacuating.contains(holder));
+            let lasting = others.clone().take(usize::from(is_last));
             let mut home = BTreeSet::new();
-            for member in holders.chain(others) {
-                if home.len() < self.replicas {
+            for member in lasting.chain(holders).chain(others).chain(evacuating) {
+                if home.len() < replicas {
                     home.insert(member.clone());
                 }
-            }
-            if home.is_empty() && !voters.is_empty() {
-                home.extend(members.intersection(alive).find(may_hold).cloned());
             }
             let there = |group: &BTreeSet<MemberId>| group.intersection(alive).count() > group.len() / 2;
             if home != *voters && there(&home) && (voters.is_empty() || there(voters)) {
                 *voters = home;
                 return;
             }
+        }
+    }
+
+    /// Moves a shard with one replica to this member, as balancing may at any time.
+    pub(crate) fn balance_onto(&mut self, member: &MemberId, alive: &BTreeSet<MemberId>) {
+        if self.draining.contains(member) || self.evacuating.contains(member) || !alive.contains(member) {
+            return;
+        }
+        let mut single = self.voters.iter_mut().filter(|(id, _)| self.unreplicated.contains(id));
+        if let Some((_, voters)) = single.find(|(_, voters)| voters.is_subset(alive) && !voters.contains(member)) {
+            *voters = BTreeSet::from([member.clone()]);
         }
     }
 
@@ -82,12 +96,13 @@ impl Shards {
     }
 
     pub(crate) fn places<'a>(&self, members: impl Iterator<Item = &'a MemberId>) -> BTreeMap<MemberId, Place> {
+        let label = || (PLACE_EVACUATE.to_owned(), "true".to_owned());
         members
             .map(|member| {
                 let place = Place {
                     replicas: u32::try_from(self.replicas(member)).expect("few"),
                     draining: self.draining.contains(member),
-                    labels: BTreeMap::new(),
+                    labels: BTreeMap::from_iter(self.evacuating.contains(member).then(label)),
                 };
                 (member.clone(), place)
             })

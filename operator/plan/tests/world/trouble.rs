@@ -19,6 +19,18 @@ pub(crate) struct Trouble {
     pub(crate) refused: BTreeSet<(&'static str, Ordinal)>,
     /// Claims that have lost a label, so that lists do not include them.
     pub(crate) unlabelled: BTreeSet<Ordinal>,
+    /// A quota refuses pods without limits.
+    pub(crate) quota: bool,
+    /// Declarations whose pods run, and have a sidecar that is not ready.
+    pub(crate) broken_sidecars: BTreeSet<String>,
+}
+
+/// Why the API server refuses a step. Its message names the cause.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Refusal {
+    Policy,
+    /// The pod needs limits.
+    Quota,
 }
 
 /// The ordinal whose pod or volume a step changes; `None` for requests to a member.
@@ -45,6 +57,22 @@ pub(crate) fn subject(step: &Step) -> Option<Ordinal> {
 }
 
 impl World {
+    pub(crate) fn refusal(&self, step: &Step) -> Option<Refusal> {
+        let ordinal = subject(step)?;
+        let restored = self
+            .desired
+            .served_hash
+            .as_ref()
+            .filter(|_| *step == Step::RestoreMember(ordinal));
+        let started = (*step == Step::StartMember(ordinal)).then_some(&self.desired.workload_hash);
+        if self.trouble.refused.contains(&(step.word(), ordinal)) {
+            Some(Refusal::Policy)
+        } else {
+            let is_over = restored.or(started).is_some_and(|hash| self.exceeds_quota(hash));
+            is_over.then_some(Refusal::Quota)
+        }
+    }
+
     /// Loses the node with this member's volume.
     pub(crate) fn lose_node(&mut self, ordinal: u32) {
         if let Some(disk) = self.disks.get_mut(&Ordinal(ordinal)) {
