@@ -244,6 +244,14 @@ pub(crate) enum KeyAction {
         #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
         rev: Option<i64>,
     },
+    /// Write the keys that `etcdctl get --write-out=json` has saved into an empty keyspace, with their leases
+    Load {
+        /// The saved output
+        file: PathBuf,
+        /// The TTL of each lease. The file has only its id, which stays, so that its owner can renew it
+        #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(i64).range(1..))]
+        lease_ttl: i64,
+    },
 }
 
 /// One key, or several.

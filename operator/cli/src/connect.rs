@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use althing_crds::{RaftCluster, ShardLayout, TlsMode, names};
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Secret, Service};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 
 use crate::error::Error;
@@ -33,6 +34,12 @@ fn environment(endpoints: &[String], folder: Option<&Path>) -> String {
         quoted(&endpoints.join(",")),
         files.concat()
     )
+}
+
+/// What a shell evaluates after a failure: it fails too, and leaves no keyspace selected. Without endpoints, etcdctl would go to
+/// 127.0.0.1:2379.
+pub(crate) fn disconnected() -> String {
+    environment(&["unix:///althing-connect-failed".to_owned()], None) + "false\n"
 }
 
 /// The layout of a keyspace that members serve; `None` for the cluster's own one, which clients reach without a layout too.
@@ -77,16 +84,57 @@ pub(crate) fn on_this_machine(cluster: &RaftCluster, layout: Option<&ShardLayout
     Ok(environment(&endpoints, None))
 }
 
-/// The port of the cluster's Service for the keyspace of a layout, or for the cluster's own one.
-pub(crate) fn port(layout: Option<&ShardLayout>) -> Result<i32, Error> {
-    let Some(layout) = layout else {
-        return Ok(i32::from(names::CLIENT_PORT));
-    };
-    layout.spec.port.ok_or_else(|| Error::NoKeyspacePort {
-        cluster: layout.spec.cluster_ref.name.clone(),
-        keyspace: layout.spec.keyspace.clone(),
-        layout: layout.name_any(),
-    })
+/// The Service by which clients in Kubernetes reach a keyspace.
+pub(crate) struct ServiceRoute {
+    name: String,
+    port: i32,
+    /// The port to forward it to: the members' own for the keyspace, so that no forward for another one is in its place.
+    local_port: i32,
+}
+
+impl ServiceRoute {
+    /// The route to the keyspace of a layout, or to the cluster's own one. `own` is the layout's Service, if it has one.
+    pub(crate) fn to(
+        cluster: &RaftCluster,
+        layout: Option<&ShardLayout>,
+        own: Option<&Service>,
+    ) -> Result<Self, Error> {
+        let shared = |port| Self {
+            name: cluster.name_any(),
+            port,
+            local_port: port,
+        };
+        let Some(layout) = layout else {
+            return Ok(shared(i32::from(names::CLIENT_PORT)));
+        };
+        let of_service = own.and_then(|service| {
+            let port = service.spec.as_ref()?.ports.as_ref()?.first()?;
+            let IntOrString::Int(local_port) = port.target_port.clone()? else {
+                return None;
+            };
+            Some(Self {
+                name: service.name_any(),
+                port: port.port,
+                local_port,
+            })
+        });
+        let route = of_service.or(layout.spec.port.map(shared));
+        route.ok_or_else(|| Error::NoKeyspacePort {
+            cluster: cluster.name_any(),
+            keyspace: layout.spec.keyspace.clone(),
+            layout: layout.name_any(),
+        })
+    }
+
+    /// The arguments of `kubectl port-forward`.
+    pub(crate) fn forward(&self) -> String {
+        let Self { name, port, local_port } = self;
+        if port == local_port {
+            format!("service/{name} {port}")
+        } else {
+            format!("service/{name} {local_port}:{port}")
+        }
+    }
 }
 
 /// The Secret with a certificate for clients of a cluster in Kubernetes, or of the keyspace of a layout; `None` if it has no
@@ -97,30 +145,32 @@ pub(crate) fn secret(cluster: &RaftCluster, layout: Option<&ShardLayout>) -> Res
     // Members still show certificates of the operator's authority, or accept them.
     let are_clients_moving = conditions.any(|condition| condition.reason == names::REASON_CLIENTS_MOVE);
     match (cluster.spec.tls.mode, layout) {
+        (TlsMode::Disabled, _) => Ok(None),
+        // The operator signs that of a layout with a Service in every mode.
+        (_, Some(layout)) if layout.spec.service.is_some() => Ok(Some(names::keyspace_secret(&layout.name_any()))),
         (TlsMode::Auto, Some(layout)) => Ok(Some(names::keyspace_secret(&layout.name_any()))),
         (TlsMode::Auto, None) => Ok(Some(names::client_secret(&name))),
         // It is for all keyspaces.
         (TlsMode::CertManager, _) if are_clients_moving => Ok(Some(names::client_secret(&name))),
         (TlsMode::CertManager, _) => Ok(Some(names::issued_client_secret(&name))),
         (TlsMode::Provided, _) => Err(Error::ProvidedCertificates(name)),
-        (TlsMode::Disabled, _) => Ok(None),
     }
 }
 
-/// The environment for a port of a cluster in Kubernetes, whose certificate it writes below `folder`. Outside of pods, a
-/// person forwards the port of the cluster's service.
+/// The environment for a keyspace in Kubernetes, whose certificate it writes below `folder`. Outside of pods, a person forwards the
+/// port of its Service.
 pub(crate) fn in_kubernetes(
     cluster: &RaftCluster,
-    port: i32,
+    route: &ServiceRoute,
     secret: Option<&Secret>,
     folder: &Path,
     in_pod: bool,
 ) -> Result<String, Error> {
-    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
-    let host = if in_pod {
-        names::client_host(&name, &namespace)
+    let (host, port) = if in_pod {
+        let namespace = cluster.namespace().unwrap_or_default();
+        (names::client_host(&route.name, &namespace), route.port)
     } else {
-        "127.0.0.1".to_owned()
+        ("127.0.0.1".to_owned(), route.local_port)
     };
     let scheme = if secret.is_some() { "https" } else { "http" };
     let endpoint = format!("{scheme}://{host}:{port}");
@@ -165,6 +215,7 @@ mod tests {
     fn etcdctl_finds_a_cluster_with_tls_and_only_the_owner_can_read_the_key() {
         let cluster = cluster(json!({}));
         assert_eq!(secret(&cluster, None).unwrap().as_deref(), Some("orders-client"));
+        let route = ServiceRoute::to(&cluster, None, None).unwrap();
         let data = json!({"ca.crt": "Y2E=", "tls.crt": "Y3J0", "tls.key": "a2V5"});
         let found: Secret =
             serde_json::from_value(json!({"metadata": {"name": "orders-client"}, "data": data})).unwrap();
@@ -173,7 +224,7 @@ mod tests {
         // Another user has been there first.
         std::fs::create_dir(&target).unwrap();
         std::fs::write(target.join("tls.key.tmp"), "").unwrap();
-        let told = in_kubernetes(&cluster, 2379, Some(&found), &target, false).unwrap();
+        let told = in_kubernetes(&cluster, &route, Some(&found), &target, false).unwrap();
         expect![[r#"
             export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379
             export ETCDCTL_CACERT=FOLDER/ca.crt
@@ -184,11 +235,11 @@ mod tests {
         let key = target.join("tls.key");
         assert_eq!(std::fs::read(&key).unwrap(), b"key");
         assert_eq!(std::fs::metadata(&key).unwrap().permissions().mode() & 0o777, 0o600);
-        let in_pod = in_kubernetes(&cluster, 2379, Some(&found), &target, true).unwrap();
+        let in_pod = in_kubernetes(&cluster, &route, Some(&found), &target, true).unwrap();
         assert!(in_pod.starts_with("export ETCDCTL_ENDPOINTS=https://orders.shop.svc:2379\n"));
 
         let half = serde_json::from_value(json!({"metadata": {"name": "orders-client"}, "data": {}})).unwrap();
-        let error = in_kubernetes(&cluster, 2379, Some(&half), &target, false)
+        let error = in_kubernetes(&cluster, &route, Some(&half), &target, false)
             .unwrap_err()
             .to_string();
         assert!(error.contains("orders-client") && error.contains("ca.crt"), "{error}");
@@ -229,22 +280,44 @@ mod tests {
         assert!(of(None).unwrap().is_none() && of(Some("default")).unwrap().is_none());
         assert!(of(Some("green")).unwrap_err().contains("orders has no keyspace green"));
         let blue = of(Some("tenant")).unwrap();
-        assert_eq!((port(None).unwrap(), port(blue).unwrap()), (2379, 2479));
+        let route = ServiceRoute::to(&auto, blue, None).unwrap();
+        assert_eq!(route.forward(), "service/orders 2479");
         assert_eq!(secret(&auto, blue).unwrap().as_deref(), Some("blue-keyspace"));
         let issued = cluster(json!({"mode": "CertManager", "issuerRef": {"name": "company"}}));
         assert_eq!(secret(&issued, blue).unwrap().as_deref(), Some("orders-issued-client"));
-        let told = in_kubernetes(&auto, 2479, None, Path::new("unused"), true).unwrap();
+        let told = in_kubernetes(&auto, &route, None, Path::new("unused"), true).unwrap();
         assert!(
             told.starts_with("export ETCDCTL_ENDPOINTS=http://orders.shop.svc:2479\n"),
             "{told}"
         );
 
         let events = of(Some("events")).unwrap();
-        let error = port(events).unwrap_err().to_string();
+        let error = ServiceRoute::to(&auto, events, None).err().unwrap().to_string();
         assert!(error.contains("spec.port of ShardLayout events"), "{error}");
         let told = on_this_machine(&auto, events).unwrap();
         let expected = "export ETCDCTL_ENDPOINTS=http://events.localhost:2379,http://events.localhost:2389\n";
         assert!(told.starts_with(expected), "{told}");
+    }
+
+    #[test]
+    fn a_tenant_is_reached_by_its_own_service_and_certificate() {
+        let mut layout = layouts().remove(2);
+        layout.spec.service = Some(althing_crds::ServiceTemplate::default());
+        let service =
+            json!({"metadata": {"name": "events-keyspace"}, "spec": {"ports": [{"port": 2379, "targetPort": 12003}]}});
+        let provided = cluster(json!({"mode": "Provided", "secretName": "orders-tls"}));
+        let route = ServiceRoute::to(
+            &provided,
+            Some(&layout),
+            Some(&serde_json::from_value(service).unwrap()),
+        )
+        .unwrap();
+        assert_eq!(route.forward(), "service/events-keyspace 12003:2379");
+        assert_eq!(secret(&provided, Some(&layout)).unwrap().unwrap(), "events-keyspace");
+        for (in_pod, address) in [(false, "127.0.0.1:12003"), (true, "events-keyspace.shop.svc:2379")] {
+            let told = in_kubernetes(&provided, &route, None, Path::new("unused"), in_pod).unwrap();
+            assert!(told.contains(&format!("=http://{address}\n")), "{told}");
+        }
     }
 
     #[test]

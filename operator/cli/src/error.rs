@@ -221,7 +221,7 @@ pub(crate) enum Error {
     NoKeyspace { cluster: String, keyspace: String },
     /// Nothing but a host name leads to the keyspace, and no port that could be forwarded.
     #[error(
-        "keyspace {keyspace} of {cluster} has no port of its own\n  give it one: spec.port of ShardLayout {layout}"
+        "keyspace {keyspace} of {cluster} has neither a Service nor a port of its own\n  set spec.service or spec.port of ShardLayout {layout}"
     )]
     NoKeyspacePort {
         cluster: String,

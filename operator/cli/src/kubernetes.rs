@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use althing_crds::{RaftCluster, ShardLayout, names};
-use k8s_openapi::api::core::v1::{Event, Pod, Secret};
+use k8s_openapi::api::core::v1::{Event, Pod, Secret, Service};
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::core::ApiResource;
@@ -73,6 +73,23 @@ impl Kubernetes {
 
     pub(crate) fn client(&self) -> Client {
         self.client.clone()
+    }
+
+    /// The same API server with another namespace.
+    pub(crate) fn within(&self, namespace: String) -> Kubernetes {
+        Kubernetes {
+            namespace,
+            client: self.client(),
+            context: self.context.clone(),
+            place: self.place.clone(),
+        }
+    }
+
+    /// The Service of a layout that declares one.
+    pub(crate) async fn keyspace_service(&self, layout: &ShardLayout) -> Result<Service, Error> {
+        let name = names::keyspace_service(&layout.name_any());
+        let found = self.api::<Service>().get(&name).await;
+        found.map_err(|error| self.failed(&format!("cannot read Service {name}"), error))
     }
 
     /// The flags by which kubectl means the same API server and namespace.

@@ -45,10 +45,33 @@ pub(crate) fn run() -> Result<(), Error> {
     } else {
         Cli::command()
     };
-    let cli = Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit());
+    let matches = command.clone().try_get_matches().unwrap_or_else(|error| {
+        let parsed = command.ignore_errors(true).try_get_matches();
+        if error.use_stderr() && parsed.is_ok_and(|parsed| is_connect(&parsed)) {
+            disconnect();
+        }
+        error.exit()
+    });
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::Supervisor(format!("cannot start threads: {error}")))?;
-    runtime.block_on(dispatch(cli, plugin))
+    let outcome = runtime.block_on(dispatch(cli, plugin));
+    if outcome.is_err() && is_connect(&matches) {
+        disconnect();
+    }
+    outcome
+}
+
+fn is_connect(matches: &clap::ArgMatches) -> bool {
+    matches.subcommand_name() == Some("connect")
+}
+
+/// Tells a shell that evaluates the output of `connect` that it has failed.
+fn disconnect() {
+    if !std::io::stdout().is_terminal() {
+        // The first error is the one to report.
+        let _ = print(&connect::disconnected());
+    }
 }
 
 /// kubectl runs the program `kubectl-althing` in PATH for `kubectl althing`.
@@ -325,7 +348,11 @@ async fn in_kubernetes(context: Option<&str>, namespace: Option<&str>, command: 
         Command::Connect { name, keyspace, files } => {
             let (cluster, layouts) = kubernetes.cluster(&name).await?;
             let layout = connect::layout_of(&cluster, &layouts, keyspace.as_deref())?;
-            let port = connect::port(layout)?;
+            let service = match layout.filter(|layout| layout.spec.service.is_some()) {
+                Some(layout) => Some(kubernetes.keyspace_service(layout).await?),
+                None => None,
+            };
+            let route = connect::ServiceRoute::to(&cluster, layout, service.as_ref())?;
             let secret = match connect::secret(&cluster, layout)? {
                 Some(secret) => Some(kubernetes.secret(&secret).await?),
                 None => None,
@@ -334,13 +361,11 @@ async fn in_kubernetes(context: Option<&str>, namespace: Option<&str>, command: 
                 Some(layout) => certificates_dir(layout),
                 None => certificates_dir(&cluster),
             });
-            let told = connect::in_kubernetes(&cluster, port, secret.as_ref(), &folder, is_in_pod())?;
+            let told = connect::in_kubernetes(&cluster, &route, secret.as_ref(), &folder, is_in_pod())?;
             if !is_in_pod() {
                 // Not on standard output, which a shell evaluates.
-                let (namespace, name) = (kubernetes.namespace(), cluster.name_any());
-                eprintln!(
-                    "keep this running meanwhile: kubectl port-forward --namespace {namespace} service/{name} {port}"
-                );
+                let (namespace, forward) = (kubernetes.namespace(), route.forward());
+                eprintln!("keep this running meanwhile: kubectl port-forward --namespace {namespace} {forward}");
             }
             print(&told)
         }

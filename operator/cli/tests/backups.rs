@@ -206,3 +206,57 @@ fn a_keyspace_is_rolled_back_in_place_only_after_it_is_saved_and_that_can_be_und
     restore("--name fourth --replace fifth").unwrap();
     assert!(written() + since >= acknowledged, "{acknowledged}");
 }
+
+#[test]
+fn a_backup_names_the_keyspaces_that_it_leaves_out_and_a_saved_range_is_loaded_with_its_leases() {
+    const PORT: u16 = 24_379;
+    let mut harness = Harness::new();
+    let tenant = "---\n{apiVersion: althing.dev/v1alpha1, kind: ShardLayout, metadata: {name: blue}, spec: {clusterRef: {name: t}, keyspace: blue}}\n";
+    harness.up(PORT, Some(&(yaml(1) + tenant)));
+    harness.ready_with(1);
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| run(&harness, folder.path(), line);
+    harness.comes_to_print(&["get", "keyspaces", "blue"], "AsDeclared");
+    run("kv --keyspace blue put other 1").unwrap();
+    let warnings = |flags: &[&str]| {
+        let mut backup = harness.command(&["backup", "backups"]);
+        let output = backup.args(flags).current_dir(folder.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert!(warnings(&[]).contains("leaves out blue"));
+    assert!(!warnings(&["--keyspace=blue"]).contains("leaves out"));
+
+    // "empty" without a value, and "lock" with a lease that no double holds.
+    let saved =
+        r#"{"header":{},"kvs":[{"key":"ZW1wdHk="},{"key":"bG9jaw==","value":"bWU=","lease":7587897362541234567}]}"#;
+    std::fs::write(folder.path().join("copy.json"), saved).unwrap();
+    std::fs::write(folder.path().join("other.json"), "{}").unwrap();
+    assert!(run("kv load other.json").unwrap_err().contains("etcdctl get"));
+    let refused = run("kv --keyspace blue load copy.json").unwrap_err();
+    assert!(refused.contains("has other data, such as \"other\""), "{refused}");
+    for _ in 0..2 {
+        assert_eq!(
+            run("kv load copy.json --lease-ttl 600").unwrap(),
+            "2 keys and 1 leases are loaded\n"
+        );
+    }
+    assert_eq!(run("kv get empty").unwrap().trim(), "");
+    let lock = run("kv get lock -o json").unwrap();
+    assert!(lock.contains("694da072e664c987"), "{lock}");
+
+    for failing in ["connect t --keyspace green", "connect t --keyspac blue"] {
+        let printed = harness
+            .command(&Vec::from_iter(failing.split(' ')))
+            .output()
+            .unwrap()
+            .stdout;
+        let script = r#"ETCDCTL_ENDPOINTS=former; eval "$0" || echo "$ETCDCTL_ENDPOINTS""#;
+        let mut shell = std::process::Command::new("sh");
+        let selected = shell
+            .args(["-c", script, &String::from_utf8(printed).unwrap()])
+            .output()
+            .unwrap();
+        assert_eq!(selected.stdout, b"unix:///althing-connect-failed\n", "{failing}");
+    }
+}

@@ -200,6 +200,14 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
             days: args.keep_days.map(|days| i32::try_from(days).unwrap_or(i32::MAX)),
         }),
     };
+    if !all_keyspaces
+        && args.members.keyspace.is_none()
+        && let Ok((found, layouts)) = kubernetes.cluster(&cluster).await
+    {
+        let undeclared = found.status.into_iter().flat_map(|status| status.undeclared_keyspaces);
+        let declared = layouts.into_iter().map(|layout| layout.spec.keyspace);
+        super::warn_of_left_out(&spec.keyspace, declared.chain(undeclared.map(|keyspace| keyspace.name)));
+    }
     let name = object_name(&cluster);
     kubernetes.create("raftbackup", &RaftBackup::new(&name, spec)).await?;
     let status = |backup: &RaftBackup| backup.status.clone();

@@ -87,3 +87,21 @@ fn key(file: Option<&Path>) -> Result<Option<Key>, Error> {
     let text = std::fs::read_to_string(file).map_err(Error::file("read", file))?;
     Ok(Some(Key::parse(&text)?))
 }
+
+/// The most keyspaces that the warning about those without a backup names.
+const LEFT_OUT_NAMES_MAX: usize = 5;
+
+/// Warns that a backup of the keyspace `saved` leaves the cluster's other `keyspaces` out.
+fn warn_of_left_out(saved: &str, keyspaces: impl IntoIterator<Item = String>) {
+    let is_left_out = |name: &String| name != saved && !name.starts_with(althing_crds::names::TEST_KEYSPACE);
+    let others: std::collections::BTreeSet<String> = keyspaces.into_iter().filter(is_left_out).collect();
+    let mut names = Vec::from_iter(others.iter().take(LEFT_OUT_NAMES_MAX).cloned()).join(", ");
+    if others.len() > LEFT_OUT_NAMES_MAX {
+        names += &format!(" and {} more", others.len() - LEFT_OUT_NAMES_MAX);
+    }
+    if !others.is_empty() {
+        eprintln!(
+            "warning: this saves only the keyspace {saved}, and leaves out {names}\n  add --all-keyspaces, or choose one with --keyspace"
+        );
+    }
+}

@@ -17,6 +17,8 @@ use crate::kv::{Server, cause, configure, endpoint, healthiest};
 use crate::local::ports::admin_beside;
 use crate::run;
 
+const LIST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// What was said about the place of clusters.
 #[derive(Clone, Copy)]
 pub(super) struct Here<'a> {
@@ -136,6 +138,16 @@ impl Reach {
             host: (name != DEFAULT_KEYSPACE).then(|| name.to_owned()),
             ..self.clone()
         }
+    }
+
+    /// The names of the cluster's keyspaces; none if no admin port tells them at once.
+    pub(super) async fn keyspaces(&self) -> Vec<String> {
+        let Some(target) = self.target().ok().filter(|_| !self.admins.is_empty()) else {
+            return Vec::new();
+        };
+        let listed = tokio::time::timeout(LIST_TIMEOUT, target.members.keyspaces()).await;
+        let keyspaces = listed.into_iter().flatten().flatten();
+        keyspaces.map(|keyspace| keyspace.name).collect()
     }
 
     /// Whether its keys can be read too, or only loaded.

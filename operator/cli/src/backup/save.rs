@@ -85,6 +85,9 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
         return Err(Error::Data("--all-keyspaces lists them at the admin ports, and reads them at the client ports\n  name both: --admin and --endpoint".to_owned()));
     }
     let reach = Reach::of(&args.members, here, Purpose::Read).await?;
+    if !args.all_keyspaces && args.members.keyspace.is_none() {
+        super::warn_of_left_out(&reach.keyspace, reach.keyspaces().await);
+    }
     let run = BackupRun {
         args: &args,
         storage: &storage,

@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::DrainCheck;
+use super::drain_notes::{self, DisruptionReports};
 use super::volume_affinity;
 use crate::args::Output;
 use crate::error::Error;
@@ -55,7 +56,7 @@ struct Allowance {
     returning: i32,
 }
 
-fn full_name(object: &impl ResourceExt) -> String {
+pub(super) fn full_name(object: &impl ResourceExt) -> String {
     format!("{}/{}", object.namespace().unwrap_or_default(), object.name_any())
 }
 
@@ -109,6 +110,7 @@ fn judge(
     budgets: &[PodDisruptionBudget],
     clusters: &[RaftCluster],
     pinned: &BTreeMap<String, String>,
+    reports: &DisruptionReports,
 ) -> Drain {
     let mut drain = Drain {
         node: node.to_owned(),
@@ -122,8 +124,11 @@ fn judge(
     for pod in pods.iter().filter(|pod| is_evicted(pod)) {
         let counting: Vec<&PodDisruptionBudget> = budgets.iter().filter(|budget| counts(budget, pod)).collect();
         let cluster = cluster_of(pod, clusters);
-        let claim = pinned.get(&full_name(pod));
-        match refusal(pod, &counting, cluster, claim.is_some(), &mut spare) {
+        let is_pinned = pinned.contains_key(&full_name(pod));
+        let report = reports.get(&full_name(pod));
+        let refused = refusal(pod, &counting, cluster, is_pinned, &mut spare);
+        // The budget follows the deletion of a claim a moment later, and the API server does not ask it about a pending pod.
+        match report.and_then(drain_notes::loss).or(refused) {
             Some((why, next)) => drain.held.push(Held {
                 pod: full_name(pod),
                 why,
@@ -131,15 +136,10 @@ fn judge(
             }),
             None => {
                 drain.evicted.push(full_name(pod));
-                match claim {
-                    Some(_) => drain.stranded.push(full_name(pod)),
-                    None => drain
-                        .notes
-                        .extend(cluster.and_then(|cluster| note(cluster, &pod.name_any()))),
-                }
+                drain.stranded.extend(is_pinned.then(|| full_name(pod)));
             }
         }
-        drain.notes.extend(claim.map(|claim| pinned_note(pod, claim, cluster)));
+        drain.notes.extend(drain_notes::notes(pod, is_pinned, cluster, report));
     }
     drain
 }
@@ -257,26 +257,6 @@ fn of_member(why: String, cluster: &RaftCluster, own: &str, namespace: &str) -> 
     (format!("{why} ({})", told.join("; ")), next)
 }
 
-/// What the clients of a cluster notice while this member moves.
-fn note(cluster: &RaftCluster, member: &str) -> Option<String> {
-    let name = cluster.name_any();
-    (cluster.spec.members == 1)
-        .then(|| format!("{member} is the only member of {name}: its clients wait until it runs on another node"))
-}
-
-/// What becomes of a pod whose volume no other node reaches.
-fn pinned_note(pod: &Pod, claim: &str, cluster: Option<&RaftCluster>) -> String {
-    let (name, namespace) = (full_name(pod), pod.namespace().unwrap_or_default());
-    let cure = match cluster {
-        Some(cluster) if cluster.spec.members > 1 => format!(
-            "; after `kubectl cordon` and before the drain, `kubectl delete pvc {claim} -n {namespace} --wait=false` moves its data elsewhere"
-        ),
-        Some(_) => "; it is the only member, so its clients wait that long".to_owned(),
-        None => String::new(),
-    };
-    format!("{name} would stay Pending until the node is uncordoned: no other node reaches its volume{cure}")
-}
-
 /// The text for people: that it goes through, or what holds it.
 fn told(drain: &Drain) -> Result<String, String> {
     let command = &drain.command;
@@ -328,13 +308,12 @@ pub(super) async fn run(args: &DrainCheck, kubernetes: &Kubernetes) -> Result<()
         .as_ref()
         .err()
         .map(|error| format!("volumes may tie pods to this node; they were not checked: {error}"));
-    let mut drain = judge(
-        &args.node,
-        &pods.items,
-        &budgets.items,
-        &objects?.0,
-        &pinned.unwrap_or_default(),
-    );
+    let (clusters, _) = objects?;
+    let evicted = pods.iter().filter(|pod| is_evicted(pod));
+    let members = evicted.filter_map(|pod| Some((pod, cluster_of(pod, &clusters)?)));
+    let reports = drain_notes::ask(kubernetes, members).await;
+    let pinned = pinned.unwrap_or_default();
+    let mut drain = judge(&args.node, &pods.items, &budgets.items, &clusters, &pinned, &reports);
     drain.notes.extend(unchecked);
     match (args.output, told(&drain)) {
         (Output::Table | Output::Wide, Ok(text)) => print(&text),
@@ -350,9 +329,11 @@ pub(super) async fn run(args: &DrainCheck, kubernetes: &Kubernetes) -> Result<()
 
 #[cfg(test)]
 mod tests {
+    use althing_admin::disruption::{DisruptionReport, ReplicaState, ShardImpact, Voter};
     use expect_test::expect;
     use serde_json::Value;
 
+    use super::drain_notes::MemberDisruption;
     use super::*;
 
     fn pod(name: &str, owner: &str, more: &Value) -> Pod {
@@ -399,7 +380,7 @@ mod tests {
 
     /// With volumes that every node reaches.
     fn judge(node: &str, pods: &[Pod], budgets: &[PodDisruptionBudget], clusters: &[RaftCluster]) -> Drain {
-        super::judge(node, pods, budgets, clusters, &BTreeMap::new())
+        super::judge(node, pods, budgets, clusters, &BTreeMap::new(), &BTreeMap::new())
     }
 
     fn member(name: &str) -> Pod {
@@ -461,7 +442,13 @@ mod tests {
             .map(|name| (format!("shop/{name}"), format!("data-{name}")))
             .into();
         let pods = names.map(member);
-        let judged = |pods| told(&super::judge("n", pods, &[budget("orders", 1)], &[cluster(5)], &pinned));
+        let spared = |name: &str| MemberDisruption {
+            report: Ok(DisruptionReport::new(name.to_owned(), Vec::new())),
+            is_claim_deleted: false,
+        };
+        let reports = names.map(|name| (format!("shop/{name}"), spared(name))).into();
+        let budgets = [budget("orders", 1)];
+        let judged = |pods| told(&super::judge("n", pods, &budgets, &[cluster(5)], &pinned, &reports));
         let one = judged(&pods[..1]).unwrap();
         assert!(
             one.contains("0 pods would move") && one.contains("stay Pending"),
@@ -472,6 +459,40 @@ mod tests {
             two.contains("does not end by itself") && two.contains("delete pvc data-orders-0 -n shop"),
             "{two}"
         );
+    }
+
+    #[test]
+    fn a_last_copy_is_named_moves_before_its_claim_is_deleted_and_holds_the_drain_after_that() {
+        let judged = |report: Result<DisruptionReport, String>, is_claim_deleted| {
+            let pod = "shop/orders-0".to_owned();
+            let reports = [(
+                pod.clone(),
+                MemberDisruption {
+                    report,
+                    is_claim_deleted,
+                },
+            )]
+            .into();
+            let (pods, pinned) = ([member("orders-0")], [(pod, "data-orders-0".to_owned())].into());
+            told(&super::judge(
+                "n",
+                &pods,
+                &[budget("orders", 1)],
+                &[cluster(3)],
+                &pinned,
+                &reports,
+            ))
+        };
+        let only = ShardImpact::new(7, Some("blue".to_owned()), Voter::new(ReplicaState::CaughtUp), &[]);
+        let report = DisruptionReport::new("orders-0".to_owned(), vec![only]);
+        expect![[""]].assert_eq(&judged(Ok(report.clone()), false).unwrap());
+        expect![[""]].assert_eq(&judged(Ok(report), true).unwrap_err());
+        let unknown = judged(Err("no answer".to_owned()), false).unwrap();
+        assert!(
+            unknown.contains("no answer") && !unknown.contains("kubectl delete"),
+            "{unknown}"
+        );
+        assert!(judged(Err("no answer".to_owned()), true).is_err());
     }
 
     #[test]

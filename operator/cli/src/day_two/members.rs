@@ -6,6 +6,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use althing_admin::disruption::{self, DisruptionReport};
 use althing_admin::history::{History, HistoryQuery};
 use althing_admin::{NodeStatus, Problem, ShardList, TransferLeaderRequest, paths};
 use althing_crds::{RaftCluster, names};
@@ -291,6 +292,25 @@ fn entry(secret: &Secret, name: &str) -> Result<Value, String> {
 }
 
 impl Member {
+    /// Reaches the member in a pod, to read.
+    pub(super) async fn in_pod(kubernetes: &Kubernetes, cluster: &str, pod: &Pod) -> Result<Member, String> {
+        let host = names::client_host(cluster, kubernetes.namespace());
+        reach(
+            kubernetes,
+            pod,
+            &Tls {
+                host: &host,
+                files: None,
+            },
+        )
+        .await
+    }
+
+    /// Asks whether the member may stop, or lose its volume.
+    pub(super) async fn disruption(&self) -> Result<DisruptionReport, String> {
+        parsed(&self.read(&disruption::PATH.replace("{id}", &self.name)).await?)
+    }
+
     /// Reads the member's status.
     pub(super) async fn status(&self) -> Result<NodeStatus, String> {
         parsed(&self.read(paths::STATUS).await?)

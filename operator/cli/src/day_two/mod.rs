@@ -6,6 +6,7 @@
 pub(crate) mod args;
 mod bundle;
 mod drain;
+mod drain_notes;
 mod members;
 mod recover;
 mod split;

@@ -4,6 +4,7 @@
 
 mod credentials;
 mod failover;
+mod load;
 mod server;
 
 use std::io::Read;
@@ -72,6 +73,14 @@ pub(crate) async fn run(server: &Server, output: KeyOutput, action: KeyAction) -
             print(&told.map_err(Error::Supervisor)?)
         }
         KeyAction::Watch { keys, rev } => watch(server, output, &keys, rev.unwrap_or(0)).await,
+        KeyAction::Load { file, lease_ttl } => {
+            let (keys, leases) = load::load(server, &file, lease_ttl).await?;
+            print(&if output == KeyOutput::Text {
+                format!("{keys} keys and {leases} leases are loaded\n")
+            } else {
+                format!("{}\n", serde_json::json!({"keys": keys, "leases": leases}))
+            })
+        }
     }
 }
 
