@@ -121,6 +121,11 @@ fn pack_programs(release: &Release, programs: &Programs, stage: &Path, out: &Pat
         copy(&programs.folder.join(program), &folder.join(program))?;
     }
     copy(&paths::checkout().join("LICENSE"), &folder.join("LICENSE"))?;
+    // At the path that the README and the quickstarts name.
+    let samples = Path::new("manifests/samples");
+    fs::create_dir_all(folder.join(samples)).map_err(Error::io("create", &folder))?;
+    let quickstart = samples.join("quickstart.yaml");
+    copy(&paths::checkout().join(&quickstart), &folder.join(&quickstart))?;
     // The name by which kubectl finds its plugin.
     let plugin = folder.join("kubectl-althing");
     symlink("althing", &plugin).map_err(Error::io("create", &plugin))?;

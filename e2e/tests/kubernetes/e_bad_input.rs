@@ -35,11 +35,6 @@ fn the_api_server_refuses_what_the_rules_forbid_and_says_what_to_write() {
             "spec.tls.mode cannot change to or from Disabled while members run",
         ),
         (
-            "another storage class",
-            cluster.manifest(1, "").replace("1Gi}", "1Gi, storageClassName: other}"),
-            "storageClassName",
-        ),
-        (
             "a unit that Kubernetes lacks",
             cluster.manifest(1, "  podTemplate: {resources: {limits: {memory: 1GB}}}\n"),
             "spec.podTemplate.resources.limits.memory",

@@ -18,7 +18,7 @@ use crate::l_hosted::{ENTRIES, Tenant};
 use crate::m_lost_data::{ANY_HOST, wait_phase};
 use crate::m_whole_cluster::{SCHEDULE, apply, base, object, source};
 
-fn layout(cluster: &Cluster<'_>, name: &str) -> Value {
+pub(crate) fn layout(cluster: &Cluster<'_>, name: &str) -> Value {
     let spec = json!({"clusterRef": {"name": cluster.name}, "keyspace": name, "replicas": 3, "service": {}});
     object(cluster, "ShardLayout", name, &spec)
 }
@@ -40,7 +40,7 @@ fn host<'a>(cluster: &Cluster<'a>, name: &str) -> Cluster<'a> {
     home
 }
 
-fn address(cluster: &Cluster<'_>, layout: &str) -> String {
+pub(crate) fn address(cluster: &Cluster<'_>, layout: &str) -> String {
     cluster.kubectl(&[
         "get",
         "service",
@@ -49,7 +49,7 @@ fn address(cluster: &Cluster<'_>, layout: &str) -> String {
     ])
 }
 
-fn client(cluster: &Cluster<'_>, address: &str, files: &TempDir) -> Command {
+pub(crate) fn client(cluster: &Cluster<'_>, address: &str, files: &TempDir) -> Command {
     let mut etcdctl = with_files(
         cluster.testbed.etcdctl(&format!("https://{address}:2379")).unwrap(),
         files,
@@ -59,7 +59,7 @@ fn client(cluster: &Cluster<'_>, address: &str, files: &TempDir) -> Command {
 }
 
 /// The ready pods behind a layout's Service.
-fn endpoints(cluster: &Cluster<'_>, layout: &str) -> BTreeSet<String> {
+pub(crate) fn endpoints(cluster: &Cluster<'_>, layout: &str) -> BTreeSet<String> {
     let ready = "-o=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].targetRef.name}";
     let names = cluster.kubectl(&[
         "get",

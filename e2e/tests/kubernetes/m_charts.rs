@@ -5,7 +5,9 @@ use std::time::Instant;
 use althing_harness::command::run;
 use althing_harness::paths::checkout;
 use althing_harness::testbed::Testbed;
+use althing_harness::tutorial::Tutorial;
 
+use crate::a_quickstart::Terminal;
 use crate::fixtures::{OPERATOR_NAMESPACE, RELEASE, insist, install_operator, kubectl, testbed};
 
 const NAMESPACE: &str = "e2e-standalone";
@@ -30,6 +32,38 @@ fn install(testbed: &Testbed, values: &[&str]) {
 fn test(testbed: &Testbed, release: &str, namespace: &str) {
     let mut helm = testbed.helm().unwrap();
     run(helm.args(["test", release, "--namespace", namespace, "--timeout", "180s"])).unwrap();
+}
+
+/// Deletes the volume of a member, and follows the manual. The other two must not restart meanwhile.
+fn replace_lost_member(testbed: &Testbed) {
+    let in_namespace = |args: &[&str]| testbed.kubectl_in(NAMESPACE, args).unwrap();
+    let page = Tutorial::read("docs/deploy/standalone-chart.md", "Manual changes", None).unwrap();
+    let [connect, _, _, announce, join, finish] = <[String; 6]>::try_from(page.blocks).unwrap();
+    let terminal = Terminal::open(testbed, NAMESPACE);
+    let follow = |script: String| {
+        let mut steps = Tutorial::default();
+        let script = script.replace("--namespace shop", &format!("--namespace {NAMESPACE}"));
+        steps
+            .blocks
+            .push(script.replace(".shop.svc", &format!(".{NAMESPACE}.svc")));
+        terminal.follow(&steps)
+    };
+    let others = || {
+        in_namespace(&[
+            "get",
+            "pods",
+            "shop-etcd-0",
+            "shop-etcd-2",
+            "-o=jsonpath={.items[*].metadata.uid}",
+        ])
+    };
+    let before = others();
+    in_namespace(&["delete", "pvc/data-shop-etcd-1", "pod/shop-etcd-1", "--wait=false"]);
+    let started = "until [ \"$(etcdctl member list | grep -c ', started')\" = 3 ]; do sleep 1; done\n";
+    follow(format!("{connect}{announce}{join}{started}"));
+    in_namespace(&["wait", "pod/shop-etcd-1", "--for=condition=Ready", "--timeout=180s"]);
+    assert_eq!(others(), before);
+    follow(finish);
 }
 
 fn password(testbed: &Testbed) -> String {
@@ -71,6 +105,7 @@ fn an_application_gets_three_members_with_a_password_that_keep_its_keys_over_res
         .unwrap();
     install(&testbed, &["podAnnotations.upgraded=yes"]);
     assert_eq!(user, format!("--user=root:{}", password(&testbed)));
+    replace_lost_member(&testbed);
     let value = insist("the key is read", || {
         run(etcdctl().args([user.as_str(), "get", "greeting", "--print-value-only"]))
     });
