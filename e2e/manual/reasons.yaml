@@ -42,6 +42,7 @@ sections:
       MemberFailing: A member exits or crashes.
       MemberSilent: A running member does not respond on its admin port.
       MemberNotReady: A member does not serve.
+      MemberUnreachable: A member is ready, but its pod is not, or the Service does not list it. The message names the container or gate.
       MembersMissing: There are fewer voters than declared.
       NodeLost: A member's Kubernetes node is unreachable.
       LearnerBehind LearnerSilent: A new member is catching up, or does not respond to the leader.

@@ -17,9 +17,11 @@ groups:
       # Pods that find no node have no address, so Prometheus has no targets for them. And no member tells of a shard whose
       # replicas are all gone. Then only the operator knows. Its word counts if Prometheus misses a voter too.
       # If it cannot look either, members that were there and are gone count.
+      # The only member that labels a shard may be cut off from a leader that the operator sees.
       - alert: AlthingNoLeader
         expr: |
           max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0
+            unless on (namespace, althing_cluster) min by (namespace, althing_cluster) (label_join(althing_keyspace_available, "althing_cluster", "", "name")) == 1
           or label_replace(max by (namespace, althing_cluster) (up{job="althing"}) == 0, "shard", "(all)", "", "")
           or label_replace(
             max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="QuorumHealthy",status="False"}, "althing_cluster", "", "name")) > 0
@@ -234,9 +236,10 @@ groups:
           runbook_url: RUNBOOKS/AlthingFullSoon.md
           dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
       # Large responses of one keyspace begin to wait at half of their budget.
+      # One keyspace gets at most three quarters of the key index.
       - alert: AlthingMemoryAlmostFull
         expr: |
-          max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="key_index"}) > 0.8
+          max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="key_index"}) > 0.7
           or max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="responses"}) > 0.4
         for: 5m
         labels: {severity: warning}

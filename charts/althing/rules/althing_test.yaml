@@ -66,6 +66,13 @@ tests:
               description: "Writes and linearizable reads of this shard fail until a majority of its voters can talk to each other."
               runbook_url: RUNBOOKS/AlthingNoLeader.md
               dashboard_url: GRAFANA/d/althing-shards?var-namespace=n&var-cluster=c
+  - name: a member that alone labels a shard, and is cut off, raises no critical alert while every keyspace serves
+    interval: 15s
+    input_series:
+      - {series: 'althing_raft_has_leader{namespace="n",althing_cluster="c",pod="c-0",shard="77"}', values: '0x28'}
+      - {series: 'althing_keyspace_available{namespace="n",name="c",keyspace="blue"}', values: '1x28'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: AlthingNoLeader, exp_alerts: []}
   - name: shards without a leader are reported by the member that knows none, also those without a label of their own
     interval: 15s
     input_series:
@@ -386,9 +393,9 @@ tests:
   - name: a memory budget that stays almost full is reported, a burst of lists is not
     interval: 1m
     input_series:
-      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-0",part="key_index"}', values: '0.85x10'}
+      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-0",part="key_index"}', values: '0.72x10'}
       - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-0",part="responses"}', values: '0x4 1x2 0x3'}
-      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-1",part="key_index"}', values: '0.7x10'}
+      - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-1",part="key_index"}', values: '0.65x10'}
       - {series: 'althing_memory_budget_used_ratio{namespace="n",althing_cluster="c",pod="c-1",part="responses"}', values: '0.45x10'}
     alert_rule_test:
       - {eval_time: 4m, alertname: AlthingMemoryAlmostFull, exp_alerts: []}
@@ -397,7 +404,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: n, althing_cluster: c, pod: c-0, part: key_index}
             exp_annotations:
-              summary: "n/c-0 uses 85% of its memory budget for key_index"
+              summary: "n/c-0 uses 72% of its memory budget for key_index"
               description: "When the budget is used up, the member refuses puts (key_index) or large reads (responses)."
               runbook_url: RUNBOOKS/AlthingMemoryAlmostFull.md
               dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
