@@ -2923,18 +2923,15 @@ spec:
                     - message: spec.storage.size must be a positive quantity such as 10Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
                   storageClassName:
-                    description: Storage class; the Kubernetes cluster's default if not given.
+                    description: >-
+                      Storage class of new volumes; the Kubernetes cluster's default if not given.
+                      Existing volumes stay in their class.
                     maxLength: 253
                     nullable: true
                     type: string
                 required:
                 - size
                 type: object
-                x-kubernetes-validations:
-                - message: "spec.storage.storageClassName cannot change: volumes stay in the class they were made in; make a new cluster to use another class"
-                  rule: >-
-                    has(self.storageClassName) == has(oldSelf.storageClassName) &&
-                    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               telemetry:
                 default:
                   sampleRatio: 0.05
@@ -3315,7 +3312,7 @@ spec:
                       format: int32
                       type: integer
                     ready:
-                      description: Whether it serves linearizable requests.
+                      description: Whether it serves linearizable requests, and clients reach it.
                       type: boolean
                     reason:
                       description: Why not, or what is going on; empty when ready.
