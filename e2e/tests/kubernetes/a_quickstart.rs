@@ -7,7 +7,7 @@ use althing_harness::testbed::Testbed;
 use althing_harness::tutorial::Tutorial;
 use tempfile::TempDir;
 
-use crate::fixtures::{CHANGE_LIMIT, install_operator, kubectl, sample, testbed};
+use crate::fixtures::{CHANGE_LIMIT, cli, install_operator, kubectl, sample, testbed};
 
 const PAGE: &str = "docs/start/kubernetes.md";
 /// The sections before it push images to a registry, which the bed does not have.
@@ -54,9 +54,10 @@ impl<'a> Terminal<'a> {
             fs::write(samples.join(name), sample(name)).unwrap();
         }
         std::os::unix::fs::symlink(checkout().join("charts"), directory.path().join("charts")).unwrap();
+        std::os::unix::fs::symlink(cli(), directory.path().join("kubectl-althing")).unwrap();
         fs::copy(testbed.kubeconfig(), directory.path().join("kubeconfig")).unwrap();
         let prelude = format!(
-            "export KUBECONFIG=\"$PWD/kubeconfig\" TMPDIR=\"$PWD\"\n\
+            "export PATH=\"$PWD:$PATH\" KUBECONFIG=\"$PWD/kubeconfig\" TMPDIR=\"$PWD\"\n\
              kubectl config set-context --current --namespace={namespace}\n"
         );
         Self {

@@ -74,6 +74,10 @@ pub(crate) fn kubectl(testbed: &Testbed, args: &[&str]) {
     run(testbed.kubectl().unwrap().args(args)).unwrap();
 }
 
+pub(crate) fn cli() -> std::path::PathBuf {
+    althing_harness::paths::target().join("debug/althing")
+}
+
 /// A file of `manifests/samples`.
 pub(crate) fn sample(file: &str) -> String {
     let samples = althing_harness::paths::checkout().join("manifests/samples");

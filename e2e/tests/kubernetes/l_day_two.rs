@@ -5,7 +5,7 @@ use althing_harness::testbed::Testbed;
 use serde_json::json;
 
 use crate::fixtures::{
-    CHANGE_LIMIT, Cluster, insist, install_operator, kubectl, pod_uid, pod_uids, testbed, wait_for_new_pod,
+    CHANGE_LIMIT, Cluster, cli, insist, install_operator, kubectl, pod_uid, pod_uids, testbed, wait_for_new_pod,
 };
 use crate::l_tenants::{address, endpoints, layout};
 use crate::m_whole_cluster::apply;
@@ -38,7 +38,7 @@ pub(crate) fn holder(cluster: &Cluster<'_>) -> String {
 
 /// The advised command, if `drain-check` passes with one.
 fn advised(testbed: &Testbed, node: &str, words: &str) -> Result<String, String> {
-    let told = run(testbed.kubectl().unwrap().args(["althing", "drain-check", node]));
+    let told = run(testbed.command(cli()).unwrap().args(["drain-check", node]));
     let told = told.map_err(|error| error.to_string())?;
     let command = told
         .split('`')

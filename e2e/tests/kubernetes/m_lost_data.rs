@@ -7,7 +7,7 @@ use althing_harness::command::{run, run_with_input};
 use althing_harness::testbed::Testbed;
 use serde_json::{Value, json};
 
-use crate::fixtures::{CHANGE_LIMIT, Cluster, condition_of, insist, install_operator, kubectl, sample, testbed};
+use crate::fixtures::{CHANGE_LIMIT, Cluster, cli, condition_of, insist, install_operator, kubectl, sample, testbed};
 
 /// This machine reaches members by addresses that their certificates do not have.
 pub(crate) const ANY_HOST: &str = "--insecure-skip-tls-verify";
@@ -257,8 +257,7 @@ fn the_recovery_in_kubernetes_works_as_the_manual_has_it() {
     lose_two(&cluster);
 
     let home = tempfile::tempdir().unwrap();
-    let program = althing_harness::paths::target().join("debug/althing");
-    std::os::unix::fs::symlink(program, home.path().join("kubectl-althing")).unwrap();
+    std::os::unix::fs::symlink(cli(), home.path().join("kubectl-althing")).unwrap();
     fs::copy(testbed.kubeconfig(), home.path().join("config")).unwrap();
     let prelude = format!(
         "set -e\nexport PATH=\"$PWD:$PATH\" KUBECONFIG=\"$PWD/config\"\n\

@@ -485,8 +485,17 @@ mod tests {
         };
         let only = ShardImpact::new(7, Some("blue".to_owned()), Voter::new(ReplicaState::CaughtUp), &[]);
         let report = DisruptionReport::new("orders-0".to_owned(), vec![only]);
-        expect![[""]].assert_eq(&judged(Ok(report.clone()), false).unwrap());
-        expect![[""]].assert_eq(&judged(Ok(report), true).unwrap_err());
+        expect![[r#"
+            `kubectl drain n` would go through now: 0 pods would move
+              shop/orders-0 would stay Pending until the node is uncordoned: no other node reaches its volume
+              shop/orders-0 has the only copy of blue: keep its claim; those clients wait until it runs again
+              to move shop/orders-0, cordon the node; first move the last copies off orders-0: `kubectl annotate pvc data-orders-0 -n shop althing.dev/evacuate=true`; then check again
+        "#]].assert_eq(&judged(Ok(report.clone()), false).unwrap());
+        expect![[r#"
+            `kubectl drain n` would wait now
+              shop/orders-0: its claim is being deleted, and its volume has the last copy of blue
+                wait until the operator has moved it"#]]
+        .assert_eq(&judged(Ok(report), true).unwrap_err());
         let unknown = judged(Err("no answer".to_owned()), false).unwrap();
         assert!(
             unknown.contains("no answer") && !unknown.contains("kubectl delete"),

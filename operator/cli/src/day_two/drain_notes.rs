@@ -125,6 +125,6 @@ pub(super) fn notes(
     let advice = report
         .filter(|_| is_pinned)
         .and_then(|report| Advice::to_move(report, &namespace, members));
-    notes.extend(advice.map(|advice| format!("to move {name}, cordon the node; then, {advice}; and check again")));
+    notes.extend(advice.map(|advice| format!("to move {name}, cordon the node; {advice}; then check again")));
     notes
 }
