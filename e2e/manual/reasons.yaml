@@ -46,7 +46,7 @@ sections:
       MembersMissing: There are fewer voters than declared.
       NodeLost: A member's Kubernetes node is unreachable.
       LearnerBehind LearnerSilent: A new member is catching up, or does not respond to the leader.
-      Draining NoHome: A leaving member is handing over its replicas, or no member can take them yet.
+      Draining NoHome: A member that leaves or is evacuated is handing over its replicas, or no member can take them yet.
       FinishingGrowth: A member leaves only after new ones have joined.
       NoSuccessor: No voter has caught up to take over leadership.
       RestartPending: A member waits for its turn in a rolling restart.

@@ -35,6 +35,8 @@ pub struct Command {
 pub enum Action {
     /// Gives each shard of the member a replica on another member.
     Evacuate,
+    /// Lets the member have last copies again.
+    EndEvacuation,
     /// Deletes the claim. A running pod keeps its volume until the member has been replaced.
     DeleteClaim,
     /// Deletes the pod, and with it a volume whose claim is being deleted.
@@ -123,6 +125,7 @@ impl Command {
         let (pod, claim, namespace) = (&self.member, volume_of(&self.member), self.namespace.as_ref()?);
         Some(match self.action {
             Action::Evacuate => format!("kubectl annotate pvc {claim} -n {namespace} {ANNOTATION_EVACUATE}=true"),
+            Action::EndEvacuation => format!("kubectl annotate pvc {claim} -n {namespace} {ANNOTATION_EVACUATE}-"),
             Action::DeleteClaim => format!("kubectl delete pvc {claim} -n {namespace} --wait=false"),
             Action::DeletePod => format!("kubectl delete pod {pod} -n {namespace} --wait=false"),
             Action::DeletePodAndClaim => format!("kubectl delete pvc/{claim} pod/{pod} -n {namespace} --wait=false"),
@@ -140,6 +143,7 @@ impl fmt::Display for Command {
         })?;
         match self.action {
             Action::Evacuate => write!(f, "first move the last copies off {member}"),
+            Action::EndEvacuation => write!(f, "let {member} take last copies again"),
             Action::DeleteClaim | Action::DeletePodAndClaim => write!(f, "delete the volume of {member}"),
             Action::DeletePod => write!(f, "stop {member}, whose volume goes then"),
         }?;
@@ -156,7 +160,7 @@ impl fmt::Display for Correction {
             Self::Image => f.write_str("correct spec.version or spec.image"),
             Self::Storage => f.write_str("correct spec.storage"),
             Self::Node(node) => write!(f, "bring node {node} back"),
-            Self::Scheduling(member) => write!(f, "uncordon or free a node for {member}"),
+            Self::Scheduling(member) => write!(f, "uncordon, free or add a node for {member}"),
             Self::Process(member) => write!(f, "mend what the log of {member} names"),
             Self::Claim(member) => write!(f, "provide what claim {} names", volume_of(member)),
         }

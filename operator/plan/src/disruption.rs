@@ -7,7 +7,7 @@ use althing_admin::disruption::{Disruption, Impact, ReplicaState, Voter, impact}
 use althing_crds::names::{PLACE_EVACUATE, ordinal_of};
 
 use crate::guard::quorum;
-use crate::model::{Desired, Group, MemberId, Ordinal, Slot, Volume, Workload};
+use crate::model::{Desired, Group, MemberId, Ordinal, Place, Slot, Volume, Workload};
 use crate::state::ClusterState;
 use crate::view::META;
 
@@ -149,24 +149,50 @@ impl<'a> DisruptionJudge<'a> {
         self.members.contains_key(&ordinal)
     }
 
-    /// The members that are to keep no last copy.
+    /// Whether the member's claim is being deleted, or asks for an evacuation.
+    fn is_leaving(&self, ordinal: Ordinal) -> bool {
+        let is_deleted = |id: &&MemberId| self.volumes.deleted.contains(id);
+        self.state.evacuating.contains(&ordinal) || self.members.get(&ordinal).is_some_and(is_deleted)
+    }
+
+    fn place(&self, ordinal: Ordinal) -> Option<&'a Place> {
+        self.state.places.as_ref()?.get(*self.members.get(&ordinal)?)
+    }
+
+    /// Whether some member can take last copies, and serve their clients.
+    pub(crate) fn has_home(&self) -> bool {
+        self.members.keys().any(|ordinal| {
+            let stays = self.place(*ordinal).is_some_and(|place| !place.draining);
+            stays && !self.is_leaving(*ordinal) && self.state.serves(*ordinal)
+        })
+    }
+
+    /// The members that are to keep no last copy. Those that clients do not reach get none of the others', unless that is the only
+    /// way to save it.
     pub(crate) fn to_evacuate(&self) -> BTreeSet<MemberId> {
-        let asked = self.state.evacuating.iter().filter_map(|one| self.members.get(one));
-        self.volumes
-            .deleted
-            .iter()
-            .chain(asked)
-            .map(|id| (*id).clone())
-            .collect()
+        let is_moving = self.members.keys().any(|ordinal| self.is_leaving(*ordinal));
+        let avoids_unreachable = is_moving && (self.volumes.deleted.is_empty() || self.has_home());
+        let chosen = self.members.iter().filter(|(ordinal, _)| {
+            self.is_leaving(**ordinal) || (avoids_unreachable && self.state.unreachable.contains_key(ordinal))
+        });
+        chosen.map(|(_, id)| (*id).clone()).collect()
+    }
+
+    /// The name of a group whose only voter the member is.
+    pub(crate) fn only_copy(&self, ordinal: Ordinal) -> Option<&'a str> {
+        let member = self.members.get(&ordinal)?;
+        let mut groups = self.groups().map(|(_, group)| group);
+        let group = groups.find(|group| group.voters.len() == 1 && group.voters.contains(*member))?;
+        Some(&group.name)
     }
 
     /// Whether the scheduler may move a last copy to this member at any moment.
     pub(crate) fn may_get_last_copy(&self, ordinal: Ordinal) -> bool {
-        let place = self
-            .members
-            .get(&ordinal)
-            .and_then(|id| self.state.places.as_ref()?.get(*id));
-        let is_open = place.is_some_and(|place| !place.draining && !place.labels.contains_key(PLACE_EVACUATE));
+        // The label of a member that is only unreachable may go at once.
+        let is_closed = |place: &Place| place.labels.contains_key(PLACE_EVACUATE) && self.is_leaving(ordinal);
+        let is_open = self
+            .place(ordinal)
+            .is_some_and(|place| !place.draining && !is_closed(place));
         is_open && self.groups().any(|(id, group)| *id != META && group.voters.len() == 1)
     }
 
@@ -183,7 +209,7 @@ impl<'a> DisruptionJudge<'a> {
         let own = || self.groups().filter(|(_, group)| group.voters.contains(*member));
         let verdict = worst(own().map(|(_, group)| (self.volumes.impact(group, member, disruption), group)));
         // A replica that is on its way to or from the member may be needed to finish the move.
-        let place = state.places.as_ref().and_then(|places| places.get(*member));
+        let place = self.place(ordinal);
         let votes = own().filter(|(id, _)| **id != META).count();
         let responds = state.slots.get(&ordinal).is_some_and(|slot| slot.report.is_some());
         let is_moving = responds && place.is_some_and(|place| place.replicas as usize > votes);

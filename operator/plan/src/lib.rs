@@ -17,6 +17,7 @@ pub mod backup;
 mod bootstrap;
 pub mod certificates;
 mod disruption;
+mod evacuation;
 mod explain;
 pub mod grace;
 mod guard;

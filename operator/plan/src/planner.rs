@@ -16,7 +16,7 @@ use crate::disruption::DisruptionJudge;
 use crate::model::{Desired, Observed, Ordinal, Plan, Planned, Report, Slot, Step, Volume, Wait, Workload};
 use crate::state::{ClusterPlan, ClusterState};
 use crate::trial::is_stuck;
-use crate::{bootstrap, membership, rollout, surge};
+use crate::{bootstrap, evacuation, membership, rollout, surge};
 
 /// As [`plan_cluster`], for an executor whose clients reach every member that is ready.
 #[must_use]
@@ -38,6 +38,7 @@ pub fn plan_cluster(desired: &Desired, observed: &ClusterState) -> ClusterPlan {
         let finding = "the cluster is paused: nothing is changed, and only lost pods are started again";
         let message = draft.advise(finding, [Advice::Correct(Correction::Paused)]);
         draft.wait(&desired.name, Reason::Paused, message);
+        evacuation::tell_paused(&mut draft);
         start_lost_pods(&mut draft);
     } else if desired.members == 0 {
         hibernate(&mut draft);
@@ -48,6 +49,7 @@ pub fn plan_cluster(desired: &Desired, observed: &ClusterState) -> ClusterPlan {
                 Some(consensus) => {
                     membership::change(&mut draft, consensus);
                     membership::clear_leftovers(&mut draft, consensus);
+                    evacuation::tell_pending(&mut draft);
                 }
                 None => bootstrap::explain_missing_leader(&mut draft),
             }

@@ -171,7 +171,7 @@ fn tell_deleted_volumes(draft: &mut Draft<'_>, placed: &[Placed<'_>]) {
         .iter()
         .filter_map(|one| Some((draft.name(*one), draft.judge.loss(*one)?)));
     if let Some((name, loss)) = losses.next() {
-        message += &format!(". Evictions are refused while {name} {loss}");
+        message += &format!(". {name} {loss}");
     }
     if let Some(more) = draft.surge() {
         let name = draft.name(more);

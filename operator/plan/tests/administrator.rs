@@ -37,6 +37,8 @@ enum Mishap {
     MistypeClass,
     Enlarge(u32),
     Balance(u32),
+    /// A claim is annotated, and forgotten.
+    Evacuate(u32),
 }
 
 fn mishap() -> impl Strategy<Value = Mishap> {
@@ -55,6 +57,7 @@ fn mishap() -> impl Strategy<Value = Mishap> {
         2 => any::<bool>().prop_map(Mishap::Quota),
         1 => Just(Mishap::MistypeClass),
         1 => ordinal.clone().prop_map(Mishap::Enlarge),
+        3 => ordinal.clone().prop_map(Mishap::Evacuate),
         2 => ordinal.prop_map(Mishap::Balance),
     ]
 }
@@ -121,6 +124,7 @@ impl Administrator {
             Mishap::Cordon(_) | Mishap::LoseNode(_) => {}
             Mishap::ShareNode(ordinal) => edit_claim(world, Ordinal(*ordinal), |claim| claim.node = Some(Ordinal(0))),
             Mishap::Enlarge(ordinal) => edit_claim(world, Ordinal(*ordinal), |claim| claim.size += DECLARED_SIZE),
+            Mishap::Evacuate(ordinal) => edit_claim(world, Ordinal(*ordinal), |claim| claim.evacuate = true),
             Mishap::DeclareBrokenSidecar => {
                 self.declare(WITH_LIMITS);
                 self.suffer(&Mishap::BreakSidecar);
@@ -190,6 +194,7 @@ impl Administrator {
             .get_mut(&ordinal)
             .expect("advice is about a claim that exists");
         disk.claim.evacuate |= command.action == Action::Evacuate;
+        disk.claim.evacuate &= command.action != Action::EndEvacuation;
         disk.terminating |= matches!(command.action, Action::DeleteClaim | Action::DeletePodAndClaim);
         if matches!(command.action, Action::DeletePod | Action::DeletePodAndClaim) {
             world.pods.remove(&ordinal);
@@ -295,6 +300,42 @@ fn a_last_copy_whose_claim_is_deleted_moves_at_once_and_holds_drains_until_then(
         assert!(members == 1 || administrator.world.evict(doomed));
         administrator.reach_ready();
     }
+}
+
+#[test]
+fn an_evacuation_moves_no_copy_out_of_its_clients_reach_and_says_what_it_waits_for() {
+    let mut administrator = Administrator::settled(3);
+    for ordinal in [1, 2] {
+        administrator.suffer(&Mishap::Evacuate(ordinal));
+    }
+    administrator.turns(8);
+    administrator.suffer(&Mishap::DeclareBrokenSidecar);
+    administrator.turns(20);
+    edit_claim(&mut administrator.world, Ordinal(2), |claim| claim.evacuate = false);
+    administrator.suffer(&Mishap::Evacuate(0));
+    let told = administrator.world.story(8);
+    assert!(
+        told.contains("clients do not reach x-2") && told.contains("althing.dev/evacuate-"),
+        "{told}"
+    );
+    assert_eq!(holder(&administrator.world), Ordinal(0));
+    administrator.suffer(&Mishap::RunCommands);
+    administrator.turns(8);
+    assert_eq!(holder(&administrator.world), Ordinal(1));
+}
+
+#[test]
+fn a_paused_cluster_is_not_ready_while_a_claim_is_being_deleted() {
+    let mut administrator = Administrator::settled(3);
+    administrator.world.desired.paused = true;
+    assert!(administrator.look(false));
+    administrator.suffer(&Mishap::Other(Event::DeleteClaim(holder(&administrator.world).0)));
+    let told = administrator.world.story(1);
+    assert!(
+        !administrator.look(false) && told.contains("has the only copy"),
+        "{told}"
+    );
+    administrator.reach_ready();
 }
 
 #[test]

@@ -222,10 +222,10 @@ fn shrinking_below_quorum_while_a_member_is_down_is_blocked_and_says_why() {
         expect![[r#"
             turn 1
               Blocked (WouldLoseQuorum): spec.members is 1 and x-2 is beyond it, but without x-2 only 1 voters would answer and 2 are needed; bring back x-0 first.
-              Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available; uncordon or free a node for x-0; or correct spec.podTemplate.
+              Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available; uncordon, free or add a node for x-0; or correct spec.podTemplate.
             turn 2
               Blocked (WouldLoseQuorum): spec.members is 1 and x-2 is beyond it, but without x-2 only 1 voters would answer and 2 are needed; bring back x-0 first.
-              Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available; uncordon or free a node for x-0; or correct spec.podTemplate.
+              Waiting (MemberPending): x-0 cannot start yet (Unschedulable): 0/3 nodes are available; uncordon, free or add a node for x-0; or correct spec.podTemplate.
         "#]],
     );
     assert_eq!(world.voters(), ["x-0", "x-1", "x-2"]);

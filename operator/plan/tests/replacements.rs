@@ -52,7 +52,7 @@ fn a_stand_in_keeps_its_copy_until_the_new_member_has_everything() {
     world.pods.get_mut(&Ordinal(3)).expect("a pod").failing = false;
     let told = world.story(1);
     assert!(
-        told.contains("uncordon or free a node for x-2; or while")
+        told.contains("uncordon, free or add a node for x-2; or while")
             && told.contains("`kubectl delete pvc/data-x-3 pod/x-3"),
         "{told}"
     );
@@ -116,7 +116,7 @@ fn without_room_for_a_stand_in_the_ways_out_are_told() {
     world.pods.get_mut(&Ordinal(3)).expect("a pod").pending = true;
     let told = world.story(1);
     assert!(
-        told.contains("x-3, which is to stand in meanwhile, finds no node; uncordon or free a node for x-3; or")
+        told.contains("x-3, which is to stand in meanwhile, finds no node; uncordon, free or add a node for x-3; or")
             && told.contains("`kubectl delete pod x-2 -n n --wait=false`"),
         "{told}"
     );

@@ -33,7 +33,7 @@ fn when_every_volume_is_being_deleted_one_more_member_saves_the_data() {
               Waiting (VolumeTerminating): the volume of x-0 is being deleted; a new one follows.
               Waiting (VolumeTerminating): the volume of x-1 is being deleted; a new one follows.
               Waiting (VolumeTerminating): the volume of x-2 is being deleted; a new one follows.
-              Waiting (VolumesDeleted): the volumes of x-0 and x-1 and x-2 are being deleted, and their data goes when the pods stop. Do not restart these pods or drain their nodes: they are replaced one after the other, each when the other members have everything. Evictions are refused while x-0 is needed for the quorum of the meta group; until then x-3 is one member more.
+              Waiting (VolumesDeleted): the volumes of x-0 and x-1 and x-2 are being deleted, and their data goes when the pods stop. Do not restart these pods or drain their nodes: they are replaced one after the other, each when the other members have everything. x-0 is needed for the quorum of the meta group; until then x-3 is one member more.
         "#]],
     );
     let (status, reason, _) = condition(&mut world, ConditionKind::Degraded);
