@@ -95,7 +95,7 @@ pub(crate) enum Command {
     },
     /// Print environment variables for etcdctl: eval "$(althing connect NAME)"
     Connect {
-        /// The name of the cluster
+        /// The name of the cluster, or of the ShardLayout of a keyspace
         name: String,
         /// One of its keyspaces, with the certificate of its clients [default: default]
         #[arg(long, value_name = "NAME")]
@@ -249,7 +249,7 @@ pub(crate) enum KeyAction {
         /// The saved output
         file: PathBuf,
         /// The TTL of each lease. The file has only its id, which stays, so that its owner can renew it
-        #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(i64).range(1..))]
+        #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(i64).range(1..=9_000_000_000))]
         lease_ttl: i64,
     },
 }

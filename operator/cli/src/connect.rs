@@ -42,6 +42,16 @@ pub(crate) fn disconnected() -> String {
     environment(&["unix:///althing-connect-failed".to_owned()], None) + "false\n"
 }
 
+/// The keyspace that a command line means: that of `--keyspace`, or of a layout that it names in place of its cluster.
+pub(crate) fn keyspace_of<'a>(
+    (name, keyspace): (&str, Option<&'a str>),
+    cluster: &RaftCluster,
+    layouts: &'a [ShardLayout],
+) -> Option<&'a str> {
+    let is_named = |layout: &&ShardLayout| layout.name_any() == name && cluster.name_any() != name;
+    keyspace.or_else(|| Some(&layouts.iter().find(is_named)?.spec.keyspace))
+}
+
 /// The layout of a keyspace that members serve; `None` for the cluster's own one, which clients reach without a layout too.
 pub(crate) fn layout_of<'a>(
     cluster: &RaftCluster,
@@ -279,6 +289,8 @@ mod tests {
         let of = |keyspace| layout_of(&auto, &layouts, keyspace).map_err(|error| error.to_string());
         assert!(of(None).unwrap().is_none() && of(Some("default")).unwrap().is_none());
         assert!(of(Some("green")).unwrap_err().contains("orders has no keyspace green"));
+        let meant = |name| keyspace_of((name, None), &auto, &layouts);
+        assert_eq!((meant("orders"), meant("blue")), (None, Some("tenant")));
         let blue = of(Some("tenant")).unwrap();
         let route = ServiceRoute::to(&auto, blue, None).unwrap();
         assert_eq!(route.forward(), "service/orders 2479");

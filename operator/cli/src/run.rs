@@ -347,7 +347,8 @@ async fn in_kubernetes(context: Option<&str>, namespace: Option<&str>, command: 
         }
         Command::Connect { name, keyspace, files } => {
             let (cluster, layouts) = kubernetes.cluster(&name).await?;
-            let layout = connect::layout_of(&cluster, &layouts, keyspace.as_deref())?;
+            let keyspace = connect::keyspace_of((&name, keyspace.as_deref()), &cluster, &layouts);
+            let layout = connect::layout_of(&cluster, &layouts, keyspace)?;
             let service = match layout.filter(|layout| layout.spec.service.is_some()) {
                 Some(layout) => Some(kubernetes.keyspace_service(layout).await?),
                 None => None,
@@ -469,7 +470,8 @@ impl Supervised {
                 files: _,
             } => {
                 let (cluster, layouts) = self.cluster_of(&name).await?;
-                let layout = connect::layout_of(&cluster, &layouts, keyspace.as_deref())?;
+                let keyspace = connect::keyspace_of((&name, keyspace.as_deref()), &cluster, &layouts);
+                let layout = connect::layout_of(&cluster, &layouts, keyspace)?;
                 print(&connect::on_this_machine(&cluster, layout)?)
             }
             Command::Delete { kind, name } => {

@@ -233,6 +233,8 @@ fn a_backup_names_the_keyspaces_that_it_leaves_out_and_a_saved_range_is_loaded_w
     std::fs::write(folder.path().join("copy.json"), saved).unwrap();
     std::fs::write(folder.path().join("other.json"), "{}").unwrap();
     assert!(run("kv load other.json").unwrap_err().contains("etcdctl get"));
+    let endless = run("kv load copy.json --lease-ttl=99999999999999").unwrap_err();
+    assert!(endless.contains("--lease-ttl"), "{endless}");
     let refused = run("kv --keyspace blue load copy.json").unwrap_err();
     assert!(refused.contains("has other data, such as \"other\""), "{refused}");
     for _ in 0..2 {

@@ -44,6 +44,9 @@ struct Drain {
     /// Those of them whose volumes no other node reaches.
     stranded: Vec<String>,
     held: Vec<Held>,
+    /// Whether one of those would be evicted nevertheless, with data that no other member has.
+    #[serde(rename = "losesData")]
+    loses_data: bool,
     /// What clients would notice.
     notes: Vec<String>,
 }
@@ -118,6 +121,7 @@ fn judge(
         evicted: Vec::new(),
         stranded: Vec::new(),
         held: Vec::new(),
+        loses_data: false,
         notes: Vec::new(),
     };
     let mut spare: BTreeMap<String, Allowance> = BTreeMap::new();
@@ -127,8 +131,12 @@ fn judge(
         let is_pinned = pinned.contains_key(&full_name(pod));
         let report = reports.get(&full_name(pod));
         let refused = refusal(pod, &counting, cluster, is_pinned, &mut spare);
+        let loss = report
+            .zip(cluster)
+            .and_then(|(report, cluster)| drain_notes::loss(report, cluster));
         // The budget follows the deletion of a claim a moment later, and the API server does not ask it about a pending pod.
-        match report.and_then(drain_notes::loss).or(refused) {
+        drain.loses_data |= loss.is_some() && refused.is_none();
+        match loss.or(refused) {
             Some((why, next)) => drain.held.push(Held {
                 pod: full_name(pod),
                 why,
@@ -272,8 +280,13 @@ fn told(drain: &Drain) -> Result<String, String> {
         .iter()
         .map(|held| format!("\n  {}: {}\n    {}", held.pod, held.why, held.next));
     let notes = drain.notes.iter().map(|note| format!("\n  {note}"));
+    let outcome = if drain.loses_data {
+        "may lose data now: do not run it"
+    } else {
+        "would wait now"
+    };
     Err(format!(
-        "`{command}` would wait now{}",
+        "`{command}` {outcome}{}",
         held.chain(notes).collect::<String>()
     ))
 }
@@ -333,7 +346,7 @@ mod tests {
     use expect_test::expect;
     use serde_json::Value;
 
-    use super::drain_notes::MemberDisruption;
+    use super::drain_notes::{ClaimState, MemberDisruption};
     use super::*;
 
     fn pod(name: &str, owner: &str, more: &Value) -> Pod {
@@ -444,7 +457,7 @@ mod tests {
         let pods = names.map(member);
         let spared = |name: &str| MemberDisruption {
             report: Ok(DisruptionReport::new(name.to_owned(), Vec::new())),
-            is_claim_deleted: false,
+            claim: ClaimState::Kept,
         };
         let reports = names.map(|name| (format!("shop/{name}"), spared(name))).into();
         let budgets = [budget("orders", 1)];
@@ -463,26 +476,14 @@ mod tests {
 
     #[test]
     fn a_last_copy_is_named_moves_before_its_claim_is_deleted_and_holds_the_drain_after_that() {
-        let judged = |report: Result<DisruptionReport, String>, is_claim_deleted| {
+        let with_budget = |report: Result<DisruptionReport, String>, claim, allowed| {
             let pod = "shop/orders-0".to_owned();
-            let reports = [(
-                pod.clone(),
-                MemberDisruption {
-                    report,
-                    is_claim_deleted,
-                },
-            )]
-            .into();
+            let reports = [(pod.clone(), MemberDisruption { report, claim })].into();
             let (pods, pinned) = ([member("orders-0")], [(pod, "data-orders-0".to_owned())].into());
-            told(&super::judge(
-                "n",
-                &pods,
-                &[budget("orders", 1)],
-                &[cluster(3)],
-                &pinned,
-                &reports,
-            ))
+            let budgets = [budget("orders", allowed)];
+            told(&super::judge("n", &pods, &budgets, &[cluster(3)], &pinned, &reports))
         };
+        let judged = |report, claim| with_budget(report, claim, i32::from(claim != ClaimState::Deleted));
         let only = ShardImpact::new(7, Some("blue".to_owned()), Voter::new(ReplicaState::CaughtUp), &[]);
         let report = DisruptionReport::new("orders-0".to_owned(), vec![only]);
         expect![[r#"
@@ -490,18 +491,22 @@ mod tests {
               shop/orders-0 would stay Pending until the node is uncordoned: no other node reaches its volume
               shop/orders-0 has the only copy of blue: keep its claim; those clients wait until it runs again
               to move shop/orders-0, cordon the node; first move the last copies off orders-0: `kubectl annotate pvc data-orders-0 -n shop althing.dev/evacuate=true`; then check again
-        "#]].assert_eq(&judged(Ok(report.clone()), false).unwrap());
+        "#]].assert_eq(&judged(Ok(report.clone()), ClaimState::Kept).unwrap());
         expect![[r#"
             `kubectl drain n` would wait now
-              shop/orders-0: its claim is being deleted, and its volume has the last copy of blue
-                wait until the operator has moved it"#]]
-        .assert_eq(&judged(Ok(report), true).unwrap_err());
-        let unknown = judged(Err("no answer".to_owned()), false).unwrap();
+              shop/orders-0: its claim is being deleted, and it has the only copy of blue
+                wait until other members have its data; `althing why orders -n shop` says what that takes"#]]
+        .assert_eq(&judged(Ok(report.clone()), ClaimState::Deleted).unwrap_err());
+        let asked = judged(Ok(report.clone()), ClaimState::Evacuating).unwrap();
+        assert!(asked.contains("althing why") && !asked.contains("annotate"), "{asked}");
+        let unguarded = with_budget(Ok(report), ClaimState::Deleted, 1).unwrap_err();
+        assert!(unguarded.contains("may lose data now"), "{unguarded}");
+        let unknown = judged(Err("no answer".to_owned()), ClaimState::Kept).unwrap();
         assert!(
             unknown.contains("no answer") && !unknown.contains("kubectl delete"),
             "{unknown}"
         );
-        assert!(judged(Err("no answer".to_owned()), true).is_err());
+        assert!(judged(Err("no answer".to_owned()), ClaimState::Deleted).is_err());
     }
 
     #[test]

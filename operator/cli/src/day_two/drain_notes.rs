@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_admin::disruption::{DisruptionReport, Impact};
+use althing_admin::disruption::{DisruptionReport, Impact, ShardImpact};
 use althing_crds::{RaftCluster, names};
-use althing_plan::advice::Advice;
+use althing_plan::advice::{Action, Advice};
 use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
@@ -21,7 +21,28 @@ const NAMES_MAX: usize = 5;
 pub(super) struct MemberDisruption {
     /// Or why the member has not said it.
     pub(super) report: Result<DisruptionReport, String>,
-    pub(super) is_claim_deleted: bool,
+    pub(super) claim: ClaimState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClaimState {
+    Kept,
+    /// It asks for the member's last copies to be moved.
+    Evacuating,
+    Deleted,
+}
+
+impl ClaimState {
+    fn of(claim: &impl ResourceExt) -> Self {
+        let asked = claim.annotations().get(names::ANNOTATION_EVACUATE);
+        if claim.meta().deletion_timestamp.is_some() {
+            Self::Deleted
+        } else if asked.is_some_and(|value| value == "true") {
+            Self::Evacuating
+        } else {
+            Self::Kept
+        }
+    }
 }
 
 /// By the pods' `namespace/name`.
@@ -35,7 +56,7 @@ pub(super) async fn ask<'a>(
         let kubernetes = kubernetes.within(pod.namespace().unwrap_or_default());
         let claims = kubernetes.api::<PersistentVolumeClaim>();
         let claim = claims.get_metadata_opt(&names::volume_of(&pod.name_any())).await;
-        let is_claim_deleted = matches!(&claim, Ok(Some(claim)) if claim.metadata.deletion_timestamp.is_some());
+        let state = claim.iter().flatten().next().map_or(ClaimState::Kept, ClaimState::of);
         let report = async {
             claim.map_err(|error| format!("cannot read its claim: {error}"))?;
             Member::in_pod(&kubernetes, &cluster.name_any(), pod)
@@ -44,47 +65,48 @@ pub(super) async fn ask<'a>(
                 .await
         };
         let report = report.await;
-        (
-            full_name(pod),
-            MemberDisruption {
-                report,
-                is_claim_deleted,
-            },
-        )
+        (full_name(pod), MemberDisruption { report, claim: state })
     });
     asked.buffer_unordered(CONCURRENT_MEMBERS_MAX).collect().await
 }
 
-/// Names the keyspaces whose shards are lost with the member's volume; `None` if there is none.
+/// What is lost with the member's volume, as the rest of a sentence about the member; `None` if nothing is.
 fn at_stake(report: &DisruptionReport) -> Option<String> {
     let lost = report.shards.iter().filter(|shard| shard.volume_loss == Impact::Loss);
-    let names: BTreeSet<&str> = lost
-        .map(|shard| shard.keyspace.as_deref().unwrap_or("the meta group"))
-        .collect();
+    let is_only_copy = |shard: &&ShardImpact| shard.stop == Impact::UnreplicatedDowntime;
+    let (only, needed): (Vec<&ShardImpact>, Vec<&ShardImpact>) = lost.partition(is_only_copy);
+    let (words, shards) = if only.is_empty() {
+        ("is needed for the quorum of", needed)
+    } else {
+        ("has the only copy of", only)
+    };
+    let names = shards
+        .iter()
+        .map(|shard| shard.keyspace.as_deref().unwrap_or("the meta group"));
+    let names: BTreeSet<&str> = names.collect();
     let shown = Vec::from_iter(names.iter().copied().take(NAMES_MAX)).join(", ");
     match names.len() {
         0 => None,
-        count if count <= NAMES_MAX => Some(shown),
-        count => Some(format!("{shown} and {} more", count - NAMES_MAX)),
+        count if count <= NAMES_MAX => Some(format!("{words} {shown}")),
+        count => Some(format!("{words} {shown} and {} more", count - NAMES_MAX)),
     }
 }
 
+fn see_why(cluster: &RaftCluster) -> String {
+    let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
+    format!("`althing why {name} -n {namespace}` says what that takes")
+}
+
 /// Why the member's eviction might lose data, and what to do; `None` if it would not.
-pub(super) fn loss(member: &MemberDisruption) -> Option<(String, String)> {
-    let (why, next) = match &member.report {
-        _ if !member.is_claim_deleted => return None,
-        Ok(report) => (
-            format!("has the last copy of {}", at_stake(report)?),
-            "wait until the operator has moved it",
-        ),
-        Err(why) => (
-            format!("may have a last copy ({why})"),
-            "wait until the member has been replaced",
-        ),
+pub(super) fn loss(member: &MemberDisruption, cluster: &RaftCluster) -> Option<(String, String)> {
+    let why = match &member.report {
+        _ if member.claim != ClaimState::Deleted => return None,
+        Ok(report) => at_stake(report)?,
+        Err(why) => format!("may have the only copy of a keyspace ({why})"),
     };
     Some((
-        format!("its claim is being deleted, and its volume {why}"),
-        next.to_owned(),
+        format!("its claim is being deleted, and it {why}"),
+        format!("wait until other members have its data; {}", see_why(cluster)),
     ))
 }
 
@@ -95,7 +117,7 @@ pub(super) fn notes(
     cluster: Option<&RaftCluster>,
     member: Option<&MemberDisruption>,
 ) -> Vec<String> {
-    if member.is_some_and(|member| member.is_claim_deleted) {
+    if member.is_some_and(|member| member.claim == ClaimState::Deleted) {
         return Vec::new();
     }
     let (name, mut notes) = (full_name(pod), Vec::new());
@@ -112,9 +134,9 @@ pub(super) fn notes(
             "{name} is the only member of {}: its clients wait until it runs again",
             cluster.name_any()
         ));
-    } else if let Some(keyspaces) = report.and_then(at_stake) {
+    } else if let Some(stake) = report.and_then(at_stake) {
         notes.push(format!(
-            "{name} has the only copy of {keyspaces}: keep its claim; those clients wait until it runs again"
+            "{name} {stake}: keep its claim; those clients wait until it runs again"
         ));
     } else if let Some(Err(why)) = member.map(|member| &member.report) {
         notes.push(format!(
@@ -125,6 +147,13 @@ pub(super) fn notes(
     let advice = report
         .filter(|_| is_pinned)
         .and_then(|report| Advice::to_move(report, &namespace, members));
-    notes.extend(advice.map(|advice| format!("to move {name}, cordon the node; {advice}; then check again")));
+    let is_evacuating = member.is_some_and(|member| member.claim == ClaimState::Evacuating);
+    notes.extend(advice.map(|advice| {
+        if is_evacuating && matches!(&advice, Advice::Run(command) if command.action == Action::Evacuate) {
+            format!("the last copies are to leave {name}; {}", see_why(cluster))
+        } else {
+            format!("to move {name}, cordon the node; {advice}; then check again")
+        }
+    }));
     notes
 }

@@ -10,7 +10,7 @@ use althing_proto::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest};
 use data_encoding::BASE64;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::{Connection, Server, refused};
 use crate::error::Error;
@@ -84,6 +84,13 @@ async fn foreign_key(
     }
 }
 
+fn interrupted(status: &Status) -> Error {
+    Error::Refused {
+        message: status.message().to_owned(),
+        hint: "\n  only some keys are loaded: the same command goes on with the rest",
+    }
+}
+
 /// Returns the numbers of keys and leases.
 pub(super) async fn load(server: &Server, file: &Path, lease_seconds: i64) -> Result<(usize, usize), Error> {
     let refusal = |why: String, hint| Error::Refused {
@@ -93,6 +100,12 @@ pub(super) async fn load(server: &Server, file: &Path, lease_seconds: i64) -> Re
     let opened = std::fs::File::open(file).map_err(Error::file("read", file))?;
     let puts = parse(BufReader::new(opened));
     let puts = puts.map_err(|why| refusal(why, "\n  save it with: etcdctl get '' --from-key --write-out=json"))?;
+    if puts.len() > 1 && puts.values().all(|put| put.value.is_empty()) {
+        eprintln!(
+            "warning: all values in {} are empty, as after --keys-only",
+            file.display()
+        );
+    }
     let connection = server.connect().await?;
     let mut kv = KvClient::new(connection.clone()).max_decoding_message_size(usize::MAX);
     if let Some(key) = foreign_key(&mut kv, &puts).await? {
@@ -111,13 +124,13 @@ pub(super) async fn load(server: &Server, file: &Path, lease_seconds: i64) -> Re
             let grant = LeaseGrantRequest { id, ttl: lease_seconds };
             match LeaseClient::new(connection.clone()).lease_grant(grant).await {
                 // The code of a lease that exists, from an interrupted run.
-                Err(status) if status.code() != Code::FailedPrecondition => return Err(refused(status)),
+                Err(status) if status.code() != Code::FailedPrecondition => return Err(interrupted(&status)),
                 Ok(_) | Err(_) => {}
             }
         }
         let written = stream::iter(puts).map(|put| {
             let mut kv = kv.clone();
-            async move { kv.put(put).await.map(drop).map_err(refused) }
+            async move { kv.put(put).await.map(drop).map_err(|status| interrupted(&status)) }
         });
         written
             .buffer_unordered(CONCURRENT_PUTS_MAX)
