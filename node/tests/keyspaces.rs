@@ -131,6 +131,11 @@ async fn keyspaces_are_made_used_and_dropped_while_the_default_one_goes_on() {
     };
     assert!(urls(&own).await[0].ends_with(":4001"), "{:?}", urls(&own).await);
     assert!(urls(&main).await[0].ends_with(":2379"), "{:?}", urls(&main).await);
+    let by_name = urls(&events).await;
+    assert!(
+        by_name.len() == 1 && by_name[0].starts_with("http://events"),
+        "{by_name:?}"
+    );
 
     let status = node.status().await;
     let kinds: Vec<_> = status

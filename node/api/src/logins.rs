@@ -244,6 +244,10 @@ pub(crate) fn given_hash(encoded: &str) -> Result<String, Status> {
 }
 
 impl Logins {
+    pub(crate) fn is_default(&self) -> bool {
+        self.settings.keyspace.is_none()
+    }
+
     /// The keyspace's name.
     pub(crate) fn keyspace(&self) -> &str {
         self.settings.keyspace.as_deref().unwrap_or("default")

@@ -267,6 +267,11 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
             if let Some(address) = self.port_service.address() {
                 request.extensions_mut().insert(address);
             }
+            if called(&request) == "etcdserverpb.Cluster/MemberList"
+                && let Some(url) = self.port_service.url_of(&request)
+            {
+                request.extensions_mut().insert(url);
+            }
         }
         // For web pages, see `origins`.
         if let Some(certificate) = self.port_service.certificate()
@@ -336,16 +341,20 @@ where
             let ended = tokio::select! {
                 biased;
                 ended = connection.as_mut() => ended,
-                () = async {
+                deadline = async {
                     tokio::select! {
                         // A dropped sender means the same.
-                        _ = ending.wait_for(|end| *end) => {}
-                        () = port_service.shut() => {}
+                        _ = ending.wait_for(|end| *end) => None,
+                        deadline = port_service.shut() => deadline,
                     }
                 } => {
                     close.send_replace(true);
                     connection.as_mut().graceful_shutdown();
-                    connection.await
+                    tokio::select! {
+                        biased;
+                        () = revoked(&mut port_service, deadline) => Err("it was revoked, and its client did not leave".into()),
+                        ended = connection => ended,
+                    }
                 }
             };
             if let Err(error) = ended {
@@ -358,6 +367,16 @@ where
     // This fails only if no connection is open any more.
     let _ = end.send(true);
     end.closed().await;
+}
+
+/// Returns when a closing connection must be dropped: at its deadline, or at that of the next revocation.
+async fn revoked(port_service: &mut PortService, deadline: Option<tokio::time::Instant>) {
+    let deadline = match deadline {
+        Some(deadline) => deadline,
+        None => port_service.revocation().await,
+    };
+    // Few connections get here, and the tasks of all would have room for the timer.
+    Box::pin(tokio::time::sleep_until(deadline)).await;
 }
 
 impl ClientServer {

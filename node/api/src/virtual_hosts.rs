@@ -24,12 +24,15 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::Instant;
 use tonic::Status;
 
 /// Longest wait of a request for the server of its keyspace. A member makes a thousand servers in seconds.
 const SERVER_WAIT: Duration = Duration::from_secs(5);
 /// Most requests that wait for their name to be resolved, at a few KiB each.
 const WAITING_REQUESTS_MAX: usize = 16_384;
+/// Time in which a revoked connection may finish its requests. HTTP/2 accepts new ones until the client agrees to close.
+const REVOCATION_GRACE: Duration = Duration::from_secs(5);
 
 /// The keyspaces behind one port, by name. Clones share their content.
 #[derive(Clone)]
@@ -227,6 +230,8 @@ fn label(host: &str) -> Option<Cow<'_, str>> {
 pub struct PortService {
     behind: Behind,
     open: watch::Receiver<()>,
+    /// When the connections of the latest revocation end.
+    revoked: watch::Receiver<Instant>,
     /// That of the connection's client; `None` at a port of plain text.
     certificate: Option<ClientCertificate>,
     /// Where the connection comes from, if that is known.
@@ -238,6 +243,10 @@ pub struct PortService {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClientAddress(pub(crate) IpAddr);
 
+/// The URL by which a client has reached its keyspace, as an extension of its requests for the member list.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestUrl(pub(crate) String);
+
 #[derive(Clone)]
 enum Behind {
     One(ClientServer),
@@ -246,12 +255,24 @@ enum Behind {
 
 /// Keeps a [`PortService`] open. When it is dropped, the port's connections finish their requests and close.
 #[derive(Debug)]
-pub struct PortGuard(watch::Sender<()>);
+pub struct PortGuard(PortSignals);
+
+#[derive(Debug)]
+struct PortSignals {
+    close: watch::Sender<()>,
+    revoke: watch::Sender<Instant>,
+}
 
 impl PortGuard {
     /// Has the present connections finish their requests and close. The port stays open for new ones.
     pub fn close_connections(&self) {
-        self.0.send_replace(());
+        self.0.close.send_replace(());
+    }
+
+    /// As [`PortGuard::close_connections`], but they are dropped after five seconds, whatever their clients do. It applies to all
+    /// present clones of the service: for new connections, clone one whose [`PortService::revocation`] has returned.
+    pub fn revoke_connections(&self) {
+        self.0.revoke.send_replace(Instant::now() + REVOCATION_GRACE);
     }
 }
 
@@ -269,15 +290,17 @@ impl PortService {
     }
 
     fn new(behind: Behind) -> (Self, PortGuard) {
-        let (keeper, open) = watch::channel(());
+        let (close, open) = watch::channel(());
+        let (revoke, revoked) = watch::channel(Instant::now());
         let service = Self {
             behind,
             open,
+            revoked,
             certificate: None,
             address: None,
             connection: Arc::default(),
         };
-        (service, PortGuard(keeper))
+        (service, PortGuard(PortSignals { close, revoke }))
     }
 
     /// The same for one connection, whose client may show this certificate.
@@ -339,12 +362,35 @@ impl PortService {
         }
     }
 
-    /// Returns when the [`PortGuard`] is dropped or closes connections, or the connection's keyspace has refused it.
-    pub(crate) async fn shut(&mut self) {
+    /// The URL that a request has used.
+    pub(crate) fn url_of<B>(&self, request: &Request<B>) -> Option<RequestUrl> {
+        let scheme = if self.certificate.is_some() { "https" } else { "http" };
+        let scheme = request.uri().scheme_str().unwrap_or(scheme);
+        let header = || Authority::try_from(request.headers().get(http::header::HOST)?.as_bytes()).ok();
+        let authority = request.uri().authority().cloned().or_else(header)?;
+        Some(RequestUrl(format!("{scheme}://{authority}")))
+    }
+
+    /// Waits for the next [`PortGuard::revoke_connections`], and returns the time at which those connections end.
+    pub async fn revocation(&mut self) -> Instant {
+        next_deadline(&mut self.revoked).await
+    }
+
+    /// Returns when the [`PortGuard`] is dropped or closes connections, or the connection's keyspace has refused it. After a
+    /// revocation it returns the time at which the connection ends.
+    pub(crate) async fn shut(&mut self) -> Option<Instant> {
         tokio::select! {
-            _ = self.open.changed() => {}
-            () = self.connection.refused.notified() => {}
+            deadline = next_deadline(&mut self.revoked) => Some(deadline),
+            _ = self.open.changed() => None,
+            () = self.connection.refused.notified() => None,
         }
+    }
+}
+
+async fn next_deadline(revoked: &mut watch::Receiver<Instant>) -> Instant {
+    match revoked.changed().await {
+        Ok(()) => *revoked.borrow(),
+        Err(_) => std::future::pending().await,
     }
 }
 

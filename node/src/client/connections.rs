@@ -12,7 +12,6 @@ use crate::net::connection_limits::{ConnectionSlots, SlotStream, Traffic};
 use crate::net::places::Visit;
 use althing_api::PortService;
 use althing_routing::tenants::{Tenant, TenantConnection, Tenants};
-use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
@@ -36,13 +35,12 @@ pub(crate) type Arrival = (DetachedConnection, Slot, PortService);
 pub(crate) async fn accept(
     mut acceptor: Acceptor,
     worker_queues: Vec<mpsc::Sender<Arrival>>,
-    port_service: PortService,
+    mut port_service: PortService,
     client_slots: Arc<ConnectionSlots>,
     (tenants, tenant): (Arc<Tenants>, Option<Arc<Tenant>>),
 ) {
     let dealer = Arc::new(Dealer {
         worker_queues,
-        port_service,
         client_slots: Arc::clone(&client_slots),
         tenants,
         tenant,
@@ -50,14 +48,20 @@ pub(crate) async fn accept(
     // They end with the port. Each has a slot.
     let mut greetings = JoinSet::new();
     loop {
-        let (socket, client) = acceptor.accept().await;
+        // A handshake has the authorities of the moment of `accept`. So every later revocation applies to its connection.
+        let (socket, client) = tokio::select! {
+            biased;
+            _ = port_service.revocation() => continue,
+            accepted = acceptor.accept() => accepted,
+        };
+        let accepted = (socket, port_service.clone().with_address(client.ip()));
         while greetings.try_join_next().is_some() {}
         let slot = client_slots.take().await;
         if acceptor.tls().is_some() {
             let greeting = client_slots.greet();
-            greetings.spawn(Arc::clone(&dealer).greet((socket, client.ip()), slot, greeting));
+            greetings.spawn(Arc::clone(&dealer).greet(accepted, slot, greeting));
         } else {
-            dealer.deal((socket, client.ip()), slot).await;
+            dealer.deal(accepted, slot).await;
         }
     }
 }
@@ -65,7 +69,6 @@ pub(crate) async fn accept(
 /// Deals out the connections of a port.
 struct Dealer {
     worker_queues: Vec<mpsc::Sender<Arrival>>,
-    port_service: PortService,
     client_slots: Arc<ConnectionSlots>,
     tenants: Arc<Tenants>,
     /// The keyspace whose port it is.
@@ -76,7 +79,7 @@ impl Dealer {
     /// Shakes hands, unless another client needs the slot first.
     async fn greet(
         self: Arc<Self>,
-        (mut socket, client): (Connection, IpAddr),
+        (mut socket, port_service): (Connection, PortService),
         slot: OwnedSemaphorePermit,
         mut greeting: Visit,
     ) {
@@ -88,16 +91,16 @@ impl Dealer {
         drop(greeting);
         // If not, the port's log has the reason.
         if greeted {
-            self.deal((socket, client), slot).await;
+            self.deal((socket, port_service), slot).await;
         }
     }
 
     /// Brings a connection to the thread whose turn it is. It counts for its keyspace from now on, and not before its handshake:
     /// connections without a certificate would take the places of the keyspace's clients. So would those of other keyspaces'
     /// clients, which hear with each request that they are wrong here.
-    async fn deal(&self, (socket, client): (Connection, IpAddr), slot: OwnedSemaphorePermit) {
+    async fn deal(&self, (socket, port_service): (Connection, PortService), slot: OwnedSemaphorePermit) {
         let certificate = socket.certificate();
-        let is_stranger = certificate.is_some_and(|certificate| !self.port_service.is_open_to(&certificate));
+        let is_stranger = certificate.is_some_and(|certificate| !port_service.is_open_to(&certificate));
         let tenant = self.tenant.as_ref().filter(|_| !is_stranger);
         // This connection has its slot already.
         let (open, free) = (self.client_slots.taken() - 1, self.client_slots.free() + 1);
@@ -123,9 +126,7 @@ impl Dealer {
         };
         let turn = self.client_slots.next_turn() % self.worker_queues.len();
         // Without a receiver the node goes down.
-        let _ = self.worker_queues[turn]
-            .send((socket, slot, self.port_service.clone().with_address(client)))
-            .await;
+        let _ = self.worker_queues[turn].send((socket, slot, port_service)).await;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The keyspaces of a node as endpoints: each is found by its name on the client port, and by a port of its own if it has one.
 //!
 //! Contract: [`Endpoints::update`] makes what there is what is wanted. Names and ports come and go at run time; a keyspace that goes, or
-//! changes its port, lets the requests under way finish. A port that cannot be had is tried again with every update, and does not delay the
+//! changes its port, gives the requests under way five seconds. A port that cannot be had is tried again with every update, and does not delay the
 //! others. One whose keyspace has authorities of its own for its clients is open only with TLS.
 //!
 //! Clients of a port reconnect after this member has given up the keyspace's last replica, and after the keyspace's authorities have changed.
@@ -136,12 +136,10 @@ impl Port {
             None => authorities.is_none(),
         };
         if self.followed != *wanted {
-            let has_new_authorities = self.followed.client_authorities != wanted.client_authorities;
-            if has_new_authorities {
-                // And once more later, for handshakes that have begun with the former ones.
-                self.open.close_connections();
+            if self.followed.client_authorities != wanted.client_authorities {
+                self.open.revoke_connections();
             }
-            if has_new_authorities || (self.followed.has_replica && !wanted.has_replica) {
+            if self.followed.has_replica && !wanted.has_replica {
                 self.reconnect_at = Some(Instant::now() + reconnect_delay);
             }
             self.followed = wanted.clone();
@@ -156,6 +154,8 @@ impl Port {
 impl Drop for Port {
     fn drop(&mut self) {
         self.accepting.abort();
+        // No later change of the authorities would reach them.
+        self.open.revoke_connections();
     }
 }
 

@@ -6,6 +6,7 @@ use crate::errors::{status_of, unsupported};
 use crate::keyspace::{Consistency, Header, Keyspace, MemberChange, MemberEntry, MemberMove, MemberRefusal};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
+use crate::virtual_hosts::RequestUrl;
 use tonic::{Request, Response, Status};
 
 /// What to do instead of changing the membership over gRPC.
@@ -138,13 +139,22 @@ impl pb::cluster_server::Cluster for ClusterService {
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
+        let used = request.extensions().get::<RequestUrl>().cloned();
         let (keyspace, request) = self.gate.admit(request)?;
         let consistency = if request.linearizable {
             Consistency::Linearizable
         } else {
             Consistency::Serializable
         };
-        let (header, members) = keyspace.members(consistency).await.map_err(|error| status_of(&error))?;
+        let (header, mut members) = keyspace.members(consistency).await.map_err(|error| status_of(&error))?;
+        // A keyspace without a port has no URLs of its own, and clients replace their endpoints by this list.
+        if let Some(RequestUrl(url)) = used.filter(|_| !self.gate.logins().is_default()) {
+            for member in &mut members {
+                if member.client_urls.is_empty() && !member.name.is_empty() {
+                    member.client_urls.push(url.clone());
+                }
+            }
+        }
         Ok(Response::new(pb::MemberListResponse {
             header: Some(render::header_without_revision(header)),
             members: members.into_iter().map(render::member).collect(),

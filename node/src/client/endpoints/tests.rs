@@ -11,7 +11,7 @@ use althing_shard::meta::{KeyspaceSpec, MetaState};
 use althing_shard::tenancy::KeyspaceLimits;
 use althing_store::ops::{Command, LeaseId, OpResult, Range, RangeResult, Revision, Txn};
 use async_trait::async_trait;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -323,6 +323,43 @@ async fn a_port_of_plain_text_closes_when_its_keyspace_gets_authorities_for_its_
     };
     tokio::time::timeout(SOON, closing).await.unwrap();
     harness.becomes(&[("orders", 3, Some(4001))], 4001, Some(3)).await;
+}
+
+#[tokio::test]
+async fn a_revoked_client_that_ignores_the_request_to_leave_loses_its_connection() {
+    let mut harness = Harness::new([127, 77, 0, 7]).await;
+    let ports = [4001, 4002, 4003];
+    let wanted = [
+        ("stays", 3, Some(4001)),
+        ("closing", 5, Some(4002)),
+        ("goes", 7, Some(4003)),
+    ];
+    harness.wants(&wanted).await;
+    let mut sockets = Vec::new();
+    for port in ports {
+        let mut socket = TcpStream::connect((harness.ip, port)).await.unwrap();
+        // HTTP/2's preface and empty settings. It acknowledges no ping, which a graceful shutdown waits for.
+        let greeting = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+        socket.write_all(greeting).await.unwrap();
+        socket.read_u8().await.unwrap();
+        sockets.push(socket);
+    }
+    let guard = |name: &str| &harness.endpoints.open[name].port.as_ref().unwrap().open;
+    guard("closing").close_connections();
+    assert_eq!(harness.who(4002, "x").await, Some(5));
+    guard("closing").revoke_connections();
+    guard("stays").revoke_connections();
+    let mut later = KvClient::new(harness.channel(4001, "x").await.unwrap());
+    harness.wants(&wanted[..2]).await;
+    for (socket, port) in sockets.iter_mut().zip(ports) {
+        let ended = tokio::time::timeout(SOON, socket.read_to_end(&mut Vec::new())).await;
+        assert!(ended.is_ok(), "the connection to {port} is still open");
+    }
+    let request = RangeRequest {
+        key: "k".into(),
+        ..RangeRequest::default()
+    };
+    later.range(request).await.unwrap();
 }
 
 #[tokio::test]

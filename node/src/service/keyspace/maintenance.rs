@@ -121,6 +121,9 @@ impl RoutedKeyspace {
                 // A Unix socket is for all keyspaces, and has no port.
                 info.client_urls.retain(|url| !url.starts_with("unix"));
                 info.client_urls.iter_mut().for_each(|url| *url = with_port(url, port));
+            } else if self.id != KeyspaceId::DEFAULT {
+                // They lead to the default keyspace.
+                info.client_urls.clear();
             }
             MemberEntry {
                 id,
