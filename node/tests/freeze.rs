@@ -4,6 +4,7 @@ use crate::keyspaces::{asked, becomes, channel, get, put};
 use crate::many_tenants::create_as;
 use crate::support::requests::{self, changes_of};
 use crate::support::{eventually, leader_of, three};
+use althing_admin::conditions::KeyspaceCondition;
 use althing_admin::{KeyspaceRequest, Partitioning};
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
@@ -78,6 +79,9 @@ async fn writers_at_all_members_stop_at_a_freeze_and_go_on_after_the_thaw_and_re
         .await;
         tokio::time::sleep(Duration::from_millis(1_500)).await;
         assert_eq!(values().await, frozen);
+        let leader = leader_of(&Vec::from_iter(&nodes), 0).await.admin();
+        let listed = leader.conditions().await.unwrap();
+        assert_eq!(listed.of_keyspace("blue"), [KeyspaceCondition::Frozen]);
         let role = AuthRoleAddRequest { name: "r".to_owned() };
         AuthClient::new(reader.clone()).role_add(role).await.unwrap_err();
 
@@ -102,6 +106,7 @@ async fn writers_at_all_members_stop_at_a_freeze_and_go_on_after_the_thaw_and_re
 
         set_frozen(false).await;
         written_more().await;
+        assert_eq!(leader.conditions().await.unwrap().of_keyspace("blue"), []);
         put(&reader, "k", "thawed").await;
     };
     tokio::select! {

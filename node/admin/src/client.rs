@@ -1,6 +1,7 @@
 //! An HTTP client for the admin API of one node: one method per path, typed errors, and a timeout on every call.
 
 use crate::activity::Activity;
+use crate::conditions::{self, Conditions};
 use crate::history::{History, HistoryQuery};
 use crate::load::{LoadAnswer, LoadedRequest, UsersAnswer};
 use crate::memory::Memory;
@@ -86,6 +87,14 @@ impl AdminClient {
     /// See [`AdminError`].
     pub async fn status(&self) -> Result<NodeStatus, AdminError> {
         self.get(paths::STATUS).await
+    }
+
+    /// The conditions of the node and of the keyspaces.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn conditions(&self) -> Result<Conditions, AdminError> {
+        self.get(conditions::PATH).await
     }
 
     /// What the node remembers of itself.

@@ -8,6 +8,7 @@ pub mod activity;
 pub mod address;
 #[cfg(feature = "client")]
 pub mod client;
+pub mod conditions;
 pub mod disruption;
 pub mod dns;
 pub mod history;

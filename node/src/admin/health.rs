@@ -3,8 +3,8 @@
 use super::Context;
 use super::error::refuse;
 use super::shards::shard_statuses;
-use crate::service::quota::overcommitment;
 use crate::storage::formats::formats;
+use althing_admin::conditions::MemberCondition;
 use althing_admin::{ClientsStatus, NodeStatus, ProblemReason, ShardStatus, StorageStatus, paths};
 use althing_raft::ids::GroupId;
 use axum::Json;
@@ -53,7 +53,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
     let readiness = member.health.readiness();
     let metrics = &member.scraper.metrics;
     let (no_space, no_memory) = (volume.writes_refused(), member.memory_limit.writes_refused());
-    let overcommitted = || overcommitment(&context.shard_maps.current().state, node.me, volume.space().size);
+    let conditions = super::conditions::of_member(context, readiness.reason);
     NodeStatus {
         name: node.advertised.name.clone(),
         member_id: node.me.to_string(),
@@ -64,16 +64,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
         client_urls: node.advertised.client_urls.clone(),
         admin_url: node.admin_url.clone(),
         ready: readiness.ready,
-        not_ready_reason: member
-            .stores
-            .damage
-            .alarm()
-            .unwrap_or_else(|| match (&no_space, &no_memory) {
-                (Some(why), _) => format!("the volume is almost full: writes are refused: {why}"),
-                (None, _) if !readiness.reason.is_empty() => readiness.reason,
-                (None, Some(why)) => format!("writes are refused: {why}"),
-                (None, None) => slots.problem().or_else(overcommitted).unwrap_or_default(),
-            }),
+        not_ready_reason: conditions.first().map(MemberCondition::sentence).unwrap_or_default(),
         uptime_seconds: context.clock.uptime().as_secs(),
         process_id: Some(std::process::id()),
         writes_refused: no_space.or(no_memory),

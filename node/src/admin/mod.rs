@@ -2,6 +2,7 @@
 
 mod access;
 mod activity;
+mod conditions;
 mod disruption;
 mod error;
 mod freeze;
@@ -132,6 +133,7 @@ fn router(context: Context) -> Router {
         .route(paths::READYZ, get(health::readyz))
         .route(paths::METRICS, get(scrape::metrics))
         .route(paths::STATUS, get(health::status))
+        .route(althing_admin::conditions::PATH, get(conditions::conditions))
         .route(paths::HISTORY, get(history::history))
         .route(why::PATH, get(why::why))
         .route(paths::MEMORY, get(memory::memory))

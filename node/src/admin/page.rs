@@ -68,6 +68,7 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         health::readyz,
         scrape::metrics,
         health::status,
+        super::conditions::conditions,
         history::history,
         why::why,
         memory::memory,

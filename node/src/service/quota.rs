@@ -2,7 +2,6 @@
 //! Also compares the quotas of all keyspaces with the volume.
 
 use crate::platform::{Scheduler, ShardMapCache};
-use althing_admin::OVERCOMMITTED_PREFIX;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
@@ -68,7 +67,7 @@ pub(crate) fn overcommitment(state: &MetaState, member: MemberId, volume_bytes: 
     let promised = parts.fold(0, u64::saturating_add);
     (state.keyspaces.len() > 1 && volume_bytes > 0 && promised > volume_bytes).then(|| {
         format!(
-            "{OVERCOMMITTED_PREFIX}its keyspaces may hold {} MiB, and the volume has {} MiB, so one may be refused within its quota",
+            "its keyspaces may hold {} MiB, and the volume has {} MiB, so one may be refused within its quota",
             promised >> 20,
             volume_bytes >> 20
         )

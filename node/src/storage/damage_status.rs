@@ -152,19 +152,30 @@ impl DamageStatus {
     /// Why the alarm CORRUPT is raised, if it is.
     #[must_use]
     pub(crate) fn alarm(&self) -> Option<String> {
-        self.state_alarm().or_else(|| self.value_alarm(|_| true))
+        self.corruption().map(|text| format!("{CORRUPT_PREFIX}{text}"))
     }
 
-    /// The same for more than single values.
+    /// The same without the alarm's name.
+    #[must_use]
+    pub(crate) fn corruption(&self) -> Option<String> {
+        let value = || self.findings().values.values().next().cloned();
+        self.state_corruption().or_else(value)
+    }
+
+    /// The alarm, if more than single values are damaged.
     #[must_use]
     pub(crate) fn state_alarm(&self) -> Option<String> {
+        self.state_corruption().map(|text| format!("{CORRUPT_PREFIX}{text}"))
+    }
+
+    fn state_corruption(&self) -> Option<String> {
         let findings = self.findings();
         let text = match &findings.condition {
             StateCondition::Lost(text) => text,
             StateCondition::Damaged(record) => &record.reason,
             StateCondition::Trusted | StateCondition::Unchecked => findings.disputes.values().next()?,
         };
-        Some(format!("{CORRUPT_PREFIX}{text}"))
+        Some(text.clone())
     }
 
     /// Why clients are refused, if they are.

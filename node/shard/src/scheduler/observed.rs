@@ -1,8 +1,8 @@
 //! What members report of themselves and their groups, gathered by the scheduler.
 
 use crate::load::LoadHistory;
-use crate::map::FeatureLevel;
-use crate::scheduler::FailedMerges;
+use crate::map::{FeatureLevel, KeyspaceId};
+use crate::scheduler::{FailedMerges, Limits};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId, Now, Term};
 use althing_raft::io::Role;
@@ -35,6 +35,25 @@ impl Observed {
     #[must_use]
     pub fn has_non_voters(&self) -> bool {
         self.members.values().any(|view| view.is_non_voter)
+    }
+
+    pub(super) fn is_reachable(&self, member: MemberId, now: Now, limits: &Limits) -> bool {
+        let heard = self.members.get(&member).and_then(|view| view.heard);
+        heard.is_some_and(|heard| now.since(heard) <= limits.reach)
+    }
+
+    /// Keyspaces that have used up their share of a member's key index, each with such a member. A follower applies whatever
+    /// its leader takes, so all members must refuse their puts.
+    #[must_use]
+    pub fn over_share(&self, now: Now, limits: &Limits) -> BTreeMap<KeyspaceId, MemberId> {
+        let mut found = BTreeMap::new();
+        let members = self.members.keys().copied();
+        for member in members.filter(|member| self.is_reachable(*member, now, limits)) {
+            let capacity = self.load.capacity(member);
+            let keyspaces = capacity.into_iter().flat_map(|capacity| &capacity.over_share);
+            found.extend(keyspaces.map(|keyspace| (*keyspace, member)));
+        }
+        found
     }
 
     /// What the leader of each group reports, of the members that `counts` accepts.

@@ -3,8 +3,6 @@
 use crate::map::{KeyspaceId, KeyspaceRecord};
 use crate::scheduler::Subject;
 use crate::scheduler::plan_builder::PlanBuilder;
-use althing_raft::ids::MemberId;
-use std::collections::BTreeMap;
 
 /// A full keyspace takes writes again when this fraction of its quota is free. With a smaller one, a few puts would
 /// fill it again, and compaction would race against writers.
@@ -15,7 +13,7 @@ impl PlanBuilder<'_> {
     /// a put. So a keyspace can exceed its quota by what is written until they have the new map, some hundred
     /// milliseconds.
     pub(super) fn tend_quotas(&mut self) {
-        let over_share = self.over_share();
+        let over_share = self.view.over_share();
         for (id, record) in &self.state.keyspaces {
             // A change of the same row that this plan already has goes first: this one would overwrite it.
             if !self.has_room() || self.changes_keyspace(*id) {
@@ -52,23 +50,6 @@ impl PlanBuilder<'_> {
                 );
             }
         }
-    }
-
-    /// Keyspaces that have used up their share of a member's key index, each with such a member. A follower applies whatever
-    /// its leader takes, so all members must refuse their puts.
-    fn over_share(&self) -> BTreeMap<KeyspaceId, MemberId> {
-        let mut found = BTreeMap::new();
-        for member in self
-            .view
-            .members()
-            .keys()
-            .filter(|member| self.view.reachable(**member))
-        {
-            let capacity = self.view.load().capacity(*member);
-            let keyspaces = capacity.into_iter().flat_map(|capacity| &capacity.over_share);
-            found.extend(keyspaces.map(|keyspace| (*keyspace, *member)));
-        }
-        found
     }
 
     /// Bytes that a keyspace's shards hold; `None` while one of them has no known leader.

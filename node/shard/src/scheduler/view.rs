@@ -1,6 +1,7 @@
 //! The members' reports, by group.
 
 use crate::load::LoadHistory;
+use crate::map::KeyspaceId;
 use crate::scheduler::{GroupReport, Limits, MemberView, Observed};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, MemberId, Now};
@@ -56,8 +57,11 @@ impl<'a> View<'a> {
 
     /// Whether a member answers.
     pub(super) fn reachable(&self, member: MemberId) -> bool {
-        let heard = self.seen.members.get(&member).and_then(|view| view.heard);
-        heard.is_some_and(|heard| self.now.since(heard) <= self.limits.reach)
+        self.seen.is_reachable(member, self.now, self.limits)
+    }
+
+    pub(super) fn over_share(&self) -> BTreeMap<KeyspaceId, MemberId> {
+        self.seen.over_share(self.now, self.limits)
     }
 
     /// Whether a member has been silent for so long that its replicas are replaced, or has left the cluster.

@@ -1,0 +1,166 @@
+//! What keeps a member or a keyspace from serving in full. Programs decide by the kinds; messages are for people.
+
+use crate::{CORRUPT_PREFIX, KeyspaceStatus, OVERCOMMITTED_PREFIX};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use utoipa::ToSchema;
+
+/// `GET`: the [`Conditions`]. Only the leader of the meta group knows for sure why a keyspace is full.
+pub const PATH: &str = "/v1/conditions";
+
+/// All conditions that hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct Conditions {
+    /// Those of the member that responds, the gravest first.
+    pub member: Vec<MemberCondition>,
+    /// Those of each keyspace that has any, by its name.
+    pub keyspaces: BTreeMap<String, Vec<KeyspaceCondition>>,
+}
+
+impl Conditions {
+    /// The conditions of a keyspace.
+    #[must_use]
+    pub fn of_keyspace(&self, name: &str) -> &[KeyspaceCondition] {
+        self.keyspaces.get(name).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// A condition of a keyspace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "kind")]
+#[non_exhaustive]
+pub enum KeyspaceCondition {
+    /// It refuses writes for a rollback.
+    Frozen,
+    /// It is being restored or imported, and refuses its clients.
+    Loading,
+    /// It refuses puts, because it has used up its quota.
+    OverQuota,
+    /// It refuses puts, because it has used up its share of a member's memory.
+    OverMemoryShare,
+    /// One of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A condition of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct MemberCondition {
+    /// Which one.
+    pub kind: MemberConditionKind,
+    /// The details, for people.
+    pub message: String,
+}
+
+/// The kind of a [`MemberCondition`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub enum MemberConditionKind {
+    /// It has the alarm CORRUPT.
+    Corrupt,
+    /// It refuses writes, because its volume is almost full.
+    VolumeFull,
+    /// It serves no linearizable requests.
+    NotReady,
+    /// It refuses writes, because it lacks memory.
+    MemoryFull,
+    /// New clients wait for a connection.
+    ConnectionsFull,
+    /// The quotas of its keyspaces exceed its volume.
+    QuotasOvercommitted,
+    /// One of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+impl MemberCondition {
+    /// A condition that holds.
+    #[must_use]
+    pub fn new(kind: MemberConditionKind, message: String) -> Self {
+        Self { kind, message }
+    }
+
+    /// The condition as [`crate::NodeStatus::not_ready_reason`] has it.
+    #[must_use]
+    pub fn sentence(&self) -> String {
+        use MemberConditionKind as Kind;
+        let prefix = match self.kind {
+            Kind::Corrupt => CORRUPT_PREFIX,
+            Kind::VolumeFull => "the volume is almost full: writes are refused: ",
+            Kind::MemoryFull => "writes are refused: ",
+            Kind::QuotasOvercommitted => OVERCOMMITTED_PREFIX,
+            Kind::NotReady | Kind::ConnectionsFull | Kind::Unknown => "",
+        };
+        format!("{prefix}{}", self.message)
+    }
+}
+
+/// Reads conditions from the sentences of members that do not serve [`PATH`].
+pub mod legacy {
+    use super::{CORRUPT_PREFIX, OVERCOMMITTED_PREFIX};
+    use super::{Conditions, KeyspaceCondition, KeyspaceStatus, MemberCondition, MemberConditionKind};
+
+    /// The condition in a member's `not_ready_reason`, if it is `Corrupt` or `QuotasOvercommitted`.
+    #[must_use]
+    pub fn of_member(not_ready_reason: &str) -> Option<MemberCondition> {
+        let prefixes = [
+            (MemberConditionKind::Corrupt, CORRUPT_PREFIX),
+            (MemberConditionKind::QuotasOvercommitted, OVERCOMMITTED_PREFIX),
+        ];
+        prefixes.into_iter().find_map(|(kind, prefix)| {
+            let message = not_ready_reason.strip_prefix(prefix)?;
+            Some(MemberCondition::new(kind, message.to_owned()))
+        })
+    }
+
+    /// The conditions of keyspaces, as the leader of the meta group lists them.
+    #[must_use]
+    pub fn of_keyspaces(keyspaces: &[KeyspaceStatus]) -> Conditions {
+        let conditions = |keyspace: &KeyspaceStatus| {
+            let says = |words: &str| keyspace.message.contains(words);
+            let is_over_share = says("share of the memory");
+            let all = [
+                says("frozen for a rollback").then_some(KeyspaceCondition::Frozen),
+                keyspace.loading.then_some(KeyspaceCondition::Loading),
+                (keyspace.full && !is_over_share).then_some(KeyspaceCondition::OverQuota),
+                (keyspace.full && is_over_share).then_some(KeyspaceCondition::OverMemoryShare),
+            ];
+            let held: Vec<KeyspaceCondition> = all.into_iter().flatten().collect();
+            (!held.is_empty()).then(|| (keyspace.name.clone(), held))
+        };
+        Conditions {
+            keyspaces: keyspaces.iter().filter_map(conditions).collect(),
+            ..Conditions::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kinds_of_a_later_release_are_read_beside_known_ones() {
+        let text = r#"{"member": [{"kind": "Slow", "message": "m"}, {"kind": "Corrupt", "message": "m"}],
+            "keyspaces": {"blue": [{"kind": "Moved", "to": "x"}, {"kind": "Frozen"}]}}"#;
+        let conditions: Conditions = serde_json::from_str(text).unwrap();
+        let kinds: Vec<_> = conditions.member.iter().map(|one| one.kind).collect();
+        assert_eq!(kinds, [MemberConditionKind::Unknown, MemberConditionKind::Corrupt]);
+        assert_eq!(
+            conditions.of_keyspace("blue"),
+            [KeyspaceCondition::Unknown, KeyspaceCondition::Frozen]
+        );
+        assert_eq!(conditions.of_keyspace("green"), []);
+    }
+
+    #[test]
+    fn released_operators_find_their_prefixes_in_the_sentences() {
+        for kind in [MemberConditionKind::Corrupt, MemberConditionKind::QuotasOvercommitted] {
+            let condition = MemberCondition::new(kind, "why".to_owned());
+            assert_eq!(legacy::of_member(&condition.sentence()), Some(condition));
+        }
+        assert_eq!(legacy::of_member("it has no leader"), None);
+    }
+}
