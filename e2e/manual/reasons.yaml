@@ -83,6 +83,7 @@ sections:
       Sequencing Splitting Merging Moving: An operation on shards is in progress.
       Resharding: The number of shards is not as declared, for example for lack of keys to split at.
       Loading: A restore or import is in progress; clients are refused.
+      Frozen: A rollback has stopped its writes. If none runs, the message says how to end that.
       QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port.

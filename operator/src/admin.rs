@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use althing_admin::conditions::{self, Conditions, legacy};
 use althing_admin::http::{describe, direct, read_body};
 use althing_admin::load::{RootToken, TOKEN_PATH};
 use althing_admin::recovery::RecoveryRequest;
@@ -174,6 +175,20 @@ impl AdminClient {
     pub(crate) async fn layout(&self, base: &str) -> Result<LayoutStatus, AdminError> {
         let url = format!("{base}{}", paths::LAYOUT);
         self.read(&url, self.http.get(&url), MAP_TIMEOUT).await
+    }
+
+    /// Reads the conditions that this member lists; `None` if it is too old for that, or silent.
+    pub(crate) async fn conditions(&self, base: &str) -> Option<Conditions> {
+        let listed = self.get(base, conditions::PATH).await;
+        listed
+            .inspect_err(|error| tracing::debug!(%error, "the member lists no conditions"))
+            .ok()
+    }
+
+    /// Reads the conditions of keyspaces from the leader whose shard map this is.
+    pub(crate) async fn keyspace_conditions(&self, base: &str, layout: &LayoutStatus) -> Conditions {
+        let listed = self.conditions(base).await;
+        listed.unwrap_or_else(|| legacy::of_keyspaces(&layout.keyspaces))
     }
 
     /// Asks the meta group's leader to create or change a keyspace.

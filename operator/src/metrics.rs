@@ -167,7 +167,7 @@ impl Metrics {
         );
         registry.register(
             "althing_keyspace_available",
-            "Whether all shards of a keyspace have a quorum and a leader; absent if unknown, or while it is being created or restored",
+            "Whether a keyspace serves its clients; absent if unknown, while it is being created, or loaded without a layout",
             keyspace_available,
         );
         registry.register(

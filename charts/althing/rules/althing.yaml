@@ -55,7 +55,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.althing_cluster }} is down"
-          description: "One of its shards, or the cluster's meta group, has no quorum or no leader."
+          description: "A shard or the meta group has no quorum or no leader, clients reach no member, or a rollback or restore has closed it."
           runbook_url: RUNBOOKS/AlthingKeyspaceDown.md
           dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
       - alert: AlthingShardsWithoutLeader

@@ -677,7 +677,7 @@ tests:
           - exp_labels: {severity: critical, namespace: "n", althing_cluster: "c", keyspace: "blue"}
             exp_annotations:
               summary: Keyspace blue of n/c is down
-              description: One of its shards, or the cluster's meta group, has no quorum or no leader.
+              description: A shard or the meta group has no quorum or no leader, clients reach no member, or a rollback or restore has closed it.
               runbook_url: RUNBOOKS/AlthingKeyspaceDown.md
               dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=c&var-keyspace=blue
 

@@ -135,9 +135,14 @@ impl ConditionHistory<'_> {
         (is_regrouping || is_expected || is(&[Reason::NoLeader])).then_some(PLANNED_QUORUM)
     }
 
-    /// Applies the grace period to the new conditions of a layout. A missing leader or listener that outlasts it is damage.
+    /// Applies the grace period to the new conditions of a layout. A missing leader or listener, or a freeze, that outlasts it is damage.
     pub fn soften_layout(&self, states: &mut [ConditionState]) {
-        let passing = [Reason::NoLeader, Reason::PortNotServed, Reason::NoMemberReady];
+        let passing = [
+            Reason::NoLeader,
+            Reason::PortNotServed,
+            Reason::NoMemberReady,
+            Reason::Frozen,
+        ];
         let is_cause = |state: &&ConditionState| state.kind == Ready && Reason::includes(&passing, &state.reason);
         let Some(cause) = states.iter().find(is_cause).cloned() else {
             return;

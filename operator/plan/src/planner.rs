@@ -17,6 +17,7 @@ use crate::model::{Desired, Observed, Ordinal, Plan, Planned, Report, Slot, Step
 use crate::state::{ClusterPlan, ClusterState};
 use crate::trial::is_stuck;
 use crate::{bootstrap, evacuation, membership, rollout, surge};
+use althing_admin::conditions::MemberConditionKind;
 
 /// As [`plan_cluster`], for an executor whose clients reach every member that is ready.
 #[must_use]
@@ -90,9 +91,8 @@ fn tell_held(draft: &mut Draft<'_>) {
 
 /// Such a member rebuilds itself if a peer has the data, and its disk needs a person either way.
 fn corrupt_members(draft: &mut Draft<'_>) {
-    for (ordinal, slot) in &draft.observed.slots {
-        let reason = slot.report.as_ref().map(|report| &report.not_ready_reason);
-        if let Some(why) = reason.and_then(|reason| reason.strip_prefix(althing_admin::CORRUPT_PREFIX)) {
+    for ordinal in draft.observed.slots.keys() {
+        if let Some(why) = draft.observed.condition(*ordinal, MemberConditionKind::Corrupt) {
             let name = draft.name(*ordinal);
             draft.block(
                 &name,

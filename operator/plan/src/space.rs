@@ -1,10 +1,11 @@
 //! Judges whether the volumes have enough space for the forecast growth.
 
-use althing_admin::OVERCOMMITTED_PREFIX;
+use althing_admin::conditions::MemberConditionKind;
 
 use crate::Reason;
 use crate::assess::{ConditionKind, ConditionState, ConditionStatus, hibernating, state};
-use crate::model::{Desired, Observed};
+use crate::model::Desired;
+use crate::state::ClusterState;
 
 /// The hours that a status can tell. Each change of a status is written to the API server, and forecasts vary.
 const HOURS: [u64; 5] = [1, 2, 4, 8, 24];
@@ -46,7 +47,7 @@ pub fn told_hours(message: &str) -> Option<u64> {
 }
 
 /// Judges the volumes of the members that answer. Layouts tell of single quotas.
-pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionState {
+pub(crate) fn enough_space(desired: &Desired, observed: &ClusterState) -> ConditionState {
     use ConditionStatus::{False, True, Unknown};
     let kind = ConditionKind::EnoughSpace;
     let slots = observed.slots.iter();
@@ -72,9 +73,10 @@ pub(crate) fn enough_space(desired: &Desired, observed: &Observed) -> ConditionS
         let hours = within_hours(report.full_in_seconds?, observed.told_hours)?;
         Some((hours, name))
     });
-    let overcommitted = reports
-        .iter()
-        .find_map(|(name, report)| Some((name, report.not_ready_reason.strip_prefix(OVERCOMMITTED_PREFIX)?)));
+    let overcommitted = observed.slots.keys().find_map(|ordinal| {
+        let why = observed.condition(*ordinal, MemberConditionKind::QuotasOvercommitted)?;
+        Some((ordinal.member(&desired.name), why))
+    });
     match (full.min(), overcommitted) {
         (Some((hours, name)), _) => {
             let when = forecast(hours);

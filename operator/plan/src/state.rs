@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
+use althing_admin::conditions::{MemberCondition, MemberConditionKind, legacy};
+
 use crate::advice::Advice;
 use crate::model::{Group, MemberId, Observed, Ordinal, Plan};
 
@@ -25,6 +27,8 @@ pub struct ClusterState {
     pub evacuating: BTreeSet<Ordinal>,
     /// Whether the platform refuses the pod that members served with last.
     pub is_served_refused: bool,
+    /// The conditions of the members that have listed theirs. For the others, their reports tell.
+    pub conditions: BTreeMap<Ordinal, Vec<MemberCondition>>,
 }
 
 impl ClusterState {
@@ -33,6 +37,16 @@ impl ClusterState {
     pub fn serves(&self, ordinal: Ordinal) -> bool {
         let report = self.slots.get(&ordinal).and_then(|slot| slot.report.as_ref());
         report.is_some_and(|report| report.ready) && !self.unreachable.contains_key(&ordinal)
+    }
+
+    /// The message of a member's condition, if that holds.
+    pub(crate) fn condition(&self, ordinal: Ordinal, kind: MemberConditionKind) -> Option<String> {
+        let report = self.slots.get(&ordinal)?.report.as_ref()?;
+        let found = match self.conditions.get(&ordinal) {
+            Some(listed) => listed.iter().find(|one| one.kind == kind).cloned(),
+            None => legacy::of_member(&report.not_ready_reason).filter(|one| one.kind == kind),
+        };
+        found.map(|one| one.message)
     }
 
     /// Whether a member serves with this declaration.

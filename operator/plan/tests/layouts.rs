@@ -1,5 +1,6 @@
 //! Requests and conditions of a layout.
 
+use althing_admin::conditions::{Conditions, KeyspaceCondition, legacy};
 use althing_admin::retention::RetentionStatus;
 use althing_admin::{
     KeyspaceLimits, KeyspaceState, KeyspaceStatus, LayoutMember, LayoutStatus, MemberState, OperationKind,
@@ -8,7 +9,8 @@ use althing_admin::{
 use althing_crds::{ShardLayout, ShardLayoutStatus, ValidatedLayout};
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::layout::{
-    ClusterSeen, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, plan, request, unheard,
+    ClusterSeen, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, assess_layout, keyspace_availability,
+    plan, request, unheard,
 };
 use althing_plan::{ConditionStatus, status};
 use expect_test::{Expect, expect};
@@ -414,6 +416,9 @@ fn a_layout_that_is_deleted_takes_its_keyspace_with_it_only_if_it_shall() {
         said("Delete", &younger),
         "RemoveFinalizer: the keyspace is another layout's"
     );
+    let mut paused = with(true, there());
+    paused.cluster.as_mut().unwrap().paused = true;
+    assert_eq!(said("Delete", &paused), "Paused (waits)");
     let mut silent = with(true, there());
     silent.layout = Seen::NoLeader;
     assert_eq!(said("Delete", &silent), "NoLeader (waits)");
@@ -762,5 +767,63 @@ fn bounds_are_set_and_removed_but_never_sent_to_a_leader_that_would_ignore_them(
         let planned = plan(&layout(spec), &floating(present, vec![]));
         assert_eq!(planned.steps.is_empty(), present.is_none());
         assert!(format!("{planned:?}").contains(says), "{planned:?}");
+    }
+}
+
+#[test]
+fn conditions_decide_whatever_the_sentence_and_an_older_leaders_sentence_gives_the_same() {
+    use KeyspaceCondition::{Frozen, Loading, OverMemoryShare, OverQuota, Unknown};
+    for (condition, sentence, reason, advises_quota, available) in [
+        (Frozen, "it is frozen for a rollback", "Frozen", false, Some(false)),
+        (Loading, "", "Loading", false, None),
+        (
+            OverQuota,
+            "it holds 9 of the 8 bytes",
+            "QuotaExceeded",
+            true,
+            Some(true),
+        ),
+        (
+            OverMemoryShare,
+            "their share of the memory",
+            "QuotaExceeded",
+            false,
+            Some(true),
+        ),
+        (Unknown, "", "AsDeclared", false, Some(true)),
+    ] {
+        let present = KeyspaceStatus {
+            loading: condition == Loading,
+            full: [OverQuota, OverMemoryShare].contains(&condition),
+            ..keyspace(1, vec![shard(4, "", "")])
+        };
+        let mut listed = Conditions::default();
+        listed.keyspaces.insert("audit".into(), vec![condition]);
+        let older = legacy::of_keyspaces(&[KeyspaceStatus {
+            message: sentence.into(),
+            ..present.clone()
+        }]);
+        assert!(older == listed || condition == Unknown, "{older:?}");
+        // A replica moves meanwhile.
+        let moving = OperationStatus {
+            kind: OperationKind::Move,
+            ..split()
+        };
+        let observed = seen(vec![present], vec![moving]);
+        let judged = assess_layout(&layout(json!({})), &observed, &listed, &LayoutPlan::default(), None);
+        let ready = &judged.conditions[0];
+        assert_eq!(
+            (ready.reason.as_str(), ready.message.contains("spec.quota")),
+            (reason, advises_quota)
+        );
+        let Seen::Layout(map) = &observed.layout else {
+            unreachable!()
+        };
+        let each = keyspace_availability(map, &listed, |_| true);
+        assert_eq!(
+            (each.get("audit").copied(), each["default"]),
+            (available, true),
+            "{condition:?}"
+        );
     }
 }

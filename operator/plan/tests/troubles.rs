@@ -1,8 +1,11 @@
 //! How the planner handles failures of nodes and volumes, and mistakes of people.
 
 use althing_admin::OVERCOMMITTED_PREFIX;
+use althing_admin::conditions::{MemberCondition, MemberConditionKind};
 use althing_plan::model::{Group, Ordinal, Volume};
-use althing_plan::{ConditionKind, ConditionStatus, assess, plan, spare_for_drains};
+use althing_plan::{
+    ClusterState, ConditionKind, ConditionStatus, assess, assess_cluster, plan, plan_cluster, spare_for_drains,
+};
 use expect_test::expect;
 
 use crate::world::{MISSING_IMAGE, World, told};
@@ -262,6 +265,33 @@ fn quotas_that_exceed_a_volume_together_are_a_warning() {
         "{space:?}"
     );
     assert_eq!(of_kind(ConditionKind::Ready).status, ConditionStatus::True);
+}
+
+#[test]
+fn one_condition_of_a_member_hides_no_other() {
+    let mut world = World::settled(3);
+    let mut state = ClusterState::from(world.observe());
+    let kinds = [
+        MemberConditionKind::Corrupt,
+        MemberConditionKind::ConnectionsFull,
+        MemberConditionKind::QuotasOvercommitted,
+    ];
+    let listed = kinds.map(|kind| MemberCondition::new(kind, "in other words".into()));
+    state.conditions.insert(Ordinal(2), listed.into());
+    let judged = assess_cluster(&world.desired, &state, &plan_cluster(&world.desired, &state));
+    let conditions = &judged.assessment.conditions;
+    let reason = |kind| {
+        conditions
+            .iter()
+            .find(|state| state.kind == kind)
+            .unwrap()
+            .reason
+            .as_str()
+    };
+    assert_eq!(
+        [ConditionKind::Degraded, ConditionKind::EnoughSpace].map(reason),
+        ["DataCorrupt", "QuotasOvercommitted"]
+    );
 }
 
 #[test]

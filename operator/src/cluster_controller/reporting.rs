@@ -129,15 +129,18 @@ pub(super) fn status_report(
     }
 }
 
-/// Whether each keyspace serves, and its Service has an endpoint.
+/// Whether each keyspace serves, and its Service has an endpoint. One that is being loaded has clients only if a layout declares it.
 fn for_clients(serves: &BTreeMap<String, bool>, cluster: &str, planned: &PlannedCluster) -> BTreeMap<String, bool> {
     let world = &planned.world;
     let has_endpoint = world.pods.keys().any(|ordinal| world.is_endpoint(*ordinal));
     let cut_off = planned.tenants.as_ref().map(|all| all.without_endpoint(cluster, world));
     let cut_off = cut_off.unwrap_or_default();
     let is_reached = |keyspace: &String| has_endpoint && !cut_off.contains(keyspace);
+    let claims = planned.tenants.iter().flat_map(|all| &all.claims);
+    let closed = claims.filter(|claim| world.closed.contains(&claim.keyspace));
     let each = serves.iter();
     each.map(|(keyspace, serves)| (keyspace.clone(), *serves && is_reached(keyspace)))
+        .chain(closed.map(|claim| (claim.keyspace.clone(), false)))
         .collect()
 }
 

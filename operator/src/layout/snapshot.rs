@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use althing_admin::conditions::Conditions;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
 use althing_crds::{RaftCluster, RaftRestore, ValidatedCluster, names};
 use althing_plan::layout::{ClusterSeen, Seen};
@@ -40,6 +41,8 @@ pub(super) struct ClusterSnapshot {
     /// Whether members need a certificate of the operator that it has not read since it started.
     pub(super) unread: bool,
     map: Seen,
+    /// As the leader lists them.
+    pub(super) conditions: Conditions,
     /// Places in the map: of keyspaces by name, and of members by id.
     keyspaces: BTreeMap<String, usize>,
     members: BTreeMap<String, usize>,
@@ -107,6 +110,10 @@ impl ClusterSnapshot {
             None => Listeners::default(),
         };
         let map = shard_map(&admin, listeners.leader.as_deref()).await;
+        let conditions = match (&map, &listeners.leader) {
+            (Seen::Layout(map), Some(url)) => admin.keyspace_conditions(url, map).await,
+            (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed, Some(_) | None) => Conditions::default(),
+        };
         let (mut keyspaces, mut members, mut ports) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         if let Seen::Layout(map) = &map {
             keyspaces.extend(map.keyspaces.iter().map(|keyspace| keyspace.name.clone()).zip(0..));
@@ -124,6 +131,7 @@ impl ClusterSnapshot {
             admin,
             unread,
             map,
+            conditions,
             keyspaces,
             members,
             ports,

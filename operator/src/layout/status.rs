@@ -2,7 +2,7 @@
 
 use althing_crds::ShardLayout;
 use althing_plan::grace::ConditionHistory;
-use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess, changes};
+use althing_plan::layout::{LayoutAssessment, LayoutPlan, Obstacle, Seen, assess_layout, changes};
 use althing_plan::{ConditionKind, ConditionState, ConditionStatus, Reason, status};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
@@ -59,8 +59,8 @@ impl LayoutTurn<'_> {
         refused: Option<&Obstacle>,
         missing: Option<&Obstacle>,
     ) -> LayoutAssessment {
-        let (layout, observed) = (&self.layout, &self.observed);
-        let mut assessment = assess(layout, observed, planned, refused);
+        let (layout, observed, listed) = (&self.layout, &self.observed, &self.snapshot.conditions);
+        let mut assessment = assess_layout(layout, observed, listed, planned, refused);
         let lacks_leader = assessment
             .conditions
             .iter()
@@ -77,7 +77,7 @@ impl LayoutTurn<'_> {
         if assessment.is_ready()
             && let Some(obstacle) = self.unserved().as_ref().or(missing)
         {
-            assessment = assess(layout, observed, &LayoutPlan::default(), Some(obstacle));
+            assessment = assess_layout(layout, observed, listed, &LayoutPlan::default(), Some(obstacle));
         }
         let history = ConditionHistory {
             conditions: self.raw.status.as_ref().map_or(&[], |status| &status.conditions),

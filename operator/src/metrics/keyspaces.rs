@@ -23,7 +23,7 @@ pub(crate) enum KeyspaceAvailability {
     Unknown,
     /// No member leads the meta group, which all of them need.
     NoQuorum,
-    /// Of all that are open to clients, by name.
+    /// Of all that have clients, by name.
     Each(BTreeMap<String, bool>),
 }
 
@@ -77,6 +77,11 @@ impl KeyspaceMetrics {
         }
     }
 
+    #[cfg(test)]
+    pub(crate) fn available(&self, namespace: &str, cluster: &str, keyspace: &str) -> Option<i64> {
+        Some(self.available.get(&labels(namespace, cluster, keyspace))?.get())
+    }
+
     /// Notes that a keyspace can be restored up to this time, in seconds since 1970. Of several schedules, the latest counts.
     pub(crate) fn set_backed_up(&self, namespace: &str, cluster: &str, keyspace: &str, until: i64) {
         if let Some(gauge) = self.backed_up.get(&labels(namespace, cluster, keyspace)) {
@@ -94,10 +99,7 @@ mod tests {
         let metrics = KeyspaceMetrics::default();
         let after = |availability| {
             metrics.set_available("shop", "orders", &availability);
-            metrics
-                .available
-                .get(&labels("shop", "orders", "blue"))
-                .map(|gauge| gauge.get())
+            metrics.available("shop", "orders", "blue")
         };
         assert_eq!(
             after(KeyspaceAvailability::Each([("blue".to_owned(), true)].into())),

@@ -43,6 +43,8 @@ pub(crate) struct ObservedCluster {
     pub(crate) volume_formats: BTreeMap<Ordinal, u32>,
     /// Whether each keyspace serves; `None` if the leader does not say.
     pub(crate) available: Option<BTreeMap<String, bool>>,
+    /// The keyspaces that refuse their clients until they are loaded.
+    pub(crate) closed: BTreeSet<String>,
     /// Why members that are silent may serve all the same.
     pub(crate) doubt: Option<String>,
     /// Admin URLs of running members.
@@ -174,6 +176,7 @@ pub(crate) fn observe(
     });
     observed.namespace.clone_from(&cluster.namespace);
     observed.silent_groups = answers.silent_groups;
+    observed.conditions = answers.conditions;
     let obstacle = |ordinal: &Ordinal| Some((*ordinal, endpoints.obstacle(&pods[ordinal])?));
     observed.unreachable = admin_urls.keys().filter_map(obstacle).collect();
     let declared = declared_storage(cluster);
@@ -201,6 +204,7 @@ pub(crate) fn observe(
         keyspaces: answers.keyspaces,
         volume_formats: answers.volume_formats,
         available: answers.available,
+        closed: answers.closed,
         doubt: answers.doubt,
         admin_urls,
         admin,

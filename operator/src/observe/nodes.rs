@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::NodeStatus;
+use althing_admin::conditions::{Conditions, MemberCondition};
 use althing_crds::{KeyspaceSummary, RaftCluster, names};
 use althing_plan::backup::run::is_loading;
-use althing_plan::layout::{availability, keyspaces};
+use althing_plan::layout::{keyspace_availability, keyspaces};
 use althing_plan::model::{Consensus, Group, MemberId, Ordinal, Place, Report};
 use althing_plan::view;
 use futures::future::join_all;
@@ -31,6 +32,9 @@ pub(crate) struct MemberAnswers {
     pub(super) volume_formats: BTreeMap<Ordinal, u32>,
     /// Whether each keyspace serves; `None` if the leader does not say.
     pub(super) available: Option<BTreeMap<String, bool>>,
+    /// The keyspaces that refuse their clients until they are loaded.
+    pub(super) closed: BTreeSet<String>,
+    pub(super) conditions: BTreeMap<Ordinal, Vec<MemberCondition>>,
     /// See [`doubt`].
     pub(super) doubt: Option<String>,
 }
@@ -96,6 +100,21 @@ async fn statuses(
         }
     }
     statuses
+}
+
+/// The conditions of the members that have any. A status tells only the first.
+async fn member_conditions(
+    admin: &AdminClient,
+    statuses: &BTreeMap<Ordinal, NodeStatus>,
+    urls: &BTreeMap<Ordinal, String>,
+) -> BTreeMap<Ordinal, Vec<MemberCondition>> {
+    let mut asked = Vec::new();
+    for (ordinal, status) in statuses {
+        if let Some(url) = urls.get(ordinal).filter(|_| !status.not_ready_reason.is_empty()) {
+            asked.push(async move { Some((*ordinal, admin.conditions(url).await?.member)) });
+        }
+    }
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Lost members may return after a recovery, and elect a leader. By its configuration, the members that have joined since
@@ -167,6 +186,7 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
         .iter()
         .map(|(ordinal, status)| (*ordinal, view::report(status)))
         .collect();
+    let conditions = member_conditions(admin, &statuses, urls).await;
     let statuses = without_strangers(cluster, statuses);
     let url_of = |ordinal: Ordinal| urls.get(&ordinal);
     let leader = leader(&statuses);
@@ -194,7 +214,18 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
         },
         (Some(_) | None, Some(_) | None) => None,
     };
+    let listed = match (&layout, leader.and_then(|(ordinal, _)| url_of(ordinal))) {
+        (Some(layout), Some(url)) => admin.keyspace_conditions(url, layout).await,
+        (Some(_) | None, Some(_) | None) => Conditions::default(),
+    };
     MemberAnswers {
+        conditions,
+        closed: layout
+            .iter()
+            .flat_map(|layout| &layout.keyspaces)
+            .filter(|keyspace| keyspace.loading)
+            .map(|keyspace| keyspace.name.clone())
+            .collect(),
         available: layout.as_ref().map(|layout| {
             let presumed = layout
                 .members
@@ -202,7 +233,7 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
                 .filter(|member| doubt.is_some() && unanswered.contains(&member.name));
             let answered = statuses.values().map(|status| status.member_id.as_str());
             let up: BTreeSet<&str> = answered.chain(presumed.map(|member| member.id.as_str())).collect();
-            availability(layout, |id| up.contains(id))
+            keyspace_availability(layout, &listed, |id| up.contains(id))
         }),
         doubt,
         groups: view::groups(statuses.values()),

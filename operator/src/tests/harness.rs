@@ -37,7 +37,7 @@ pub(super) fn spec(members: u32) -> Value {
 pub(super) struct Harness {
     pub(super) server: ApiServer,
     pub(super) members: Members,
-    context: Arc<Context>,
+    pub(super) context: Arc<Context>,
     net: u8,
     /// No node accepts pods.
     pub(super) unschedulable: bool,

@@ -218,6 +218,8 @@ async fn a_keyspace_that_a_rollback_has_dropped_comes_back_closed_at_its_port() 
         .request
         .clone();
     assert_eq!((blue.loading, blue.port), (true, Some(12000)));
+    let available = |keyspace| harness.context.metrics.keyspaces.available("shop", "orders", keyspace);
+    assert_eq!(["blue", "default"].map(available), [Some(0), Some(1)]);
 }
 
 #[tokio::test]

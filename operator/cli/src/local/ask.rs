@@ -5,6 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use althing_admin::client::{AdminClient, AdminError};
+use althing_admin::conditions::{Conditions, legacy};
 use althing_admin::{LayoutStatus, MemberList, NodeStatus};
 
 use super::action::Ask;
@@ -42,6 +43,12 @@ impl Asker {
     /// Reads the shard map as this member has applied it.
     pub(crate) async fn layout(&self, admin_url: &str) -> Result<LayoutStatus, AdminError> {
         self.client(admin_url)?.layout().await
+    }
+
+    /// Reads the conditions of keyspaces from the leader whose shard map this is.
+    pub(crate) async fn keyspace_conditions(&self, admin_url: &str, layout: &LayoutStatus) -> Conditions {
+        let listed = async { self.client(admin_url)?.conditions().await }.await;
+        listed.unwrap_or_else(|_| legacy::of_keyspaces(&layout.keyspaces))
     }
 
     /// Requests a change. Each request names the expected state, so a lost answer does no harm.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use althing_admin::client::AdminError;
+use althing_admin::conditions::Conditions;
 use althing_admin::{Problem, ProblemReason};
 use althing_crds::{
     DeletionPolicy, KeyspaceSummary, ShardLayout, ShardLayoutStatus, ValidatedCluster, ValidatedLayout, names,
@@ -12,7 +13,7 @@ use althing_plan::Reason;
 use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::layout::{
-    ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess, changes, keyspaces, plan, undeclared,
+    ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess_layout, changes, keyspaces, plan, undeclared,
 };
 use althing_plan::model::{Observed, Wait};
 use althing_plan::{status, told_hours};
@@ -28,7 +29,8 @@ use crate::view::hosts;
 use crate::view::paint::Tone;
 
 /// Reasons of a layout that is not ready although nothing is being done: its keyspace lacks something.
-const LACKS: [Reason; 4] = [
+const LACKS: [Reason; 5] = [
+    Reason::Frozen,
     Reason::Resharding,
     Reason::NotAsDeclared,
     Reason::TooFewMembers,
@@ -64,6 +66,7 @@ struct Round<'a> {
     /// The admin URL of the leader.
     leader: Option<String>,
     layout: Seen,
+    conditions: Conditions,
     /// Client ports of the members.
     ports: Vec<u16>,
     /// The ports of keyspaces that members listen on; `None` if one is too old to say.
@@ -100,9 +103,15 @@ pub(super) async fn look(
         }
     }
     let listening: Option<Vec<Vec<u16>>> = listening.into_iter().collect();
+    let layout = ask(shared, leader.as_deref()).await;
+    let conditions = match (&layout, &leader) {
+        (Seen::Layout(layout), Some(url)) => shared.asker.keyspace_conditions(url, layout).await,
+        (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed, Some(_) | None) => Conditions::default(),
+    };
     let mut round = Round {
         listening: listening.map(|ports| ports.concat()),
-        layout: ask(shared, leader.as_deref()).await,
+        layout,
+        conditions,
         shared,
         key,
         seen: ClusterSeen {
@@ -207,7 +216,7 @@ impl Round<'_> {
             layout: self.layout.clone(),
             ..observed
         };
-        let mut assessment = assess(&layout, &observed, &planned, refused.as_ref());
+        let mut assessment = assess_layout(&layout, &observed, &self.conditions, &planned, refused.as_ref());
         // The members share an address, so one of them serves the port, and the others take over when it stops.
         let unserved = layout.port.filter(|_| assessment.is_ready()).and_then(|port| {
             let of_a_member = self.shared.is_allotted(port);
@@ -218,7 +227,7 @@ impl Round<'_> {
             unserved(port, of_a_member, listens)
         });
         if unserved.is_some() {
-            assessment = assess(&layout, &observed, &planned, unserved.as_ref());
+            assessment = assess_layout(&layout, &observed, &self.conditions, &planned, unserved.as_ref());
         }
         let history = ConditionHistory {
             conditions: &before.conditions,

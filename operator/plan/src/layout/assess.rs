@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Reason;
+use althing_admin::conditions::{Conditions, KeyspaceCondition, legacy};
 use althing_admin::{
     KeyspaceState, KeyspaceStatus, LayoutStatus, MemberState, OperationKind, OperationStatus, RevisionSource, ShardInfo,
 };
@@ -14,9 +15,6 @@ use super::{LayoutObserved, LayoutPlan, Obstacle, Seen, keyspace};
 use crate::space::{forecast, within_hours};
 use crate::view::{CAUGHT_UP_LAG, coarse_lag};
 use crate::{ConditionKind, ConditionState, ConditionStatus};
-
-/// How the scheduler says that a keyspace is full because of a member's memory.
-const OVER_SHARE: &str = "share of the memory";
 
 /// The state of a layout.
 #[derive(Clone, PartialEq, Debug)]
@@ -58,11 +56,27 @@ pub struct Table {
     pub suggested_splits: Vec<SuggestedSplit>,
 }
 
-/// Judges the observed state. `refused` is a member's refusal of a step of the plan.
+/// As [`assess_layout`], for a leader that lists no conditions.
 #[must_use]
 pub fn assess(
     desired: &ValidatedLayout,
     observed: &LayoutObserved,
+    plan: &LayoutPlan,
+    refused: Option<&Obstacle>,
+) -> LayoutAssessment {
+    let listed = match &observed.layout {
+        Seen::Layout(layout) => legacy::of_keyspaces(&layout.keyspaces),
+        Seen::NoLeader | Seen::NotServed => Conditions::default(),
+    };
+    assess_layout(desired, observed, &listed, plan, refused)
+}
+
+/// Judges the observed state. `listed` is the leader's, and `refused` is a member's refusal of a step of the plan.
+#[must_use]
+pub fn assess_layout(
+    desired: &ValidatedLayout,
+    observed: &LayoutObserved,
+    listed: &Conditions,
     plan: &LayoutPlan,
     refused: Option<&Obstacle>,
 ) -> LayoutAssessment {
@@ -77,7 +91,10 @@ pub fn assess(
         Some(obstacle) if obstacle.reason == Reason::Hibernating => hibernating(&obstacle.message),
         Some(obstacle) if obstacle.reason != Reason::Paused => hindered(obstacle),
         Some(_) | None => match (layout, present) {
-            (Some(layout), Some(present)) => judged(desired, layout, present, observed.told_hours),
+            (Some(layout), Some(present)) => {
+                let held = listed.of_keyspace(&present.name);
+                judged(desired, layout, present, held, observed.told_hours)
+            }
             (Some(_), None) => waiting(Reason::Creating, format!("keyspace {} is asked for", desired.keyspace)),
             (None, _) => waiting(Reason::NoLeader, "the meta group's leader does not answer".to_owned()),
         },
@@ -143,6 +160,7 @@ fn judged(
     desired: &ValidatedLayout,
     layout: &LayoutStatus,
     present: &KeyspaceStatus,
+    held: &[KeyspaceCondition],
     told_hours: Option<u64>,
 ) -> Vec<ConditionState> {
     use ConditionStatus::{False, True};
@@ -198,7 +216,15 @@ fn judged(
                 format!("shard {} {} has no leader", shard.id, range(shard))
             },
         ),
-        (KeyspaceState::Active, None, _) if present.full => (False, Reason::QuotaExceeded, refusal(present)),
+        (KeyspaceState::Active, None, _) if held.contains(&KeyspaceCondition::Frozen) => (
+            False,
+            Reason::Frozen,
+            format!(
+                "keyspace {0} is frozen for a rollback, and refuses writes; if none runs, send DELETE /v1/keyspaces/{0}/freeze to the leader",
+                present.name
+            ),
+        ),
+        (KeyspaceState::Active, None, _) if present.full => (False, Reason::QuotaExceeded, refusal(present, held)),
         (KeyspaceState::Active, None, Some(operation)) => (
             False,
             doing(operation.kind),
@@ -236,7 +262,7 @@ fn judged(
     let headless = leaderless.filter(|shard| !shard.voters.is_empty());
     let degraded = match headless {
         Some(_) if present.state == KeyspaceState::Active => (True, ready.1, ready.2.clone()),
-        None if present.full => (True, Reason::QuotaExceeded, refusal(present)),
+        None if present.full => (True, Reason::QuotaExceeded, refusal(present, held)),
         Some(_) | None => (
             False,
             Reason::NoDamage,
@@ -275,8 +301,8 @@ fn too_few_members(desired: &ValidatedLayout, layout: &LayoutStatus) -> Option<S
 
 /// Why a full keyspace refuses puts, with the next step. It does not name the bytes that the keyspace holds: they change all the
 /// time, and each change of a status is a write to the API server.
-fn refusal(present: &KeyspaceStatus) -> String {
-    if present.message.contains(OVER_SHARE) {
+fn refusal(present: &KeyspaceStatus, held: &[KeyspaceCondition]) -> String {
+    if held.contains(&KeyspaceCondition::OverMemoryShare) {
         return format!("keyspace {} refuses puts: {}", present.name, present.message);
     }
     format!(
@@ -447,10 +473,20 @@ pub fn undeclared(keyspaces: &[KeyspaceSummary], claims: &[LayoutClaim]) -> Vec<
     found
 }
 
-/// Whether each keyspace serves: all its groups have a leader, and a majority of members that are up, by their ids. Keyspaces that
-/// are being created, loaded or dropped are left out.
+/// As [`keyspace_availability`], for a leader that lists no conditions.
 #[must_use]
 pub fn availability(layout: &LayoutStatus, is_up: impl Fn(&str) -> bool) -> BTreeMap<String, bool> {
+    keyspace_availability(layout, &legacy::of_keyspaces(&layout.keyspaces), is_up)
+}
+
+/// Whether each keyspace serves: it is not frozen, and all its groups have a leader, and a majority of members that are up, by their
+/// ids. Keyspaces that are being created, loaded or dropped are left out.
+#[must_use]
+pub fn keyspace_availability(
+    layout: &LayoutStatus,
+    listed: &Conditions,
+    is_up: impl Fn(&str) -> bool,
+) -> BTreeMap<String, bool> {
     let operations: Vec<&OperationStatus> = layout.operations.iter().collect();
     let serves = |shard: &ShardInfo| {
         let members = if shard.voters.is_empty() {
@@ -465,8 +501,11 @@ pub fn availability(layout: &LayoutStatus, is_up: impl Fn(&str) -> bool) -> BTre
         .keyspaces
         .iter()
         .filter(|one| one.state == KeyspaceState::Active && !one.loading);
-    open.map(|one| (one.name.clone(), one.shards.iter().chain(&one.sequencer).all(serves)))
-        .collect()
+    let is_available = |one: &KeyspaceStatus| {
+        !listed.of_keyspace(&one.name).contains(&KeyspaceCondition::Frozen)
+            && one.shards.iter().chain(&one.sequencer).all(serves)
+    };
+    open.map(|one| (one.name.clone(), is_available(one))).collect()
 }
 
 const SERVING: &str = "Serving";

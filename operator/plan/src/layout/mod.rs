@@ -15,7 +15,9 @@ use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{DeletionPolicy, ValidatedLayout};
 
-pub use assess::{LayoutAssessment, assess, availability, keyspaces, undeclared, unheard};
+pub use assess::{
+    LayoutAssessment, assess, assess_layout, availability, keyspace_availability, keyspaces, undeclared, unheard,
+};
 pub use events::{LayoutEvent, changes};
 pub use request::request;
 
@@ -187,14 +189,7 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
         );
     }
     if cluster.paused {
-        return LayoutPlan::obstacle(
-            Reason::Paused,
-            format!(
-                "spec.paused of RaftCluster {} is true: nothing is changed until it is false",
-                desired.cluster
-            ),
-            false,
-        );
+        return paused(desired);
     }
     match (desired.deletion_policy, observed.finalizer) {
         (DeletionPolicy::Delete, false) => {
@@ -252,6 +247,17 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
             true,
         ),
     }
+}
+
+fn paused(desired: &ValidatedLayout) -> LayoutPlan {
+    LayoutPlan::obstacle(
+        Reason::Paused,
+        format!(
+            "spec.paused of RaftCluster {} is true: nothing is changed until it is false",
+            desired.cluster
+        ),
+        false,
+    )
 }
 
 fn no_leader(desired: &ValidatedLayout) -> LayoutPlan {
@@ -327,6 +333,7 @@ fn ending(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan {
         Some(cluster) if !cluster.bootstrapped => {
             return released("the cluster never existed, so nor did the keyspace");
         }
+        Some(cluster) if cluster.paused => return paused(desired),
         Some(_) => {}
     }
     match &observed.layout {
