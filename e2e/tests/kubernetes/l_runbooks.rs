@@ -104,10 +104,12 @@ impl Platform<'_> {
             blocks(MAINTENANCE, "Replace a member", Some("Ask whether a member may go"));
         let pod = holder(&self.cluster);
         let (id, words) = (self.cluster.member_id(&pod), [("POD", pod.as_str())]);
-        self.repeat(&check, &words, |told| told.contains("has the only copy of blue"));
+        // The copy may move to a member on the same node.
+        let last_copy = format!("{pod} has the only copy of blue");
+        self.repeat(&check, &words, |told| told.contains(&last_copy));
         self.run(&[&evacuate], &words);
         self.repeat(&check, &words, |told| {
-            told.contains("kubectl drain") && !told.contains("the only copy")
+            told.contains("kubectl drain") && !told.contains(&last_copy)
         });
         self.run(&[&delete, &follow], &words);
         self.wait_replaced(&pod, &id);
