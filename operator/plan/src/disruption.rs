@@ -151,8 +151,12 @@ impl<'a> DisruptionJudge<'a> {
 
     /// Whether the member's claim is being deleted, or asks for an evacuation.
     fn is_leaving(&self, ordinal: Ordinal) -> bool {
-        let is_deleted = |id: &&MemberId| self.volumes.deleted.contains(id);
-        self.state.evacuating.contains(&ordinal) || self.members.get(&ordinal).is_some_and(is_deleted)
+        self.state.evacuating.contains(&ordinal) || self.has_deleted_volume(ordinal)
+    }
+
+    fn has_deleted_volume(&self, ordinal: Ordinal) -> bool {
+        let member = self.members.get(&ordinal);
+        member.is_some_and(|id| self.volumes.deleted.contains(id))
     }
 
     fn place(&self, ordinal: Ordinal) -> Option<&'a Place> {
@@ -167,13 +171,19 @@ impl<'a> DisruptionJudge<'a> {
         })
     }
 
-    /// The members that are to keep no last copy. Those that clients do not reach get none of the others', unless that is the only
-    /// way to save it.
+    /// Whether last copies on deleted volumes can be saved only at members that would otherwise get none.
+    fn needs_any_member(&self) -> bool {
+        !self.volumes.deleted.is_empty() && !self.has_home()
+    }
+
+    /// The members that are to keep no last copy. Those that clients do not reach get none of the others'.
     pub(crate) fn to_evacuate(&self) -> BTreeSet<MemberId> {
+        if self.needs_any_member() {
+            return self.volumes.deleted.iter().copied().cloned().collect();
+        }
         let is_moving = self.members.keys().any(|ordinal| self.is_leaving(*ordinal));
-        let avoids_unreachable = is_moving && (self.volumes.deleted.is_empty() || self.has_home());
         let chosen = self.members.iter().filter(|(ordinal, _)| {
-            self.is_leaving(**ordinal) || (avoids_unreachable && self.state.unreachable.contains_key(ordinal))
+            self.is_leaving(**ordinal) || (is_moving && self.state.unreachable.contains_key(ordinal))
         });
         chosen.map(|(_, id)| (*id).clone()).collect()
     }
@@ -188,8 +198,9 @@ impl<'a> DisruptionJudge<'a> {
 
     /// Whether the scheduler may move a last copy to this member at any moment.
     pub(crate) fn may_get_last_copy(&self, ordinal: Ordinal) -> bool {
-        // The label of a member that is only unreachable may go at once.
-        let is_closed = |place: &Place| place.labels.contains_key(PLACE_EVACUATE) && self.is_leaving(ordinal);
+        // The labels of other members may go at once.
+        let keeps_label = || self.has_deleted_volume(ordinal) || (self.is_leaving(ordinal) && !self.needs_any_member());
+        let is_closed = |place: &Place| place.labels.contains_key(PLACE_EVACUATE) && keeps_label();
         let is_open = self
             .place(ordinal)
             .is_some_and(|place| !place.draining && !is_closed(place));

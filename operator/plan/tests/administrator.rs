@@ -325,6 +325,21 @@ fn an_evacuation_moves_no_copy_out_of_its_clients_reach_and_says_what_it_waits_f
 }
 
 #[test]
+fn a_last_copy_leaves_a_deleted_volume_although_all_other_claims_ask_for_an_evacuation() {
+    let mut administrator = Administrator::settled(3);
+    let doomed = holder(&administrator.world);
+    for ordinal in (0..3).filter(|ordinal| *ordinal != doomed.0) {
+        administrator.suffer(&Mishap::Evacuate(ordinal));
+    }
+    administrator.turns(8);
+    administrator.world.trouble.refused.insert(("StartMember", Ordinal(3)));
+    administrator.suffer(&Mishap::Other(Event::DeleteClaim(doomed.0)));
+    administrator.turns(8);
+    assert_ne!(holder(&administrator.world), doomed);
+    administrator.reach_ready();
+}
+
+#[test]
 fn a_paused_cluster_is_not_ready_while_a_claim_is_being_deleted() {
     let mut administrator = Administrator::settled(3);
     administrator.world.desired.paused = true;
