@@ -109,6 +109,17 @@ fn a_broken_sidecar_costs_one_member_and_after_a_new_quota_the_corrected_templat
     assert_eq!((restarted.count(), endpoints(&cluster, "blue").len()), (1, 2));
     assert_eq!(cluster.status()["status"]["served"], served);
     assert_eq!(cluster.condition("Ready").unwrap().0, "False");
+    let pending = "--field-selector=status.phase=Pending";
+    let pod = cluster.kubectl(&["get", "pods", pending, "-o=jsonpath={.items[0].metadata.name}"]);
+    let node = testbed.node_of(&cluster.namespace, &pod).unwrap().to_string();
+    let told = match run(testbed.command(cli()).unwrap().args(["drain-check", &node])) {
+        Ok(told) => told,
+        Err(error) => error.to_string(),
+    };
+    assert!(
+        told.contains(&format!("delete pvc data-{pod}")),
+        "another member responds for it: {told}"
+    );
     at_blue(&cluster, &["put", "k", "v"]);
     cluster.edit(&json!({"podTemplate": {"spec": null}}));
     cluster.wait_ready(3, CHANGE_LIMIT);

@@ -9,7 +9,7 @@ use futures::{StreamExt, stream};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
-use super::drain::full_name;
+use super::drain::{full_name, is_ready};
 use super::members::Member;
 use crate::kubernetes::Kubernetes;
 
@@ -59,15 +59,25 @@ pub(super) async fn ask<'a>(
         let state = claim.iter().flatten().next().map_or(ClaimState::Kept, ClaimState::of);
         let report = async {
             claim.map_err(|error| format!("cannot read its claim: {error}"))?;
-            Member::in_pod(&kubernetes, &cluster.name_any(), pod)
-                .await?
-                .disruption()
-                .await
+            let member = reach_any(&kubernetes, &cluster.name_any(), pod).await?;
+            member.disruption(&pod.name_any()).await
         };
         let report = report.await;
         (full_name(pod), MemberDisruption { report, claim: state })
     });
     asked.buffer_unordered(CONCURRENT_MEMBERS_MAX).collect().await
+}
+
+/// The member in this pod, or a ready one in its place: kubectl leads to no pod that is `Pending`, although its member may run.
+async fn reach_any(kubernetes: &Kubernetes, cluster: &str, pod: &Pod) -> Result<Member, String> {
+    let why = match Member::in_pod(kubernetes, cluster, pod).await {
+        Ok(member) => return Ok(member),
+        Err(why) => why,
+    };
+    let pods = kubernetes.members(cluster).await.unwrap_or_default();
+    let mut others = pods.iter().filter(|other| other.name_any() != pod.name_any());
+    let other = others.find(|other| is_ready(other)).ok_or(why)?;
+    Member::in_pod(kubernetes, cluster, other).await
 }
 
 /// What is lost with the member's volume, as the rest of a sentence about the member; `None` if nothing is.

@@ -306,9 +306,9 @@ impl Member {
         .await
     }
 
-    /// Asks whether the member may stop, or lose its volume.
-    pub(super) async fn disruption(&self) -> Result<DisruptionReport, String> {
-        parsed(&self.read(&disruption::PATH.replace("{id}", &self.name)).await?)
+    /// Asks whether any member may stop, or lose its volume.
+    pub(super) async fn disruption(&self, member: &str) -> Result<DisruptionReport, String> {
+        parsed(&self.read(&disruption::PATH.replace("{id}", member)).await?)
     }
 
     /// Reads the member's status.
