@@ -16,7 +16,7 @@ sections:
       AsDeclared NoDamage: Healthy.
       NotAsDeclared: The message says what differs from the spec.
       Invalid: The spec is refused. A cluster or layout goes on with its last valid one.
-      Paused: The cluster or schedule is paused.
+      Paused: The cluster or schedule is paused. A layout that is edited or deleted meanwhile is not `Ready`.
       Hibernating: "`spec.members` is 0."
       NotBootstrapped: The cluster has not formed yet.
       NoLeader: The meta group or a shard has no leader.

@@ -309,7 +309,8 @@ impl<'a> LayoutTurn<'a> {
             record.stepped_at = Some(Instant::now());
         }
         let refused = refused?;
-        if self.layout.deleting {
+        let obstacle = planned.obstacle.as_ref();
+        if self.layout.deleting && obstacle.is_none_or(|obstacle| obstacle.reason != Reason::Paused) {
             return Ok(ended(refused, &planned));
         }
         let missing = match &credentials {
@@ -364,7 +365,7 @@ impl<'a> LayoutTurn<'a> {
     }
 }
 
-/// A layout that is being deleted gets no status: it is gone, or waits until its keyspace is.
+/// Unless a pause holds it, a layout that is being deleted gets no status: it is gone, or waits until its keyspace is.
 fn ended(refused: Option<Obstacle>, planned: &LayoutPlan) -> NextTurn {
     match refused {
         Some(refused) => {

@@ -85,7 +85,31 @@ impl LayoutTurn<'_> {
             now: &Time(Timestamp::now()),
         };
         history.soften_layout(&mut assessment.conditions);
+        let mut conditions = assessment.conditions.iter_mut();
+        if let Some(message) = self.held_edit(planned)
+            && let Some(ready) = conditions.find(|state| state.kind == ConditionKind::Ready)
+        {
+            (ready.status, ready.reason, ready.message) = (ConditionStatus::False, Reason::Paused.to_string(), message);
+        }
         assessment
+    }
+
+    /// What waits for the end of a pause, if the layout was edited or deleted meanwhile. Such an edit may be a revocation.
+    fn held_edit(&self, planned: &LayoutPlan) -> Option<String> {
+        let pause = planned.obstacle.as_ref().filter(|one| one.reason == Reason::Paused)?;
+        if self.layout.deleting {
+            let keyspace = &self.layout.keyspace;
+            return Some(format!(
+                "keyspace {keyspace} is deleted with its data when the pause ends; {}",
+                pause.message
+            ));
+        }
+        let mut told = self.raw.status.iter().flat_map(|status| &status.conditions);
+        let ready = told.find(|condition| condition.type_ == "Ready");
+        let is_applied = ready.is_some_and(|ready| {
+            ready.observed_generation == self.raw.metadata.generation && ready.reason != Reason::Paused
+        });
+        (!is_applied).then(|| format!("this spec is not applied yet; {}", pause.message))
     }
 
     /// Why clients cannot reach a keyspace that serves.

@@ -156,9 +156,27 @@ async fn a_deleted_layout_drops_its_keyspace_only_if_it_says_so() {
         |harness: &Harness, name: &str| harness.object("shardlayouts", name)["metadata"]["finalizers"].clone();
     assert_eq!(finalizers(&harness, "kept"), Value::Null);
     assert_eq!(finalizers(&harness, "dropped"), json!(["althing.dev/keyspace"]));
+    harness.edit("raftclusters", "orders", |cluster| {
+        cluster["spec"]["paused"] = json!(true)
+    });
+    harness.reconcile(false).await.expect("a reconciliation");
+    let reasons = async |harness: &mut Harness, name: &str| {
+        for _ in 0..4 {
+            harness.reconcile_layout(name).await.expect("a reconciliation");
+        }
+        ["Ready", "Progressing"].map(|kind| harness.layout_condition(name, kind).1)
+    };
+    assert_eq!(reasons(&mut harness, "kept").await, ["AsDeclared", "Paused"]);
+    harness.edit("shardlayouts", "kept", |layout| layout["spec"]["quota"] = json!("1Gi"));
+    assert_eq!(reasons(&mut harness, "kept").await, ["Paused", "Paused"]);
     for name in ["kept", "dropped"] {
         harness.delete("shardlayouts", name);
     }
+    assert_eq!(reasons(&mut harness, "dropped").await, ["Paused", "Paused"]);
+    harness.edit("raftclusters", "orders", |cluster| {
+        cluster["spec"]["paused"] = json!(false)
+    });
+    harness.reconcile(false).await.expect("a reconciliation");
     for _ in 0..4 {
         if harness.names("shardlayouts").contains(&"dropped".to_owned()) {
             harness.reconcile_layout("dropped").await.expect("a reconciliation");

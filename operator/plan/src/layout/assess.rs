@@ -87,7 +87,7 @@ pub fn assess_layout(
     let present = layout.and_then(|layout| keyspace(desired, layout));
     // A paused layout's keyspace goes on, so it is judged by its state.
     let obstacle = plan.obstacle.as_ref().or(refused);
-    let conditions = match obstacle {
+    let mut conditions = match obstacle {
         Some(obstacle) if obstacle.reason == Reason::Hibernating => hibernating(&obstacle.message),
         Some(obstacle) if obstacle.reason != Reason::Paused => hindered(obstacle),
         Some(_) | None => match (layout, present) {
@@ -99,6 +99,16 @@ pub fn assess_layout(
             (None, _) => waiting(Reason::NoLeader, "the meta group's leader does not answer".to_owned()),
         },
     };
+    if let Some(pause) = obstacle.filter(|obstacle| obstacle.reason == Reason::Paused) {
+        // The scheduler's operations go on.
+        let is_idle = |state: &&mut ConditionState| {
+            (state.kind, state.status) == (ConditionKind::Progressing, ConditionStatus::False)
+        };
+        if let Some(progressing) = conditions.iter_mut().find(is_idle) {
+            progressing.reason = Reason::Paused.to_string();
+            progressing.message.clone_from(&pause.message);
+        }
+    }
     // The shards belong to the other layout.
     let foreign = obstacle
         .is_some_and(|obstacle| Reason::includes(&[Reason::KeyspaceTaken, Reason::ClusterNotFound], obstacle.reason));
@@ -220,7 +230,7 @@ fn judged(
             False,
             Reason::Frozen,
             format!(
-                "keyspace {0} is frozen for a rollback, and refuses writes; if none runs, send DELETE /v1/keyspaces/{0}/freeze to the leader",
+                "keyspace {0} is frozen for a rollback, and refuses writes; if none runs, send DELETE /v1/keyspaces/{0}/freeze to the admin port of the meta group's leader, which other members name",
                 present.name
             ),
         ),
