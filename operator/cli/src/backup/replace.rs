@@ -53,7 +53,7 @@ pub(super) async fn make_room(
     let (_, history) = check.run_with(point, None, &Nowhere, options).await?;
     drop(meter);
 
-    let present = target.status().await?;
+    let present = known_status(&target).await?;
     let serving = present
         .as_ref()
         .filter(|present| present.state == KeyspaceState::Active && !present.loading);
@@ -104,6 +104,24 @@ pub(super) async fn make_room(
         target.close(settings(present)).await?;
     }
     Ok((history, replaced))
+}
+
+/// The keyspace, once it is known whether it has keys. A member that has just started lists every keyspace as being created.
+async fn known_status(target: &AdminTarget) -> Result<Option<althing_admin::KeyspaceStatus>, Error> {
+    const TRIES_MAX: u32 = 120;
+    const PAUSE: std::time::Duration = std::time::Duration::from_millis(250);
+    for _ in 0..TRIES_MAX {
+        match target.status().await? {
+            Some(present) if present.state == KeyspaceState::Creating && !present.loading => {
+                tokio::time::sleep(PAUSE).await;
+            }
+            known => return Ok(known),
+        }
+    }
+    Err(Error::Data(format!(
+        "the keyspace {} does not serve yet, so its keys cannot be saved; nothing is changed\n  run this again when it serves",
+        target.keyspace
+    )))
 }
 
 /// The newest revision that an interrupted run may have saved before it dropped the keyspace. A backup does not say which keyspace
