@@ -30,7 +30,7 @@ const STABLE_SEGMENTS: u64 = 3;
 /// The keyspaces that belong into a backup.
 async fn present(cluster: &AdminTarget) -> Result<Vec<KeyspaceStatus>, Error> {
     let mut keyspaces = cluster.members.keyspaces().await?;
-    keyspaces.retain(|keyspace| keyspace.state == KeyspaceState::Active && !keyspace.name.starts_with(TEST_KEYSPACE));
+    keyspaces.retain(|keyspace| is_created(keyspace) && !keyspace.name.starts_with(TEST_KEYSPACE));
     if keyspaces
         .iter()
         .any(|keyspace| is_default(keyspace) && keyspace.loading)
@@ -40,6 +40,15 @@ async fn present(cluster: &AdminTarget) -> Result<Vec<KeyspaceStatus>, Error> {
         ));
     }
     Ok(keyspaces)
+}
+
+/// A member that has just started lists every keyspace as being created, also those with keys.
+fn is_created(keyspace: &KeyspaceStatus) -> bool {
+    match keyspace.state {
+        KeyspaceState::Active => true,
+        KeyspaceState::Creating => keyspace.shards.iter().any(|shard| shard.revision > 1),
+        KeyspaceState::Dropping => false,
+    }
 }
 
 fn is_default(keyspace: &KeyspaceStatus) -> bool {
