@@ -6,6 +6,7 @@
 use crate::BackupError;
 use crate::storage::Storage;
 use althing_admin::KeyspaceRequest;
+use althing_admin::tenants::{Order, TenantList, state_id};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +22,11 @@ pub struct ClusterIndex {
     cluster: String,
     /// By name.
     pub keyspaces: BTreeMap<String, IndexedKeyspace>,
+    /// The UIDs of their tenants, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    tenants: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) orders: Vec<Order>,
 }
 
 /// A keyspace in an index.
@@ -68,7 +74,47 @@ impl ClusterIndex {
             format: INDEX_FORMAT,
             cluster: cluster.to_owned(),
             keyspaces: present,
+            tenants: BTreeMap::new(),
+            orders: Vec::new(),
         }
+    }
+
+    /// As [`Self::next`], by UIDs: a tenant stays through a rollback, and its name's next tenant inherits nothing. Pure.
+    #[must_use]
+    pub fn of_tenants(
+        before: Option<&Self>,
+        list: &TenantList,
+        mut present: BTreeMap<String, IndexedKeyspace>,
+        is_saved: impl Fn(&str) -> bool,
+    ) -> Self {
+        let mut tenants = BTreeMap::new();
+        present.retain(|name, keyspace| {
+            let Some(tenant) = list.named(name) else { return false };
+            let known = before.and_then(|before| {
+                // A restore into members without UIDs gives new ones.
+                let is_same = before.cluster != list.cluster || before.uid(name)? == tenant.uid;
+                before
+                    .keyspaces
+                    .get(name)
+                    .filter(|known| is_same || known.id == keyspace.id)
+            });
+            keyspace.since = known.map_or(keyspace.since, |known| known.since);
+            let stays = known.is_some() || is_saved(&tenant.uid);
+            tenants.extend(stays.then(|| (name.clone(), tenant.uid.clone())));
+            stays
+        });
+        Self {
+            format: INDEX_FORMAT,
+            cluster: list.cluster.clone(),
+            keyspaces: present,
+            tenants,
+            orders: list.orders.clone(),
+        }
+    }
+
+    pub(crate) fn uid(&self, name: &str) -> Option<String> {
+        let recorded = self.tenants.get(name).cloned();
+        recorded.or_else(|| Some(state_id(&self.cluster, self.keyspaces.get(name)?.id)))
     }
 
     /// The earliest time to which all its keyspaces can be restored, given the time of each one's oldest backup. A keyspace that

@@ -7,14 +7,16 @@
 use crate::catalog::date;
 use crate::cluster_index::ClusterIndex;
 use crate::manifest::Manifest;
+use crate::owners::{Folder, Owner};
 use crate::storage::Storage;
 use crate::writers::{self, CONTINUOUS_ALIVE_SECONDS};
 use crate::{BackupError, Revision};
+use althing_admin::tenants::Order;
 use althing_kv::load::clock_time;
 use std::collections::BTreeMap;
 
 /// The keyspace that every backup of a whole cluster has.
-const DEFAULT_KEYSPACE: &str = "default";
+pub(crate) const DEFAULT_KEYSPACE: &str = "default";
 
 /// When a cluster has written, in seconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -135,6 +137,38 @@ pub struct ClusterHistory {
 }
 
 impl ClusterHistory {
+    /// The folder of the tenant that has this name in the index.
+    ///
+    /// # Errors
+    /// `NoBackup` if none has, or it has no backups.
+    pub async fn folder(&self, storage: &Storage, name: &str) -> Result<Folder, BackupError> {
+        if name == DEFAULT_KEYSPACE {
+            return Folder::read(storage, name).await;
+        }
+        let (Some(indexed), Some(uid)) = (self.index.keyspaces.get(name), self.index.uid(name)) else {
+            return Err(BackupError::NoBackup {
+                what: format!(
+                    "there is no full backup of this keyspace in the cluster's backup. Any backups of its name may be an earlier \
+                     tenant's: `backup --list --name {name}` shows them, and a restore of this keyspace alone takes them"
+                ),
+            });
+        };
+        let first = Folder::read(storage, name).await?;
+        if first.has_keyspace(self.index.cluster(), indexed.id) && self.index.cluster() == self.cluster {
+            return Ok(first);
+        }
+        Folder::of(storage, name, Owner::new(&uid).at(self.index.cluster(), indexed.id)).await
+    }
+
+    /// All orders that the cluster has recorded, also after the time of the index.
+    ///
+    /// # Errors
+    /// If its newest index cannot be read.
+    pub async fn orders(&self, storage: &Storage) -> Result<Vec<Order>, BackupError> {
+        let newest = ClusterIndex::read_of(storage, Some(self.index.cluster()), u64::MAX).await?;
+        Ok(newest.map(|(_, index)| index.orders).unwrap_or_default())
+    }
+
     /// Finds it as of a time. `named` is a person's choice, and `target` the cluster that is restored: it is no source, although it
     /// may have begun to write while some of its keyspaces are still missing. `None` if there is no backup of all keyspaces.
     ///
@@ -209,6 +243,10 @@ pub async fn delete(storage: &Storage, cluster: &str, now: u64) -> Result<usize,
     for folder in &folders {
         storage.delete(folder).await?;
     }
+    for keyspace in storage.keyspaces().await? {
+        storage.remove(&crate::owners::record_path(&keyspace, &cluster)).await?;
+    }
+    crate::checkpoints::delete_of(storage, &cluster).await?;
     for (path, _) in writers::read(storage, |writer, _| writer == cluster).await? {
         storage.remove(&path).await?;
     }

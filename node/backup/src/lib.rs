@@ -12,6 +12,9 @@
 //! KEYSPACE/changes/AFTER-THROUGH/manifest.json
 //! KEYSPACE/changes/AT-AT-TIME/RANDOM.users              users that have changed since then
 //! KEYSPACE/changes/AT-AT-TIME/manifest.json
+//! KEYSPACE/tenants/CLUSTER.json                         whose backups that cluster writes here
+//! KEYSPACE@UID/...                                      the same for a later tenant of the name
+//! _cluster/checkpoints/CLUSTER-KEYSPACE.json            until when the newest backups were current
 //! _cluster/TIME.json                                    the keyspaces of a whole cluster from then on, with their layouts
 //! _cluster/writers/CLUSTER-KEYSPACE.json                when a cluster has written here
 //! ```
@@ -33,6 +36,8 @@
 //! Not here: the terminal, and when a backup is due (`althing`, `althing-plan`).
 
 pub mod catalog;
+pub mod checkpoints;
+pub mod checksum;
 pub mod cluster_index;
 mod error;
 pub mod format;
@@ -40,6 +45,7 @@ pub mod format;
 pub mod fuzz;
 pub mod history;
 pub mod manifest;
+pub mod owners;
 pub mod source;
 pub mod storage;
 pub mod target;

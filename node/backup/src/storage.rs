@@ -184,8 +184,16 @@ impl Storage {
     /// # Errors
     /// If the storage does not respond, or cannot be listed.
     pub async fn list_readable(&self, keyspace: &str) -> Result<(Listing, Vec<UnreadableBackup>), BackupError> {
+        self.list_kinds(keyspace, &["full", "changes"]).await
+    }
+
+    pub(crate) async fn list_kinds(
+        &self,
+        keyspace: &str,
+        kinds: &[&str],
+    ) -> Result<(Listing, Vec<UnreadableBackup>), BackupError> {
         let (mut listing, mut unreadable) = (Listing::default(), Vec::new());
-        for some in self.backup_folders(keyspace).await?.chunks(READS_MAX) {
+        for some in self.backup_folders(keyspace, kinds).await?.chunks(READS_MAX) {
             let started = Instant::now();
             let reads: Vec<_> = some.iter().map(|folder| self.manifest(folder)).collect();
             let manifests = join_all(reads).await;
@@ -221,6 +229,21 @@ impl Storage {
             .common_prefixes;
         let names = folders.iter().filter_map(Path::filename);
         Ok(names.filter(|name| !name.starts_with('_')).map(str::to_owned).collect())
+    }
+
+    /// The folders beside this one, whose name may have slashes.
+    pub(crate) async fn siblings(&self, folder: &str) -> Result<Vec<String>, BackupError> {
+        let parent = &folder[..folder.rfind('/').map_or(0, |slash| slash + 1)];
+        let inside = Self {
+            root: self.at(parent),
+            ..self.clone()
+        };
+        Ok(inside
+            .keyspaces()
+            .await?
+            .iter()
+            .map(|name| format!("{parent}{name}"))
+            .collect())
     }
 
     /// Deletes one object.
@@ -304,9 +327,9 @@ impl Storage {
         Ok(())
     }
 
-    async fn backup_folders(&self, keyspace: &str) -> Result<Vec<String>, BackupError> {
+    async fn backup_folders(&self, keyspace: &str, kinds: &[&str]) -> Result<Vec<String>, BackupError> {
         let mut folders = Vec::new();
-        for kind in ["full", "changes"] {
+        for kind in kinds {
             let parent = format!("{keyspace}/{kind}");
             let listed = self.store.list_with_delimiter(Some(&self.at(&parent))).await;
             let listed = listed.map_err(|error| failed(&parent, &error))?;

@@ -6,7 +6,7 @@ use crate::{BackupError, LeaseId, LeaseRow, Revision};
 use althing_proto::etcdserverpb::auth_client::AuthClient;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
 use althing_proto::etcdserverpb::{AuthenticateRequest, LeaseTimeToLiveRequest};
-use althing_proto::metadata::KEYSPACE;
+use althing_proto::metadata::{KEYSPACE, PLATFORM_TOKEN};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -33,6 +33,8 @@ pub(super) struct Calls {
     pub(super) login: Option<Arc<Login>>,
     /// The keyspace that is meant, if the address may mean several.
     pub(super) keyspace: Option<AsciiMetadataValue>,
+    /// Marked as sensitive, so that `Debug` hides it.
+    pub(super) platform_token: Option<AsciiMetadataValue>,
 }
 
 /// What a token is given for.
@@ -81,8 +83,22 @@ pub(super) fn passes(status: &Status) -> bool {
         Code::DeadlineExceeded,
         Code::Cancelled,
         Code::Unknown,
+        Code::ResourceExhausted,
     ]
     .contains(&status.code())
+}
+
+/// Repeats a call only while a limit refuses it.
+pub(super) async fn despite_limits<T, F: Future<Output = Result<T, Status>>>(
+    call: impl Fn() -> F,
+) -> Result<T, Status> {
+    for _ in 1..TRIES_MAX {
+        match call().await {
+            Err(status) if status.code() == Code::ResourceExhausted => tokio::time::sleep(PAUSE).await,
+            answer => return answer,
+        }
+    }
+    call().await
 }
 
 /// The error of a read at a revision.
@@ -95,9 +111,17 @@ pub(super) fn refusal(calls: &Calls, status: &Status, at: Revision) -> BackupErr
 }
 
 impl Calls {
+    fn anonymous<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(token) = &self.platform_token {
+            request.metadata_mut().insert(PLATFORM_TOKEN, token.clone());
+        }
+        request
+    }
+
     /// A request with the user's token.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
+        let mut request = self.anonymous(message);
         if let Some(keyspace) = &self.keyspace {
             // Althing refuses a name that it does not know, instead of answering from the default keyspace. An etcd ignores it.
             request.metadata_mut().insert(KEYSPACE, keyspace.clone());
@@ -123,7 +147,7 @@ impl Calls {
     }
 
     async fn authenticate(&self, name: String, password: String) -> Result<Option<String>, Status> {
-        let request = AuthenticateRequest { name, password };
+        let request = self.anonymous(AuthenticateRequest { name, password });
         match AuthClient::new(self.channel.clone()).authenticate(request).await {
             // It has no users, such as a keyspace that was loaded a moment ago, and asks for none.
             Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
@@ -173,6 +197,13 @@ impl Calls {
             "; name a user with the role root (--user)"
         } else if status.code() == Code::PermissionDenied {
             "; a user with the role root may read everything"
+        } else if status.code() == Code::ResourceExhausted {
+            match self.platform_token {
+                Some(_) => "; the member is overloaded",
+                None => {
+                    "; the keyspace may be at its limits.requestsPerSecond or limits.bytesPerSecond, which do not apply with --admin"
+                }
+            }
         } else if passes(status) {
             "; check the address, and whether it needs https:// and certificates"
         } else {
@@ -216,12 +247,21 @@ mod tests {
             address: "here".to_owned(),
             login: None,
             keyspace: None,
+            platform_token: None,
         };
         let at = Revision(7);
         let compacted = Status::out_of_range("etcdserver: mvcc: required revision has been compacted");
         assert_eq!(refusal(&calls, &compacted, at), BackupError::Compacted { after: at });
         let denied = refusal(&calls, &Status::permission_denied("etcdserver: permission denied"), at);
         assert!(denied.to_string().contains("role root"), "{denied}");
+        let throttled = Status::resource_exhausted("etcdserver: too many requests");
+        assert!(
+            passes(&throttled)
+                && calls
+                    .failed(&throttled)
+                    .to_string()
+                    .contains("limits.requestsPerSecond")
+        );
     }
 
     #[tokio::test]
@@ -234,6 +274,7 @@ mod tests {
                 password: "secret".to_owned(),
             }))),
             keyspace: None,
+            platform_token: None,
         };
         assert!(calls.is_logged_out(&Status::unauthenticated("etcdserver: invalid auth token")));
         let changed = Status::invalid_argument("etcdserver: revision of auth store is old");

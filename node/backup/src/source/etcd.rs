@@ -1,12 +1,13 @@
 //! Reads a keyspace of Althing or a real etcd, by etcd's API.
 
-use super::calls::{Calls, Credentials, Login, refusal};
+use super::calls::{Calls, Credentials, Login, despite_limits, refusal};
 use super::watch::Watching;
 use super::{ChangeStream, Head, Page, Source};
 use crate::target::members::Members;
 use crate::work::{Progress, Report};
 use crate::{BATCH_BYTES, BackupError, LeaseId, LeaseRow, Revision, Row, Users};
 use althing_admin::load::USERS_BYTES_MAX;
+use althing_admin::tenants::{parse_state_id, state_id};
 use althing_proto::etcdserverpb::auth_client::AuthClient;
 use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
@@ -14,7 +15,7 @@ use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_proto::etcdserverpb::{
     AuthUserListRequest, LeaseLeasesRequest, RangeRequest, RangeResponse, SnapshotRequest, StatusRequest,
 };
-use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, PART, USERS};
+use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, PART, TENANT, USERS};
 use althing_proto::mvccpb::KeyValue;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -45,6 +46,8 @@ pub struct EtcdSource {
     lacks_parts: Arc<AtomicBool>,
     /// The keys that were left out; `None`: a lost value fails the read.
     lost_keys: Option<Arc<Mutex<BTreeSet<Bytes>>>>,
+    /// The only tenant that may answer.
+    tenant: Option<String>,
 }
 
 impl EtcdSource {
@@ -57,10 +60,12 @@ impl EtcdSource {
                 address,
                 login: None,
                 keyspace: None,
+                platform_token: None,
             },
             lacks_streams: Arc::default(),
             lacks_parts: Arc::default(),
             lost_keys: None,
+            tenant: None,
         }
     }
 
@@ -86,6 +91,45 @@ impl EtcdSource {
         Ok(self)
     }
 
+    /// Reads outside the keyspace's limits from now on, if these members give a token for that.
+    pub async fn exempt(&mut self, members: &Members) {
+        self.calls.platform_token = members.platform_token().await.and_then(|token| token.parse().ok());
+        if let Some(token) = &mut self.calls.platform_token {
+            token.set_sensitive(true);
+        }
+    }
+
+    /// Returns the head and the tenant's UID, which an etcd lacks. From now on, [`Source::head`] fails if another tenant answers.
+    ///
+    /// # Errors
+    /// If the keyspace cannot be read.
+    pub async fn pin_tenant(&mut self) -> Result<(Head, Option<String>), BackupError> {
+        let (head, tenant) = self.identify().await?;
+        self.tenant.clone_from(&tenant);
+        Ok((head, tenant))
+    }
+
+    /// The id of the keyspace that answers, if it tells that at the first try.
+    pub async fn answering_keyspace(&self) -> Option<u32> {
+        self.ids().await.ok()?.0
+    }
+
+    /// A key as it was at a revision.
+    pub(crate) async fn get(&self, key: Bytes, at: Revision) -> Result<Option<Row>, BackupError> {
+        let answer = self
+            .range(&RangeRequest {
+                key,
+                revision: at.0,
+                ..RangeRequest::default()
+            })
+            .await;
+        Ok(answer
+            .map_err(|status| refusal(&self.calls, &status, at))?
+            .kvs
+            .pop()
+            .map(row))
+    }
+
     /// Reads as a user from now on, for a server that has users.
     ///
     /// # Errors
@@ -105,7 +149,7 @@ impl EtcdSource {
 
     async fn with_login(mut self, credentials: Credentials) -> Result<Self, BackupError> {
         self.calls.login = Some(Arc::new(Login::new(credentials)));
-        let logged_in = self.calls.log_in().await;
+        let logged_in = despite_limits(|| self.calls.log_in()).await;
         logged_in.map_err(|status| self.calls.failed(&status))?;
         Ok(self)
     }
@@ -179,7 +223,7 @@ impl EtcdSource {
             while let Some(piece) = pieces.message().await? {
                 file.extend_from_slice(&piece.blob);
                 if file.len() > USERS_BYTES_MAX {
-                    return Err(Status::resource_exhausted("there are more users than a keyspace takes"));
+                    return Err(Status::out_of_range("there are more users than a keyspace takes"));
                 }
             }
             Ok::<_, Status>(Some(Users(file.freeze())))
@@ -187,19 +231,51 @@ impl EtcdSource {
         self.calls.patiently(call).await
     }
 
-    /// Asks for the id of the keyspace; `None`: the server is an etcd.
-    async fn keyspace_id(&self) -> Result<Option<u32>, Status> {
-        let call = || async {
-            let mut client = MaintenanceClient::new(self.calls.channel.clone());
-            let answer = client.status(self.calls.request(StatusRequest {})).await?;
-            let id = answer.metadata().get(KEYSPACE_ID).and_then(|id| id.to_str().ok());
-            Ok::<_, Status>(id.and_then(|id| id.parse::<u32>().ok()))
-        };
-        match self.calls.patiently(call).await {
+    /// Asks for the id of the keyspace and the UID of its tenant. An etcd has neither.
+    async fn ids(&self) -> Result<(Option<u32>, Option<String>), Status> {
+        let mut client = MaintenanceClient::new(self.calls.channel.clone());
+        let answer = match client.status(self.calls.request(StatusRequest {})).await {
             // Althing tells each user its status. An etcd may tell only root, and a proxy may lack the call.
-            Err(status) if [Code::PermissionDenied, Code::Unimplemented].contains(&status.code()) => Ok(None),
-            answer => answer,
-        }
+            Err(status) if [Code::PermissionDenied, Code::Unimplemented].contains(&status.code()) => {
+                return Ok((None, None));
+            }
+            answer => answer?,
+        };
+        let text = |name: &str| answer.metadata().get(name)?.to_str().ok();
+        let tenant = text(TENANT).filter(|uid| parse_state_id(uid).is_some());
+        Ok((
+            text(KEYSPACE_ID).and_then(|id| id.parse().ok()),
+            tenant.map(str::to_owned),
+        ))
+    }
+
+    async fn identify(&self) -> Result<(Head, Option<String>), BackupError> {
+        // Before the revision: if the keyspace is replaced in between, the next head has another id, and shows it.
+        let ids = self.calls.patiently(|| self.ids()).await;
+        let (keyspace_id, tenant) = ids.map_err(|status| self.calls.failed(&status))?;
+        let request = RangeRequest {
+            key: ZERO,
+            range_end: ZERO,
+            limit: 1,
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        let answer = self.range(&request).await;
+        let answer = answer.map_err(|status| self.calls.failed(&status))?;
+        let header = answer.header.ok_or_else(|| BackupError::Read {
+            from: self.calls.address.clone(),
+            why: "the answer has no header; is it an etcd?".to_owned(),
+        })?;
+        let cluster = format!("{:016x}", header.cluster_id);
+        let tenant = tenant.or_else(|| Some(state_id(&cluster, keyspace_id?)));
+        Ok((
+            Head {
+                cluster,
+                keyspace_id,
+                revision: Revision(header.revision),
+            },
+            tenant,
+        ))
     }
 
     /// Whether an etcd has users.
@@ -253,27 +329,14 @@ pub(super) fn row(kv: KeyValue) -> Row {
 #[async_trait]
 impl Source for EtcdSource {
     async fn head(&self) -> Result<Head, BackupError> {
-        // Before the revision: if the keyspace is replaced in between, the next head has another id, and shows it.
-        let keyspace_id = self.keyspace_id().await;
-        let keyspace_id = keyspace_id.map_err(|status| self.calls.failed(&status))?;
-        let request = RangeRequest {
-            key: ZERO,
-            range_end: ZERO,
-            limit: 1,
-            keys_only: true,
-            ..RangeRequest::default()
-        };
-        let answer = self.range(&request).await;
-        let answer = answer.map_err(|status| self.calls.failed(&status))?;
-        let header = answer.header.ok_or_else(|| BackupError::Read {
-            from: self.calls.address.clone(),
-            why: "the answer has no header; is it an etcd?".to_owned(),
-        })?;
-        Ok(Head {
-            cluster: format!("{:016x}", header.cluster_id),
-            keyspace_id,
-            revision: Revision(header.revision),
-        })
+        let (head, tenant) = self.identify().await?;
+        if self.tenant.is_some() && self.tenant != tenant {
+            return Err(BackupError::Read {
+                from: self.calls.address.clone(),
+                why: "another keyspace has taken its place; run the command again".to_owned(),
+            });
+        }
+        Ok(head)
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError> {

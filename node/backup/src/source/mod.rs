@@ -80,6 +80,9 @@ pub trait ChangeStream: Send {
     /// Has the next changes bring all their leases, also those that came up before: a segment of a backup is loaded without
     /// most of those before it.
     fn repeat_leases(&mut self);
+
+    /// Has it say how far it is without delay from now on: the caller waits for a revision that may have no change.
+    fn hurry(&mut self) {}
 }
 
 /// Some changes.

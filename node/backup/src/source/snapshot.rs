@@ -172,6 +172,16 @@ impl<F: Read + Seek> Snapshot<F> {
         self.revision
     }
 
+    /// Begins again with the first change. Leases do not come again.
+    pub(crate) fn rewind(&mut self) -> Result<(), BackupError> {
+        let rows = self
+            .database
+            .bucket("key")
+            .map_err(|error| damaged(&self.name, error))?;
+        self.rows = rows.ok_or_else(|| damaged(&self.name, "it has changed while it was read"))?;
+        Ok(())
+    }
+
     /// The next changes; `None` at the end.
     ///
     /// # Errors

@@ -21,6 +21,8 @@ use tonic::{Status, Streaming};
 
 /// How long a watch may be silent before the import asks the server for its progress. Ending an import takes as long.
 const QUIET: Duration = Duration::from_millis(500);
+/// The same for a caller in a hurry.
+const QUIET_HURRIED: Duration = Duration::from_millis(20);
 /// Requests on their way: one that creates the watch, and questions that the server has not taken yet.
 const REQUESTS_MAX: usize = 4;
 /// Leases that are remembered as asked for. With more, all are asked for again: a watch may go on for months.
@@ -49,6 +51,7 @@ pub(super) struct Watching {
     known: BTreeSet<LeaseId>,
     /// How often in a row the server was lost.
     lost: u32,
+    quiet: Duration,
 }
 
 fn request(union: RequestUnion) -> WatchRequest {
@@ -83,6 +86,7 @@ impl Watching {
             leases: Vec::new(),
             known: BTreeSet::new(),
             lost: 0,
+            quiet: QUIET,
         }
     }
 
@@ -242,7 +246,7 @@ impl ChangeStream for Watching {
                 self.begin().await?;
                 continue;
             };
-            match tokio::time::timeout(QUIET, open.responses.message()).await {
+            match tokio::time::timeout(self.quiet, open.responses.message()).await {
                 // Every change of a key has an event, so the changes say how far it is.
                 Err(_) if !open.tells_progress => {}
                 Err(_) => {
@@ -258,6 +262,10 @@ impl ChangeStream for Watching {
                 tokio::time::sleep(PAUSE).await;
             }
         }
+    }
+
+    fn hurry(&mut self) {
+        self.quiet = QUIET_HURRIED;
     }
 
     fn repeat_leases(&mut self) {
@@ -277,6 +285,7 @@ mod tests {
             address: "here".to_owned(),
             login: None,
             keyspace: None,
+            platform_token: None,
         };
         Watching::new(calls, Revision(5))
     }

@@ -1,20 +1,16 @@
 //! Loads a keyspace of Althing by the admin API of its members.
 
 use super::Target;
-use super::members::{Members, Refusal};
+use super::members::{Members, Refusal, STALE_TIME};
 use crate::{BackupError, LoadBatch, Revision, Users};
 use althing_admin::load::{LoadedRequest, UsersAnswer};
-use althing_admin::{KeyspaceList, KeyspaceRequest, KeyspaceState, KeyspaceStatus, NodeStatus, ProblemReason, paths};
+use althing_admin::tenants::{self, KeyspaceQuery, Order, TenantList};
+use althing_admin::{KeyspaceList, KeyspaceRequest, KeyspaceState, KeyspaceStatus, NodeStatus, paths};
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::Serialize;
 use std::time::Duration;
 
-/// Rounds through all members until one does it: with the pauses between them for about a minute, which is longer than an
-/// election or a restart.
-const ROUNDS_MAX: u32 = 60;
-/// Rounds in which members may not have heard of the keyspace yet, or not that it is being loaded.
-const STALE_ROUNDS: u32 = 5;
 /// Rounds until a dropped keyspace must be gone.
 const DROP_ROUNDS: u32 = 300;
 /// Pause between two rounds: shorter than an election takes.
@@ -38,7 +34,7 @@ pub struct AdminTarget {
     pub goes_on: bool,
 }
 
-fn json(value: &impl Serialize) -> Bytes {
+pub(super) fn json(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value)
         .expect("invariant: requests of the admin API are JSON")
         .into()
@@ -67,7 +63,7 @@ pub fn settings(status: KeyspaceStatus) -> KeyspaceRequest {
 }
 
 impl AdminTarget {
-    fn failed(&self, why: impl ToString) -> BackupError {
+    pub(super) fn failed(&self, why: impl ToString) -> BackupError {
         BackupError::Load {
             keyspace: self.keyspace.clone(),
             why: why.to_string(),
@@ -80,26 +76,46 @@ impl AdminTarget {
 
     /// Asks one member after another, until one does it or the refusal stays.
     async fn call(&self, method: http::Method, path: &str, body: &Bytes) -> Result<Bytes, BackupError> {
-        let mut round = 1;
-        loop {
-            let refusal = match self.members.first(&method, path, body).await {
-                Ok(answer) => return Ok(answer),
-                Err(refusal) => refusal,
-            };
-            let rounds = match &refusal {
-                Refusal::Silent { .. } => ROUNDS_MAX,
-                Refusal::Problem { reason, .. } => match reason {
-                    ProblemReason::NotLeader | ProblemReason::Unavailable | ProblemReason::LearnerBehind => ROUNDS_MAX,
-                    ProblemReason::NotFound | ProblemReason::Conflict => STALE_ROUNDS,
-                    ProblemReason::Invalid | ProblemReason::OtherCluster | ProblemReason::Forbidden => 1,
-                },
-            };
-            if round >= rounds {
-                return Err(self.failed(refusal));
+        let answer = self.members.call(&method, path, body, STALE_TIME).await;
+        answer.map_err(|refusal| self.failed(refusal))
+    }
+
+    /// The cluster's tenants, and whether the members have listed them. Otherwise they are of 0.1.0, and the list is derived.
+    ///
+    /// # Errors
+    /// If no member answers.
+    pub async fn tenants(&self) -> Result<(TenantList, bool), BackupError> {
+        let failed = |why: String| BackupError::Read {
+            from: "the admin ports".to_owned(),
+            why,
+        };
+        match self
+            .members
+            .call(&http::Method::GET, tenants::LIST_PATH, &Bytes::new(), Duration::ZERO)
+            .await
+        {
+            Ok(json) => Ok((
+                serde_json::from_slice(&json).map_err(|error| failed(error.to_string()))?,
+                true,
+            )),
+            Err(Refusal::NoRoute { .. }) => {
+                let cluster = self.cluster().await?;
+                Ok((
+                    tenants::legacy::of_keyspaces(&cluster, &self.members.keyspaces().await?),
+                    false,
+                ))
             }
-            round += 1;
-            tokio::time::sleep(PAUSE).await;
+            Err(refusal) => Err(failed(refusal.to_string())),
         }
+    }
+
+    /// Records an order, and returns the one that stands.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn record(&self, order: &Order) -> Result<Order, BackupError> {
+        let answer = self.call(http::Method::PUT, tenants::ORDERS_PATH, &json(order)).await?;
+        serde_json::from_slice(&answer).map_err(|error| self.failed(error))
     }
 
     /// Id of the cluster.
@@ -133,11 +149,21 @@ impl AdminTarget {
     /// # Errors
     /// If it serves and has had keys, or no member answers.
     pub async fn close(&self, layout: KeyspaceRequest) -> Result<KeyspaceStatus, BackupError> {
+        self.close_for(layout, None).await
+    }
+
+    /// As [`Self::close`], for the tenant of this UID.
+    ///
+    /// # Errors
+    /// Also if another tenant has the UID.
+    pub async fn close_for(&self, layout: KeyspaceRequest, uid: Option<String>) -> Result<KeyspaceStatus, BackupError> {
+        let mut query = KeyspaceQuery::default();
+        query.uid = uid;
         let request = KeyspaceRequest {
             loading: true,
             ..layout
         };
-        let path = self.path(paths::KEYSPACE);
+        let path = query.path(&self.keyspace);
         let answer = self.call(http::Method::PUT, &path, &json(&request)).await?;
         serde_json::from_slice(&answer).map_err(|error| self.failed(error))
     }
@@ -195,21 +221,30 @@ impl AdminTarget {
     }
 
     /// Whether a member knows that the keyspace serves, by its list of keyspaces.
-    fn is_served(&self, answer: &Bytes) -> bool {
-        let found = self.find(answer).ok().flatten();
+    fn is_served(&self, answer: &Bytes, id: Option<u32>) -> bool {
+        let found = self
+            .find(answer)
+            .ok()
+            .flatten()
+            .filter(|keyspace| id.is_none_or(|id| keyspace.id == id));
         found.is_some_and(|keyspace| keyspace.state == KeyspaceState::Active && !keyspace.loading)
     }
 
     /// Waits until all members that answer know that the keyspace serves. One that has not heard of it takes its name for one
     /// of the member's own, and answers from the default keyspace.
-    async fn until_served(&self) {
-        loop {
-            let answers = self.members.all(paths::KEYSPACES).await;
-            if answers.iter().all(|answer| self.is_served(answer)) {
-                return;
+    pub(super) async fn until_served(&self, id: Option<u32>) {
+        let served = async {
+            while !self
+                .members
+                .all(paths::KEYSPACES)
+                .await
+                .iter()
+                .all(|answer| self.is_served(answer, id))
+            {
+                tokio::time::sleep(NEWS_PAUSE).await;
             }
-            tokio::time::sleep(NEWS_PAUSE).await;
-        }
+        };
+        let _ = tokio::time::timeout(NEWS_TIMEOUT, served).await;
     }
 }
 
@@ -254,7 +289,7 @@ impl Target for AdminTarget {
         };
         let path = self.path(paths::LOADED);
         self.call(http::Method::POST, &path, &json(&request)).await?;
-        let _ = tokio::time::timeout(NEWS_TIMEOUT, self.until_served()).await;
+        self.until_served(None).await;
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use super::members::{Members, Refusal};
 use crate::BackupError;
 use althing_admin::load::{RootToken, TOKEN_PATH};
+use althing_admin::tenants::{PLATFORM_TOKEN_PATH, PlatformToken};
 use althing_admin::{KeyspaceStatus, LayoutStatus, ProblemReason, paths};
 use bytes::Bytes;
 use http::Method;
@@ -36,6 +37,12 @@ impl Members {
             (shard.keys, shard.revision) = highest[&shard.id];
         }
         Ok(keyspaces)
+    }
+
+    /// `None` if no member gives one, as those of 0.1.0.
+    pub(crate) async fn platform_token(&self) -> Option<String> {
+        let json = self.fastest(&Method::POST, PLATFORM_TOKEN_PATH).await?;
+        Some(serde_json::from_slice::<PlatformToken>(&json).ok()?.token)
     }
 
     /// A token of the keyspace's user `root`; `None` while authentication is off.

@@ -5,12 +5,14 @@ use crate::tls::Tls;
 use althing_admin::http::{describe, direct, read_body};
 use althing_admin::{Problem, ProblemReason};
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, select_ok};
 use http::Method;
 use http::header::CONTENT_TYPE;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Timeout for connecting: short, because there are other members to ask.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,10 +20,25 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest answer. The list of all keyspaces takes about a megabyte in a full cluster.
 const ANSWER_MAX: usize = 64 << 20;
+/// For how long a call is repeated: longer than an election or a restart.
+const RETRY_TIME: Duration = Duration::from_secs(60);
+/// For how long members may not have heard of a keyspace yet, or not that it is being loaded.
+pub(super) const STALE_TIME: Duration = Duration::from_secs(4);
+/// The first pause between two rounds through all members. A frozen tenant may be waiting.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
+/// The longest one: shorter than an election takes.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+type Reload = Arc<dyn Fn() -> Option<Tls> + Send + Sync>;
+
+fn client(tls: &Tls) -> Result<reqwest::Client, BackupError> {
+    tls.http_client(direct().connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))
+}
 
 /// The members of a cluster. Without `Debug`: they are called with a private key.
 pub struct Members {
-    http: reqwest::Client,
+    http: Mutex<reqwest::Client>,
+    reload: Option<Reload>,
     urls: Vec<String>,
     /// The member that did the last call.
     last: AtomicUsize,
@@ -37,6 +54,11 @@ pub(super) enum Refusal {
         /// For people.
         message: String,
     },
+    /// The server lacks the path, as a member of an earlier release.
+    NoRoute {
+        /// The URL that was called.
+        url: String,
+    },
     /// There is no answer, or none of the admin API.
     Silent {
         /// The URL that was called.
@@ -50,12 +72,27 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Problem { message, .. } => f.write_str(message),
+            Self::NoRoute { url } => write!(
+                f,
+                "{url} does not answer: its answer is 404 Not Found; is it the admin port?"
+            ),
             Self::Silent { url, why } => write!(f, "{url} does not answer: {why}"),
         }
     }
 }
 
 impl Refusal {
+    /// Whether the same call would be refused for good.
+    pub(super) fn is_final(&self) -> bool {
+        matches!(
+            self,
+            Self::Problem {
+                reason: ProblemReason::Invalid,
+                ..
+            }
+        )
+    }
+
     /// How much it says: followers know no more than that the leader is another member, and a silent one may be down while
     /// the leader has a reason.
     fn weight(&self) -> u8 {
@@ -65,7 +102,8 @@ impl Refusal {
                 ..
             } => 0,
             Self::Silent { .. } => 1,
-            Self::Problem { .. } => 2,
+            Self::NoRoute { .. } => 2,
+            Self::Problem { .. } => 3,
         }
     }
 }
@@ -77,10 +115,74 @@ impl Members {
     /// If the certificates cannot be used.
     pub fn new(urls: Vec<String>, tls: &Tls) -> Result<Self, BackupError> {
         Ok(Self {
-            http: tls.http_client(direct().connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))?,
+            http: Mutex::new(client(tls)?),
+            reload: None,
             urls: urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect(),
             last: AtomicUsize::new(0),
         })
+    }
+
+    /// Reads the certificates again whenever no member answers.
+    #[must_use]
+    pub fn reloading(self, read: impl Fn() -> Option<Tls> + Send + Sync + 'static) -> Self {
+        Self {
+            reload: Some(Arc::new(read)),
+            ..self
+        }
+    }
+
+    pub(super) fn reload(&self) {
+        if let Some(http) = self.reload.as_ref().and_then(|read| client(&read()?).ok()) {
+            *self.http.lock().unwrap_or_else(PoisonError::into_inner) = http;
+        }
+    }
+
+    /// Repeats a call until a member does it or the refusal stays. `NotFound` and `Conflict` may pass within `stale`.
+    pub(super) async fn call(
+        &self,
+        method: &Method,
+        path: &str,
+        body: &Bytes,
+        stale: Duration,
+    ) -> Result<Bytes, Refusal> {
+        let (began, mut pause) = (Instant::now(), BACKOFF_MIN);
+        loop {
+            let refusal = match self.first(method, path, body).await {
+                Ok(answer) => return Ok(answer),
+                Err(refusal) => refusal,
+            };
+            let patience = match &refusal {
+                Refusal::NoRoute { .. } => stale,
+                Refusal::Silent { .. } => {
+                    self.reload();
+                    RETRY_TIME
+                }
+                Refusal::Problem { reason, .. } => match reason {
+                    ProblemReason::NotLeader | ProblemReason::Unavailable | ProblemReason::LearnerBehind => RETRY_TIME,
+                    ProblemReason::NotFound | ProblemReason::Conflict => stale,
+                    ProblemReason::Invalid | ProblemReason::OtherCluster | ProblemReason::Forbidden => Duration::ZERO,
+                },
+            };
+            if began.elapsed() >= patience {
+                return Err(refusal);
+            }
+            tokio::time::sleep(pause).await;
+            pause = BACKOFF_MAX.min(pause * 3 / 2);
+        }
+    }
+
+    /// Asks all members at once, so that one that hangs delays nothing. Returns the first success.
+    pub(super) async fn fastest(&self, method: &Method, path: &str) -> Option<Bytes> {
+        let body = Bytes::new();
+        let asked = Vec::from_iter(
+            self.urls
+                .iter()
+                .map(|url| Box::pin(self.exchange(method, url, path, &body))),
+        );
+        if asked.is_empty() {
+            return None;
+        }
+        select_ok(asked).await.ok().map(|(answer, _)| answer)
     }
 
     /// Asks one member after another, beginning with the one that did the last call. Returns the most telling refusal.
@@ -124,7 +226,8 @@ impl Members {
         } else {
             "application/octet-stream"
         };
-        let request = self.http.request(method.clone(), &url).header(CONTENT_TYPE, content);
+        let http = self.http.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let request = http.request(method.clone(), &url).header(CONTENT_TYPE, content);
         let response = request
             .body(body.clone())
             .send()
@@ -138,6 +241,7 @@ impl Members {
         }
         match serde_json::from_slice::<Problem>(&body) {
             Ok(Problem { reason, message, .. }) => Err(Refusal::Problem { reason, message }),
+            Err(_) if status == http::StatusCode::NOT_FOUND => Err(Refusal::NoRoute { url }),
             Err(_) => Err(silent(format!("its answer is {status}; is it the admin port?"))),
         }
     }

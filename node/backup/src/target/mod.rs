@@ -3,8 +3,10 @@
 pub mod admin;
 mod keyspaces;
 pub mod members;
+pub mod stage;
 
-use crate::{BackupError, LoadBatch, Revision, Users};
+use crate::checksum::Checksum;
+use crate::{BackupError, LeaseId, LoadBatch, Revision, Users};
 use async_trait::async_trait;
 
 /// A keyspace that is loaded and serves no clients until that has ended. Each call may be repeated.
@@ -23,6 +25,31 @@ pub trait Target: Send + Sync {
 
     /// Has the keyspace go on from `revision`, and serve. Revisions before `compacted` count as compacted.
     async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError>;
+
+    /// After how many bytes of changes it is to be compacted; `None`: it cannot be.
+    fn compaction_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// Drops the history before a revision. All keys, and all changes up to there, must be loaded.
+    async fn compact(&self, _revision: Revision) -> Result<(), BackupError> {
+        Ok(())
+    }
+
+    /// As [`Target::finish`]. A target that can revoke leases first revokes these, which have no keys.
+    async fn finish_without(
+        &self,
+        revision: Revision,
+        compacted: Revision,
+        _ended: &[LeaseId],
+    ) -> Result<(), BackupError> {
+        self.finish(revision, compacted).await
+    }
+
+    /// After [`Target::finish`], a target that does not serve yet checks that it has exactly these keys.
+    async fn verify(&self, _expected: Checksum) -> Result<(), BackupError> {
+        Ok(())
+    }
 }
 
 /// Takes everything and keeps nothing: a restore into it reads and checks a whole backup.

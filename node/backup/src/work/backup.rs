@@ -28,6 +28,10 @@ const MARK_SECONDS: u64 = 5;
 /// Revisions that a successor is ahead of all backups of earlier keyspaces, at least, unless their revisions come from the clock
 /// already: no keyspace gets there by writes.
 const SUCCESSOR_LEAD: i64 = REVISION_JUMP / 2;
+/// A round of saving changes that is so short leaves few for the next one.
+const CAUGHT_UP: Duration = Duration::from_millis(250);
+/// Rounds before a freeze, with a storage that is never so fast.
+const CATCH_UP_ROUNDS_MAX: u32 = 6;
 
 /// Writes the backups of one keyspace.
 pub struct Backups<'a> {
@@ -158,10 +162,50 @@ impl Backups<'_> {
     /// As [`Backups::full`].
     pub async fn changes(&self, stored: &mut Stored) -> Result<Revision, BackupError> {
         let head = self.source.head().await?;
-        let Some(mut after) = self.end(stored, &head) else {
+        let Some(after) = self.end(stored, &head) else {
             return Ok(self.full(stored).await?.content.through());
         };
         let mut stream = self.source.changes(after).await?;
+        self.catch_up(stored, &head, after, &mut *stream).await
+    }
+
+    /// Saves a keyspace up to its last write. `freeze` stops the writes, and runs when little is left to save. Returns the
+    /// revision of the frozen keyspace.
+    ///
+    /// # Errors
+    /// As [`Backups::full`], and those of `freeze`.
+    pub async fn last_changes(
+        &self,
+        stored: &mut Stored,
+        freeze: impl Future<Output = Result<(), BackupError>>,
+    ) -> Result<Revision, BackupError> {
+        let mut after = Revision(0);
+        for _ in 0..CATCH_UP_ROUNDS_MAX {
+            let began = Instant::now();
+            after = self.changes(stored).await?;
+            if began.elapsed() < CAUGHT_UP {
+                break;
+            }
+        }
+        let before = self.source.head().await?;
+        let mut stream = self.source.changes(after).await?;
+        freeze.await?;
+        let head = Head {
+            revision: self.source.head().await?.revision,
+            ..before
+        };
+        self.catch_up(stored, &head, after, &mut *stream).await?;
+        Ok(head.revision)
+    }
+
+    async fn catch_up(
+        &self,
+        stored: &mut Stored,
+        head: &Head,
+        mut after: Revision,
+        stream: &mut dyn ChangeStream,
+    ) -> Result<Revision, BackupError> {
+        stream.hurry();
         while after < head.revision {
             let segment = self.gather(&mut *stream, after, End::Revision(head.revision)).await;
             let segment = match segment {
@@ -171,7 +215,7 @@ impl Backups<'_> {
                 segment => segment?,
             };
             let is_last = segment.through >= head.revision;
-            if let Some(written) = self.write_segment(&head, after, segment).await? {
+            if let Some(written) = self.write_segment(head, after, segment).await? {
                 after = written.content.through();
                 stored.add(written);
             }
@@ -180,7 +224,7 @@ impl Backups<'_> {
             }
         }
         let saved = self.saved_users(&stored.own).await?;
-        self.save_users(&head, after, saved).await?;
+        self.save_users(head, after, saved).await?;
         Ok(after)
     }
 
@@ -193,7 +237,7 @@ impl Backups<'_> {
     }
 
     /// As [`Backups::follow`]. `warn` is told of old backups that cannot be read or deleted, which stop no new one. `tell` gets
-    /// the newest point that the storage has, at the start and after each segment.
+    /// the newest point that the storage has, at the start and after each segment, also one without changes.
     ///
     /// # Errors
     /// As [`Backups::full`].
@@ -250,9 +294,11 @@ impl Backups<'_> {
             let end = End::Time(Instant::now() + rhythm.segment);
             let segment = self.gather(&mut *stream, after, end).await?;
             let written = self.write_segment(&head, after, segment).await?;
-            if let Some(newest) = written.as_ref().and_then(|written| written.marks.last()) {
-                tell(*newest);
-            }
+            let newest = written.as_ref().and_then(|written| written.marks.last().copied());
+            tell(newest.unwrap_or(Mark {
+                time: (self.now)(),
+                revision: after.0,
+            }));
             after = written.map_or(after, |written| written.content.through());
             saved = self.save_users(&head, after.max(all_through), saved).await?;
         }
@@ -574,6 +620,19 @@ fn is_saved_last<'a>(backups: impl IntoIterator<Item = &'a Manifest>, head: &Hea
     newest.is_some_and(|newest| head.is_of(&newest.cluster, newest.keyspace_id))
 }
 
+/// Whether a keyspace's revisions go on from those of another one's newest backup.
+pub(crate) fn is_successor(head: &Head, newest: &Manifest) -> bool {
+    let through = newest.content.through();
+    // An import replaces a keyspace that never had a key, and keeps its source's revisions.
+    let was_unused = newest.cluster == head.cluster && through <= Revision(1);
+    let lead = if was_unused || clock_time(through).is_some() {
+        1
+    } else {
+        SUCCESSOR_LEAD
+    };
+    head.revision.0 >= through.0.saturating_add(lead)
+}
+
 /// Refuses the first backup of a keyspace that was neither restored from the backups that are there nor recovered from
 /// their cluster. A restore would take its keys for the newest ones.
 fn check_successor(stored: &Stored, head: &Head) -> Result<(), BackupError> {
@@ -582,12 +641,7 @@ fn check_successor(stored: &Stored, head: &Head) -> Result<(), BackupError> {
         return Ok(());
     }
     let newest = all().max_by_key(|backup| backup.content.through());
-    let is_near = |newest: &&Manifest| {
-        let newest = newest.content.through();
-        let lead = clock_time(newest).map_or(SUCCESSOR_LEAD, |_| 1);
-        head.revision.0 < newest.0.saturating_add(lead)
-    };
-    match newest.filter(is_near) {
+    match newest.filter(|newest| !is_successor(head, newest)) {
         None => Ok(()),
         Some(newest) if newest.cluster == head.cluster => Err(of_earlier_keyspace(newest)),
         Some(newest) => Err(BackupError::Storage {

@@ -3,13 +3,16 @@
 //! Keys are read page by page, and what changes meanwhile is loaded beside them: of each key the newest change counts. So a
 //! compaction that overtakes the reader does no harm, and an interrupted import goes on with the next page.
 
+use super::survivors::Survivors;
+use super::witness::Witness;
 use super::{BEHIND_MAX, Clients, Leases, Progress, Report, load, load_users, newer};
 use crate::source::snapshot::Snapshot;
-use crate::source::{ChangeStream, Changes};
-use crate::{BackupError, LoadBatch, Revision, Source, Target};
+use crate::source::{ChangeStream, Changes, ENDED_TTL};
+use crate::{BackupError, Change, LoadBatch, Revision, Source, Target};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::io::{Read, Seek};
+use std::sync::{Mutex, PoisonError};
 
 /// How often in a row a page is asked for whose revision has just been compacted.
 const TRIES_MAX: u32 = 3;
@@ -25,7 +28,7 @@ pub struct Place {
     pub cluster: String,
     /// All changes up to this revision are loaded, but for keys that were not read yet.
     pub through: i64,
-    /// The newest revision at which keys were read.
+    /// The newest revision at which keys were read, or the target was compacted.
     pub read_at: i64,
     /// The last key that was read.
     pub last: Option<Bytes>,
@@ -55,6 +58,9 @@ pub struct Import<'a> {
     /// Leases that are loaded.
     leases: Leases,
     progress: Progress,
+    /// The revision of the next compaction, and the bytes that were loaded up to it.
+    compaction: Option<(i64, u64)>,
+    witness: Option<&'a Mutex<Option<Witness>>>,
 }
 
 impl<'a> Import<'a> {
@@ -95,10 +101,17 @@ impl<'a> Import<'a> {
             changes,
             leases: Leases::default(),
             progress: Progress::default(),
+            compaction: None,
+            witness: None,
         };
         // Before the first key: without a note, nothing could go on with it.
         import.tell();
         Ok(import)
+    }
+
+    /// Keeps this witness up to date, to be noted with each [`Place`].
+    pub fn keep_witness(&mut self, witness: &'a Mutex<Option<Witness>>) {
+        self.witness = Some(witness);
     }
 
     /// Loads all keys.
@@ -136,7 +149,7 @@ impl<'a> Import<'a> {
             tries = 0;
             let last = page.rows.last().map(|row| row.key.clone());
             let batch = self.leases.batch(page.rows);
-            load(self.target, batch, &mut self.progress).await?;
+            self.load(batch).await?;
             self.place.last = last.or(after);
             self.place.is_read = !page.more;
             self.tell();
@@ -177,14 +190,32 @@ impl<'a> Import<'a> {
     /// If the target refuses.
     pub async fn finish(mut self) -> Result<Imported, BackupError> {
         // Also those that were granted since then and have no keys: clients renew them.
-        self.leases = Leases::default();
-        self.load_leases().await?;
+        let leases = self.source.leases().await?;
+        let mut ended = self.leases.0;
+        for row in &leases {
+            ended.remove(&row.lease);
+        }
+        if self.source.head().await?.revision.0 > self.place.through {
+            // Some may have ended later, and have their keys here. All expire in a second.
+            ended.clear();
+        }
+        load(
+            self.target,
+            LoadBatch {
+                leases,
+                changes: Vec::new(),
+            },
+            &mut self.progress,
+        )
+        .await?;
         let users = self.source.users().await?;
         let clients = load_users(self.target, users.as_ref()).await?;
         let revision = Revision(self.place.through);
         // While keys were read, changes came beside them. From here on all are there, in their order.
         let compacted = Revision(self.place.read_at).min(revision);
-        self.target.finish(revision, compacted).await?;
+        self.target
+            .finish_without(revision, compacted, &Vec::from_iter(ended))
+            .await?;
         Ok(Imported {
             revision,
             progress: self.progress,
@@ -198,18 +229,56 @@ impl<'a> Import<'a> {
             leases: self.leases.new_ones(present),
             changes: Vec::new(),
         };
-        load(self.target, batch, &mut self.progress).await
+        self.load(batch).await
     }
 
     async fn take(&mut self, changes: Changes) -> Result<(), BackupError> {
         self.leases.add(&changes.batch.leases);
-        load(self.target, changes.batch, &mut self.progress).await?;
+        self.load(changes.batch).await?;
         self.place.through = self.place.through.max(changes.through.0);
         if !self.place.is_read {
             // The next keys are read as they are now, so that a compaction seldom comes first.
             self.place.read_at = self.place.read_at.max(self.place.through);
         }
+        self.compact().await?;
         self.tell();
+        Ok(())
+    }
+
+    /// Leases get their time to live only at the end. So one that ends before does not come back, even if an interrupted run
+    /// has loaded it.
+    async fn load(&mut self, mut batch: LoadBatch) -> Result<(), BackupError> {
+        batch.leases.iter_mut().for_each(|row| row.ttl = ENDED_TTL);
+        if let Some((witness, newest)) = self
+            .witness
+            .zip(batch.changes.iter().max_by_key(|change| change.revision()))
+        {
+            let mut witness = witness.lock().unwrap_or_else(PoisonError::into_inner);
+            if witness
+                .as_ref()
+                .is_none_or(|witness| witness.revision < newest.revision().0)
+            {
+                *witness = Some(Witness::of(newest));
+            }
+        }
+        load(self.target, batch, &mut self.progress).await
+    }
+
+    /// Compacts one step behind, so that watches can go on from a recent revision.
+    async fn compact(&mut self) -> Result<(), BackupError> {
+        let is_whole = self.place.is_read && self.place.through >= self.place.read_at;
+        let Some(step) = self.target.compaction_bytes().filter(|_| is_whole) else {
+            return Ok(());
+        };
+        let present = (self.place.through, self.progress.bytes);
+        let (revision, bytes) = *self.compaction.get_or_insert(present);
+        let grown = self.progress.bytes - bytes;
+        if grown > step {
+            // A single response may bring many steps.
+            self.place.read_at = if grown > 2 * step { self.place.through } else { revision };
+            self.target.compact(Revision(self.place.read_at)).await?;
+            self.compaction = Some(present);
+        }
         Ok(())
     }
 
@@ -220,7 +289,7 @@ impl<'a> Import<'a> {
     }
 }
 
-/// Loads a snapshot file of etcd. After an interruption, the same file is loaded again.
+/// Loads a snapshot file of etcd, without its history. After an interruption, the same file is loaded again.
 ///
 /// # Errors
 /// If the file is damaged, or the target refuses.
@@ -233,14 +302,34 @@ pub async fn snapshot<F: Read + Seek>(
     let users = file.users().clone();
     let clients = load_users(target, Some(&users)).await?;
     let mut progress = Progress::default();
-    while let Some(batch) = file.next_batch()? {
+    let (mut survivors, mut batches) = (Survivors::default(), 0);
+    while let Some(mut batch) = file.next_batch()? {
+        survivors.note(batches, &batch);
+        batches += 1;
+        batch.changes.clear();
+        batch.leases.retain(|row| row.ttl > ENDED_TTL);
         load(target, batch, &mut progress).await?;
-        progress.through = file.revision();
-        report(progress);
     }
     // The file has everything as of its last revision.
     let revision = file.revision();
+    progress.through = revision;
+    file.rewind()?;
+    for number in 0..batches {
+        let batch = file.next_batch()?.unwrap_or_default();
+        // A watch may begin at the last revision. And a target that cannot be compacted is loaded in place, where an
+        // interrupted run of an earlier release may have left deleted keys.
+        let is_needed = |change: &&Change| {
+            matches!(change, Change::Delete { .. })
+                && (change.revision() == revision || target.compaction_bytes().is_none())
+        };
+        let deletions = Vec::from_iter(batch.changes.iter().filter(is_needed).cloned());
+        let mut batch = survivors.of_changes(number, batch);
+        batch.changes.splice(..0, deletions);
+        load(target, batch, &mut progress).await?;
+        report(progress);
+    }
     target.finish(revision, revision).await?;
+    target.verify(survivors.checksum).await?;
     Ok(Imported {
         revision,
         progress,

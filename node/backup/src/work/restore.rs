@@ -1,17 +1,18 @@
 //! Loads a keyspace from its backups.
 
+use super::survivors::Survivors;
 use super::{Clients, Progress, Report, load, load_users};
-use crate::catalog::{Point, check_no_gap, plan_restore, plan_with_key};
+use crate::catalog::{Point, RestorePlan, check_no_gap, plan_restore, plan_with_key};
 use crate::format::{Key, decode_object, decode_users};
 use crate::history::Histories;
 use crate::manifest::{Content, Manifest, ObjectRecord};
 use crate::source::ENDED_TTL;
 use crate::storage::Storage;
-use crate::{BackupError, LeaseId, LeaseRow, Revision, Target, Users};
+use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, Revision, Target, Users, checkpoints};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 pub use althing_kv::load::{CLOCK_REVISION_MIN, REVISION_JUMP, clock_time};
@@ -73,6 +74,11 @@ pub struct RestoreOptions<'a> {
     pub now: Option<Duration>,
     /// The last revision of the keyspace that this one replaces. Its clients have seen it, although these backups may lack it.
     pub replaced: Option<Revision>,
+    /// Only the backups of these clusters count, because the others are another tenant's; `None`: all.
+    pub clusters: Option<&'a BTreeSet<String>>,
+    /// Loads only the keys and leases that are left at the end, and has the target verify them. Otherwise every change is read
+    /// once, and loaded. A resumed restore must do as the interrupted one did.
+    pub skips_history: bool,
 }
 
 /// The backups that a restore may use.
@@ -100,7 +106,13 @@ impl Restore<'_> {
     ) -> Result<ChosenBackups, BackupError> {
         let point = place.map_or(point, |place| Point::Revision(Revision(place.through)));
         let (listing, mut unreadable) = self.storage.list_readable(self.keyspace).await?;
-        let all = listing.manifests;
+        let mut all = listing.manifests;
+        let ends = Vec::from_iter(all.iter().map(|backup| backup.content.through()));
+        all.retain(|backup| {
+            options
+                .clusters
+                .is_none_or(|clusters| clusters.contains(&backup.cluster))
+        });
         let of = |cluster: &str| Vec::from_iter(all.iter().filter(|backup| backup.cluster == cluster).cloned());
         let resumed = place.and_then(|place| all.iter().find(|backup| backup.folder() == place.full));
         let mut histories = Histories::of(&all);
@@ -118,22 +130,89 @@ impl Restore<'_> {
             }
         };
         let manifests = cluster.map(|cluster| of(&cluster)).unwrap_or_default();
+        let point = checkpoints::resolve(self.storage, &manifests, point).await?;
         if let Ok(plan) = plan_restore(&manifests, point) {
             // A later history begins far ahead.
             let end = manifests.last().map(|last| last.content.through());
-            let next = all
-                .iter()
-                .map(|backup| backup.content.through())
-                .find(|through| Some(*through) > end);
+            let next = ends.iter().copied().find(|through| Some(*through) > end);
             unreadable.retain(|backup| {
                 !backup.is_before(plan.full.content.through())
                     && next.is_none_or(|next| backup.is_before(next) || backup.content.is_none())
             });
         }
-        let newest = all.last().map(|last| last.content.through());
+        let newest = ends.last().copied();
         unreadable
             .pop()
             .map_or(Ok(ChosenBackups { manifests, newest }), |backup| Err(backup.error))
+    }
+
+    async fn choose_whole(
+        &self,
+        point: Point,
+        place: Option<&Place>,
+        options: RestoreOptions<'_>,
+    ) -> Result<ChosenBackups, BackupError> {
+        let mut chosen = self.choose(point, place, options).await?;
+        if point == Point::Latest && place.is_none() && check_no_gap(&chosen.manifests).is_err() {
+            // A listing takes time, so it may have a segment and lack the backup that was finished just before that.
+            chosen = self.choose(point, None, options).await?;
+            check_no_gap(&chosen.manifests)?;
+        }
+        Ok(chosen)
+    }
+
+    /// Checks by the manifests that a point can be restored. Returns the id of the cluster whose backups have it.
+    ///
+    /// # Errors
+    /// As [`Self::run_with`], but for those of objects and of the keyspace.
+    pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<String, BackupError> {
+        let manifests = self.choose_whole(point, None, options).await?.manifests;
+        let point = checkpoints::resolve(self.storage, &manifests, point).await?;
+        Ok(
+            plan_with_key(&manifests, point, self.key.map(Key::encryption).as_ref())?
+                .full
+                .cluster
+                .clone(),
+        )
+    }
+
+    async fn users(&self, plan: &RestorePlan<'_>) -> Result<Option<Users>, BackupError> {
+        let Some((part, object)) = plan.users else {
+            return Ok(None);
+        };
+        let bytes = self.storage.read(&path(part, object)).await?;
+        decode_users(&part.folder(), object, bytes, self.key).map(Some)
+    }
+
+    async fn read(&self, part: &Manifest, object: &ObjectRecord) -> Result<LoadBatch, BackupError> {
+        let bytes = self.storage.read(&path(part, object)).await?;
+        decode_object(&part.folder(), object, bytes, self.key)
+    }
+
+    /// Reads all segments. Their objects are numbered after those of the full backup.
+    async fn survivors(&self, plan: &RestorePlan<'_>) -> Result<Survivors, BackupError> {
+        let (mut reached, mut number) = (plan.full.content.through(), plan.full.objects.len());
+        let mut survivors = Survivors::after(reached);
+        for segment in &plan.segments {
+            for object in &segment.objects {
+                let mut batch = self.read(segment, object).await?;
+                // Segments may overlap.
+                batch.changes.retain(|change| {
+                    reached < change.revision()
+                        && change.revision() <= plan.through
+                        && change.key().starts_with(&self.prefix)
+                });
+                survivors.note(number, &batch);
+                number += 1;
+            }
+            survivors.forget_unused_leases();
+            reached = segment.content.through();
+            (self.report)(Progress {
+                through: reached.min(plan.through),
+                ..Progress::default()
+            });
+        }
+        Ok(survivors)
     }
 
     /// Restores a point, or goes on where a restore was interrupted. Also returns the id of the cluster whose backups it has taken.
@@ -149,13 +228,17 @@ impl Restore<'_> {
         target: &dyn Target,
         options: RestoreOptions<'_>,
     ) -> Result<(Restored, String), BackupError> {
-        let mut chosen = self.choose(point, place.as_ref(), options).await?;
-        if point == Point::Latest && place.is_none() && check_no_gap(&chosen.manifests).is_err() {
-            // A listing takes time, so it may have a segment and lack the backup that was finished just before that.
-            chosen = self.choose(point, None, options).await?;
-            check_no_gap(&chosen.manifests)?;
-        }
-        let ChosenBackups { mut manifests, newest } = chosen;
+        let ChosenBackups { mut manifests, newest } = self.choose_whole(point, place.as_ref(), options).await?;
+        let point = checkpoints::resolve(self.storage, &manifests, point).await?;
+        let encryption = self.key.map(Key::encryption);
+        // The users of the revision may be later ones by now than those of the time that was asked for.
+        let users_then = match (&place, point) {
+            (Some(Place { users: false, .. }), Point::Time(_)) => {
+                self.users(&plan_with_key(&manifests, point, encryption.as_ref())?)
+                    .await?
+            }
+            _ => None,
+        };
         let point = match &place {
             None => point,
             Some(place) => {
@@ -193,11 +276,10 @@ impl Restore<'_> {
                 Point::Revision(Revision(place.through))
             }
         };
-        let plan = plan_with_key(&manifests, point, self.key.map(Key::encryption).as_ref())?;
+        let plan = plan_with_key(&manifests, point, encryption.as_ref())?;
         let parts = [plan.full].into_iter().chain(plan.segments.iter().copied());
         let objects = parts.flat_map(|part| part.objects.iter().map(move |object| (part, object)));
         let objects: Vec<(&Manifest, &ObjectRecord)> = objects.collect();
-        let path = |part: &Manifest, object: &ObjectRecord| format!("{}/{}", part.folder(), object.name);
         let (last, has_users) = place.map(|place| (place.last, place.users)).unwrap_or_default();
         let done = objects.iter().position(|(part, object)| path(part, object) == last);
         let note = |last: String| {
@@ -208,46 +290,61 @@ impl Restore<'_> {
                 users: true,
             });
         };
-        let users = match plan.users {
-            None => None,
-            // The users of the revision may be later ones by now than those of the time that was asked for.
-            Some(_) if has_users => Some(Users::default()),
-            Some((part, object)) => {
-                let bytes = self.storage.read(&path(part, object)).await?;
-                Some(decode_users(&part.folder(), object, bytes, self.key)?)
-            }
+        let users = match users_then {
+            None if has_users => plan.users.map(|_| Users::default()),
+            None => self.users(&plan).await?,
+            users => users,
         };
+        let mut survivors = if options.skips_history {
+            Some(self.survivors(&plan).await?)
+        } else {
+            None
+        };
+        let surviving = survivors.as_ref().map(Survivors::batches).unwrap_or_default();
         target.begin().await?;
         let clients = load_users(target, users.as_ref()).await?;
         note(last);
         let mut progress = Progress::default();
         let mut times = BTreeMap::new();
         for (number, (part, object)) in objects.into_iter().enumerate() {
-            // After an interruption, the restore reads the times of the loaded leases again.
+            // After an interruption, loaded objects are read again for their leases and the checksum.
             let is_loaded = done.is_some_and(|done| number <= done);
-            if is_loaded && !may_have_times(part, object) {
-                continue;
-            }
-            let path = path(part, object);
-            let bytes = self.storage.read(&path).await?;
-            let mut batch = decode_object(&part.folder(), object, bytes, self.key)?;
-            keep_times(&mut times, &mut batch.leases);
+            let batch = match &mut survivors {
+                Some(survivors) if number < plan.full.objects.len() => {
+                    survivors.of_full(self.read(part, object).await?, &self.prefix)
+                }
+                Some(survivors) if surviving.contains(&number) => {
+                    survivors.of_changes(number, self.read(part, object).await?)
+                }
+                None if !is_loaded || may_have_times(part, object) => {
+                    let mut batch = self.read(part, object).await?;
+                    keep_times(&mut times, &mut batch.leases);
+                    batch
+                        .changes
+                        .retain(|change| change.revision() <= plan.through && change.key().starts_with(&self.prefix));
+                    batch
+                }
+                Some(_) | None => continue,
+            };
             if is_loaded {
                 continue;
             }
-            batch
-                .changes
-                .retain(|change| change.revision() <= plan.through && change.key().starts_with(&self.prefix));
             progress.through = part.content.through().min(plan.through);
             load(target, batch, &mut progress).await?;
             (self.report)(progress);
-            note(path);
+            note(path(part, object));
+        }
+        if let Some(survivors) = &survivors {
+            load(target, survivors.keyless_leases(), &mut progress).await?;
         }
         let newest = newest.max(options.replaced).unwrap_or(plan.through);
         let now = options.now.or_else(|| SystemTime::UNIX_EPOCH.elapsed().ok());
         let revision = revision_after(newest, now.unwrap_or_default());
         // Everything older counts as compacted, so that each watch and each cache notices that time has jumped.
         target.finish(revision, revision).await?;
+        if let Some(survivors) = survivors {
+            target.verify(survivors.checksum).await?;
+        }
         let restored = Restored {
             through: plan.through,
             revision,
@@ -256,6 +353,10 @@ impl Restore<'_> {
         };
         Ok((restored, plan.full.cluster.clone()))
     }
+}
+
+fn path(part: &Manifest, object: &ObjectRecord) -> String {
+    format!("{}/{}", part.folder(), object.name)
 }
 
 /// Gives leases that had ended when their segment was written the times to live that they were loaded with before, and

@@ -27,11 +27,13 @@ use std::time::Duration;
 
 mod changed_keys;
 mod damaged_backups;
+mod end_state;
 mod ended_leases;
 mod histories;
 mod merged_segments;
 mod saved_users;
 mod successors;
+mod tenants;
 
 const LEASE: i64 = 7;
 

@@ -1,0 +1,271 @@
+//! The client of a [staged load](althing_admin::staging). As a [`Target`] it fills the hidden keyspace, which serves only after
+//! [`Stage::swap`].
+
+use super::Target;
+use super::admin::{AdminTarget, json};
+use super::members::{Refusal, STALE_TIME};
+use crate::checksum::Checksum;
+use crate::source::Page;
+use crate::{BackupError, Change, LeaseId, LoadBatch, Revision, Users};
+use althing_admin::load::UsersAnswer;
+use althing_admin::staging::{
+    self, CompactRequest, EndRequest, FreezeRequest, LoadPhase, StageRequest, StagedLoad, SwapRequest,
+};
+use althing_admin::{ProblemReason, paths};
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::Method;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+const RENEW_INTERVAL: Duration = Duration::from_secs(staging::RENEW_SECONDS);
+/// Most bytes of changes between two compactions. A stage has up to twice as much history.
+const COMPACTION_BYTES_MAX: u64 = 32 << 20;
+/// The same as a fraction of the keyspace's quota.
+const COMPACTIONS_PER_QUOTA: u64 = 32;
+
+#[derive(Default)]
+struct State {
+    load: StagedLoad,
+    quota: Option<u64>,
+    users: Users,
+    has_logins: bool,
+    is_refused: bool,
+    /// Dropping it ends the renewals.
+    renewals: JoinSet<()>,
+}
+
+/// A hidden keyspace. It is renewed from [`Stage::open`] until it is cancelled or dropped.
+pub struct Stage {
+    target: Arc<AdminTarget>,
+    state: Mutex<State>,
+}
+
+impl Stage {
+    /// One for this keyspace, which is still to be opened.
+    #[must_use]
+    pub fn new(target: AdminTarget) -> Self {
+        Self {
+            target: Arc::new(target),
+            state: Mutex::default(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The load as of the last response; `None` before it is open.
+    #[must_use]
+    pub fn status(&self) -> Option<StagedLoad> {
+        Some(self.state().load.clone()).filter(|load| *load != StagedLoad::default())
+    }
+
+    /// Whether the members have refused it for good, as for keys that do not fit.
+    #[must_use]
+    pub fn is_refused(&self) -> bool {
+        self.state().is_refused
+    }
+
+    /// Whether its clients have to log in.
+    #[must_use]
+    pub fn has_logins(&self) -> bool {
+        self.state().has_logins
+    }
+
+    fn path(&self, template: &str) -> String {
+        let load = &self.state().load;
+        template
+            .replace("{id}", &load.id.to_string())
+            .replace("{name}", &load.name)
+    }
+
+    async fn post(&self, template: &str, body: Bytes) -> Result<Bytes, BackupError> {
+        let path = self.path(template);
+        let answer = self.target.members.call(&Method::POST, &path, &body, STALE_TIME).await;
+        answer.map_err(|refusal| {
+            self.state().is_refused |= refusal.is_final();
+            self.target.failed(refusal)
+        })
+    }
+
+    fn update(&self, answer: &[u8]) -> Result<StagedLoad, BackupError> {
+        let load: StagedLoad = serde_json::from_slice(answer).map_err(|error| self.target.failed(error))?;
+        self.state().load = load.clone();
+        Ok(load)
+    }
+
+    async fn advance(&self, template: &str, body: Bytes) -> Result<StagedLoad, BackupError> {
+        let load = self.update(&self.post(template, body).await?)?;
+        if load.phase == LoadPhase::Cancelled {
+            return Err(self.target.failed("the load was cancelled"));
+        }
+        Ok(load)
+    }
+
+    /// Creates the hidden keyspace, or finds that of an interrupted load.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn open(&self, request: &StageRequest) -> Result<StagedLoad, BackupError> {
+        let quota = self.target.status().await?.and_then(|status| status.quota_bytes);
+        let load = self.update(&self.post(staging::LOADS_PATH, json(request)).await?)?;
+        let (target, path) = (Arc::clone(&self.target), self.path(staging::LOAD_PATH));
+        let mut state = self.state();
+        state.quota = quota.filter(|quota| *quota > 0);
+        state.renewals.spawn(async move {
+            loop {
+                tokio::time::sleep(RENEW_INTERVAL).await;
+                // The next step finds out if the load is gone.
+                if tokio::time::timeout(RENEW_INTERVAL, target.members.fastest(&Method::PUT, &path))
+                    .await
+                    .ok()
+                    .flatten()
+                    .is_none()
+                {
+                    target.members.reload();
+                }
+            }
+        });
+        Ok(load)
+    }
+
+    pub(crate) async fn page(&self, after: Option<&Bytes>) -> Result<Page, BackupError> {
+        let answer = self
+            .post(staging::PAGE_PATH, after.cloned().unwrap_or_default())
+            .await?;
+        let batch = LoadBatch::decode(answer).map_err(|error| self.target.failed(error))?;
+        let rows = Vec::from_iter(batch.changes.into_iter().filter_map(|change| match change {
+            Change::Put(row) => Some(row),
+            Change::Delete { .. } => None,
+        }));
+        Ok(Page {
+            more: !rows.is_empty(),
+            rows,
+        })
+    }
+
+    /// Stops the writes of the keyspace that serves. If its users are kept, the loaded ones are added to them.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn freeze(&self, request: FreezeRequest) -> Result<(), BackupError> {
+        self.advance(staging::FREEZE_PATH, json(&request)).await?;
+        if request.keep_users {
+            let users = self.state().users.clone();
+            self.users(&users).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets it serve, and returns the revision that it goes on from. `None`: freeze, save and swap again.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn swap(&self, saved: Revision) -> Result<Option<Revision>, BackupError> {
+        let mut request = SwapRequest::default();
+        request.saved_revision = saved.0;
+        let load = self.advance(staging::SWAP_PATH, json(&request)).await?;
+        if load.phase != LoadPhase::Swapped {
+            return Ok(None);
+        }
+        self.target.until_served(Some(load.id)).await;
+        Ok(Some(Revision(load.revision)))
+    }
+
+    /// Deletes it and ends its freeze, unless it is swapped in. Returns which of the two holds.
+    ///
+    /// # Errors
+    /// If the members refuse.
+    pub async fn cancel(&self) -> Result<LoadPhase, BackupError> {
+        self.state().renewals.abort_all();
+        match self
+            .target
+            .members
+            .call(
+                &Method::DELETE,
+                &self.path(staging::LOAD_PATH),
+                &Bytes::new(),
+                Duration::ZERO,
+            )
+            .await
+        {
+            Ok(answer) => Ok(self.update(&answer)?.phase),
+            Err(Refusal::Problem {
+                reason: ProblemReason::NotFound,
+                ..
+            }) => Ok(LoadPhase::Cancelled),
+            Err(refusal) => Err(self.target.failed(refusal)),
+        }
+    }
+}
+
+#[async_trait]
+impl Target for Stage {
+    async fn begin(&self) -> Result<(), BackupError> {
+        self.status()
+            .map(drop)
+            .ok_or_else(|| self.target.failed("its stage is not open"))
+    }
+
+    async fn load(&self, batch: &LoadBatch) -> Result<(), BackupError> {
+        self.post(paths::ROWS, batch.encode()).await.map(drop)
+    }
+
+    async fn users(&self, users: &Users) -> Result<bool, BackupError> {
+        let answer = self.post(paths::USERS, users.0.clone()).await?;
+        let answer: UsersAnswer = serde_json::from_slice(&answer).map_err(|error| self.target.failed(error))?;
+        let mut state = self.state();
+        (state.users, state.has_logins) = (users.clone(), answer.enabled);
+        Ok(answer.enabled)
+    }
+
+    async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {
+        self.finish_without(revision, compacted, &[]).await
+    }
+
+    fn compaction_bytes(&self) -> Option<u64> {
+        Some(COMPACTION_BYTES_MAX.min(self.state().quota.unwrap_or(u64::MAX) / COMPACTIONS_PER_QUOTA))
+    }
+
+    async fn compact(&self, revision: Revision) -> Result<(), BackupError> {
+        let mut request = CompactRequest::default();
+        request.revision = revision.0;
+        self.advance(staging::COMPACT_PATH, json(&request)).await.map(drop)
+    }
+
+    async fn finish_without(
+        &self,
+        revision: Revision,
+        compacted: Revision,
+        ended: &[LeaseId],
+    ) -> Result<(), BackupError> {
+        let mut request = EndRequest::default();
+        (request.revision, request.compacted) = (revision.0, compacted.0);
+        for some in ended
+            .chunks(staging::ENDED_LEASES_MAX)
+            .chain(ended.is_empty().then_some(ended))
+        {
+            request.ended_leases = some.iter().map(|lease| lease.0).collect();
+            self.advance(staging::END_PATH, json(&request)).await?;
+        }
+        Ok(())
+    }
+
+    async fn verify(&self, expected: Checksum) -> Result<(), BackupError> {
+        let mut found = Checksum::default();
+        let mut rows = self.page(None).await?.rows;
+        while let Some(last) = rows.last() {
+            rows.iter().for_each(|row| found.add(row));
+            rows = self.page(Some(&last.key)).await?.rows;
+        }
+        if found == expected {
+            return Ok(());
+        }
+        Err(self.target.failed(format!(
+            "its {} loaded keys differ from the {} that were sent; report this",
+            found.keys, expected.keys
+        )))
+    }
+}
