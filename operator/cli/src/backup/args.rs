@@ -6,6 +6,13 @@ use clap::{Args, Subcommand};
 
 use crate::args::Output;
 
+fn id(text: &str) -> Result<String, &'static str> {
+    let parsed = althing_admin::tenants::parse_state_id(text);
+    parsed
+        .map(|_| text.to_owned())
+        .ok_or("write it so: 6b3f0c1d9e2a4785-12")
+}
+
 /// What to do with a whole keyspace.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Data {
@@ -122,6 +129,9 @@ pub(crate) struct Backup {
     /// With --check: the cluster whose backups to verify, if several have written to the location
     #[arg(long, value_name = "CLUSTER_ID", requires = "check")]
     pub(crate) history: Option<String>,
+    /// With --check: the tenant whose backups to verify, if several have had the name
+    #[arg(long, value_name = "UID", requires = "check", conflicts_with = "all_keyspaces", value_parser = id)]
+    pub(crate) tenant: Option<String>,
     /// Delete all backups that this cluster has written to the location, of all keyspaces
     #[arg(long, value_name = "CLUSTER_ID", conflicts_with_all = ["changes", "follow", "keep", "list", "check", "name", "keyspace"])]
     pub(crate) delete_history: Option<String>,
@@ -160,6 +170,18 @@ pub(crate) struct Restore {
     /// Roll back the keyspace in place: back up its present keys under this new name in the location, then replace them
     #[arg(long, value_name = "SAVE_AS", requires = "keyspace", conflicts_with_all = ["all_keyspaces", "prefix"])]
     pub(crate) replace: Option<String>,
+    /// With --replace: who carries the order out. A repeated run of the same holder succeeds, and changes nothing
+    #[arg(long, value_name = "ID", requires = "replace")]
+    pub(crate) holder: Option<String>,
+    /// With --replace: refuse unless the keyspace is in this state, which its layout's status shows
+    #[arg(long, value_name = "STATE_ID", requires = "replace", value_parser = id)]
+    pub(crate) state: Option<String>,
+    /// With --replace: go on without shards that do not respond. Writes that no backup has are lost
+    #[arg(long, requires = "replace")]
+    pub(crate) force: bool,
+    /// The tenant whose backups to take, as `backup --list` shows it
+    #[arg(long, value_name = "UID", conflicts_with = "all_keyspaces", value_parser = id)]
+    pub(crate) tenant: Option<String>,
     /// Restore only keys with this prefix
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,

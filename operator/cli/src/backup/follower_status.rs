@@ -17,10 +17,39 @@ use crate::error::Error;
 pub(super) struct FollowerState {
     /// The newest saved point of each that is being followed.
     pub(super) saved: BTreeMap<u32, Mark>,
+    /// Up to when each can be restored. An idle one gets further only by a checkpoint.
+    pub(super) until: BTreeMap<u32, u64>,
+    /// When its oldest backup was made.
+    pub(super) from: BTreeMap<u32, u64>,
+    /// Id of the cluster, once a keyspace has told it.
+    pub(super) cluster: String,
     /// Why one keeps failing.
     pub(super) failures: BTreeMap<u32, String>,
     /// Another cluster writes to the location too.
     pub(super) conflict: Option<String>,
+}
+
+impl FollowerState {
+    /// Notes a saved point, and returns whether it is the keyspace's first.
+    pub(super) fn save(&mut self, id: u32, mark: Mark) -> bool {
+        let before = self.saved.insert(id, mark);
+        if before.is_none_or(|before| before.revision != mark.revision) {
+            self.extend(id, mark.time);
+        }
+        before.is_none()
+    }
+
+    pub(super) fn extend(&mut self, id: u32, time: u64) {
+        let until = self.until.entry(id).or_default();
+        *until = time.max(*until);
+    }
+
+    pub(super) fn retain(&mut self, stays: impl Fn(u32) -> bool) {
+        self.saved.retain(|id, _| stays(*id));
+        self.until.retain(|id, _| stays(*id));
+        self.from.retain(|id, _| stays(*id));
+        self.failures.retain(|id, _| stays(*id));
+    }
 }
 
 /// Clones share it.
@@ -37,14 +66,19 @@ impl FollowerStatus {
         let state = self.state();
         let ids: Vec<&u32> = state.saved.keys().collect();
         let failure = state.failures.values().next();
-        let newest = state
-            .saved
-            .values()
-            .max_by_key(|mark| mark.time)
-            .filter(|_| failure.is_none());
+        let newest = state.saved.values().max_by_key(|mark| mark.time);
+        let keyspace = |id| {
+            (
+                id,
+                json!({"from": state.from.get(id), "until": state.until.get(id), "failure": state.failures.get(id)}),
+            )
+        };
+        let keyspaces: BTreeMap<&u32, Value> = state.until.keys().chain(state.failures.keys()).map(keyspace).collect();
+        let healthy = state.saved.keys().filter(|id| !state.failures.contains_key(id));
+        let until = healthy.filter_map(|id| state.until.get(id)).max();
         json!({
-            "keyspaceIds": ids, "failure": failure, "conflict": state.conflict, "until": newest.map(|mark| mark.time),
-            "revision": newest.filter(|_| !all_keyspaces).map(|mark| mark.revision),
+            "keyspaceIds": ids, "failure": failure, "conflict": state.conflict, "until": until,
+            "revision": newest.filter(|_| !all_keyspaces).map(|mark| mark.revision), "keyspaces": keyspaces,
         })
     }
 
@@ -64,5 +98,24 @@ impl FollowerStatus {
         let routes = Router::new().route("/", get(move || async move { Json(served.report(all_keyspaces)) }));
         tokio::spawn(axum::serve(listener, routes).into_future());
         Ok(status)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_marks_one_keyspace_and_an_idle_one_advances_by_its_checkpoint() {
+        let status = FollowerStatus::default();
+        status.state().failures.insert(2, "broken".to_owned());
+        for time in [100, 110] {
+            status.state().save(1, Mark { time, revision: 5 });
+            assert_eq!(status.report(true)["until"], 100);
+        }
+        status.state().extend(1, 110);
+        let keyspaces = &status.report(true)["keyspaces"];
+        assert_eq!(keyspaces["1"], json!({"from": null, "until": 110, "failure": null}));
+        assert_eq!(keyspaces["2"]["failure"], "broken");
     }
 }

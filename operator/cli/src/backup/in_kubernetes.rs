@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::time::Duration;
 
-use althing_crds::names::DEFAULT_KEYSPACE;
+use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
 use althing_crds::{
     BackupCluster, BackupRetention, BackupRunStatus, BackupStorage, RaftBackup, RaftBackupSchedule, RaftBackupSpec,
     RaftRestore, RaftRestoreSpec, S3Storage, VolumeStorage,
@@ -205,7 +205,7 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
         && let Ok((found, layouts)) = kubernetes.cluster(&cluster).await
     {
         let undeclared = found.status.into_iter().flat_map(|status| status.undeclared_keyspaces);
-        let declared = layouts.into_iter().map(|layout| layout.spec.keyspace);
+        let declared = layouts.into_iter().map(|layout| layout.spec.base.keyspace);
         super::warn_of_left_out(&spec.keyspace, declared.chain(undeclared.map(|keyspace| keyspace.name)));
     }
     let name = object_name(&cluster);
@@ -216,6 +216,11 @@ async fn backup(args: &Backup, kubernetes: &Kubernetes) -> Result<(), Error> {
 
 async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
     check(args.place.key_file.is_some(), false, false)?;
+    if args.holder.is_some() {
+        return Err(Error::Data(
+            "the RaftRestore is the holder of its order\n  leave out --holder".to_owned(),
+        ));
+    }
     let (storage, schedule) = storage(&args.place.url, &args.in_kubernetes, kubernetes).await?;
     let cluster = cluster(args.members.cluster.as_deref(), args.in_kubernetes.wait, kubernetes).await?;
     let keyspace = args.members.keyspace.clone();
@@ -229,10 +234,12 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
         all_keyspaces: args.all_keyspaces || (scheduled.is_some() && !names_part),
         pod_template: scheduled.and_then(|spec| spec.pod_template),
         cluster_ref: BackupCluster { name: cluster.clone() },
-        replace: keyspace
-            .clone()
-            .zip(args.replace.clone())
-            .map(|(keyspace, save_as)| althing_crds::KeyspaceReplacement::new(keyspace, save_as)),
+        replace: keyspace.clone().zip(args.replace.clone()).map(|(keyspace, save_as)| {
+            let mut replace = althing_crds::KeyspaceReplacement::new(keyspace, save_as);
+            (replace.state, replace.force, replace.saved_tenant) =
+                (args.state.clone(), args.force, args.tenant.clone());
+            replace
+        }),
         keyspace: keyspace.unwrap_or_else(|| DEFAULT_KEYSPACE.to_owned()),
         storage,
         saved_keyspace: saved,
@@ -243,7 +250,11 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
         test: false,
     };
     let name = object_name(&cluster);
-    kubernetes.create("raftrestore", &RaftRestore::new(&name, spec)).await?;
+    let mut restore = RaftRestore::new(&name, spec);
+    if let Some(uid) = args.tenant.clone().filter(|_| args.replace.is_none()) {
+        restore.annotations_mut().insert(ANNOTATION_TENANT.to_owned(), uid);
+    }
+    kubernetes.create("raftrestore", &restore).await?;
     let status = |restore: &RaftRestore| restore.status.clone();
     finish(
         kubernetes,

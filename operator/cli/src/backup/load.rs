@@ -1,26 +1,23 @@
-//! `restore` and `import`: what is loaded into a keyspace.
+//! `restore`: loads a keyspace that never had a key from backups.
 
-use std::fs::{File, Metadata};
-use std::path::Path;
-
+use althing_admin::tenants::TenantList;
+use althing_backup::Revision;
 use althing_backup::catalog::Point;
 use althing_backup::format::Key;
-use althing_backup::source::snapshot::Snapshot;
+use althing_backup::owners::Folder;
 use althing_backup::storage::Storage;
-use althing_backup::work::Clients;
-use althing_backup::work::compare::compare;
-use althing_backup::work::import::{self as work, Import as Work};
-use althing_backup::work::restore::{self, Restore as Restoration, RestoreOptions};
-use althing_backup::{BackupError, Revision, Source};
-use indicatif::HumanCount;
+use althing_backup::work::restore::{Place, Restore as Restoration, RestoreOptions, Restored};
+use althing_backup::work::{Clients, Report};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::args::{Import, Restore};
+use super::args::Restore;
+use super::destination::{self, Destination, Origin};
+use super::failure::Failure;
 use super::meter::Meter;
-use super::notes::Notes;
 use super::reach::{Here, Purpose, Reach};
-use super::{key, replace, tell};
+use super::stages::Stages;
+use super::{folders, key, load_all, replace, tell};
 use crate::error::Error;
 
 fn point(args: &Restore) -> Result<Point, Error> {
@@ -37,7 +34,7 @@ fn point(args: &Restore) -> Result<Point, Error> {
 }
 
 /// Says what a person has to know of the clients that a loaded keyspace serves.
-fn about(clients: Clients) -> &'static str {
+pub(super) fn about(clients: Clients) -> &'static str {
     match clients {
         Clients::Users => "\n  its clients have to log in",
         Clients::All => "",
@@ -47,56 +44,105 @@ fn about(clients: Clients) -> &'static str {
     }
 }
 
-pub(super) async fn restore(args: Restore, here: Here<'_>) -> Result<(), Error> {
+pub(super) async fn restore(args: Restore, here: Here<'_>, stages: &Stages) -> Result<(), Failure> {
     let point = point(&args)?;
     let storage = Storage::connect(&args.place.url).await?;
     let key = key(args.place.key_file.as_deref())?;
     let reach = Reach::of(&args.members, here, Purpose::Load).await?;
-    if args.all_keyspaces {
-        return super::load_all::restore(&args, &storage, key.as_ref(), &reach, point).await;
-    }
-    let (mut history, mut options) = (args.history.clone(), RestoreOptions::default());
-    if let Some(save_as) = &args.replace {
-        let (verified, replaced) = replace::make_room(&args, (&storage, key.as_ref()), &reach, point, save_as).await?;
-        (history, options.replaced) = (Some(verified), replaced);
-    }
-    options.history = history.as_deref();
-    let (sentence, fields) = restore_keyspace(&args, &storage, key.as_ref(), &reach, (point, options)).await?;
-    tell(args.output, &sentence, &fields)
+    let run = RestoreRun {
+        args: &args,
+        storage: &storage,
+        key: key.as_ref(),
+        stages,
+    };
+    let (sentence, fields) = if args.all_keyspaces {
+        load_all::restore(&run, &reach, point).await?
+    } else if let Some(save_as) = &args.replace {
+        replace::roll_back(&run, &reach, point, save_as).await?
+    } else {
+        let list = destination::tenants_for_one(&reach).await?;
+        let folder = folders::named(&args, &storage, &list, &reach.keyspace).await?;
+        run.restore(&reach, &list, &folder, point, args.history.as_deref())
+            .await?
+    };
+    Ok(tell(args.output, &sentence, &fields)?)
 }
 
-/// Returns the result for a person and for a program.
-pub(super) async fn restore_keyspace(
-    args: &Restore,
-    storage: &Storage,
-    key: Option<&Key>,
-    reach: &Reach,
-    (point, options): (Point, RestoreOptions<'_>),
-) -> Result<(String, Value), Error> {
-    let name = args.place.name.as_ref().unwrap_or(&reach.keyspace);
-    let mut target = reach.target()?;
-    let from = format!("the backups {name:?} in {}, keys {:?}", args.place.url, args.prefix);
-    let (notes, place) = Notes::find::<restore::Place>(&mut target, from).await?;
-    let meter = Meter::new("loading");
-    if let Some(place) = &place {
-        meter.say(&format!(
-            "goes on with the interrupted restore of revision {}",
-            place.through
-        ));
+/// What the keyspaces of one command have in common.
+pub(super) struct RestoreRun<'a> {
+    pub(super) args: &'a Restore,
+    pub(super) storage: &'a Storage,
+    pub(super) key: Option<&'a Key>,
+    pub(super) stages: &'a Stages,
+}
+
+impl RestoreRun<'_> {
+    pub(super) fn reader<'a>(&'a self, folder: &'a Folder, report: Report<'a>) -> Restoration<'a> {
+        Restoration {
+            storage: self.storage,
+            keyspace: folder.name(),
+            key: self.key,
+            prefix: self.args.prefix.clone().into(),
+            report,
+            note: &|_| {},
+        }
     }
-    let restoration = Restoration {
-        storage,
-        keyspace: name,
-        key,
-        prefix: args.prefix.clone().into(),
-        report: &|progress| meter.show(progress),
-        note: &|place| notes.write(place),
-    };
-    let (own, mut options) = (target.cluster().await?, options);
-    options.own_cluster = Some(&own);
-    let (restored, history) = restoration.run_with(point, place, &target, options).await?;
-    notes.end()?;
-    drop(meter);
+
+    pub(super) async fn restore(
+        &self,
+        reach: &Reach,
+        list: &TenantList,
+        folder: &Folder,
+        point: Point,
+        history: Option<&str>,
+    ) -> Result<(String, Value), Failure> {
+        let (args, keyspace, meter) = (self.args, &reach.keyspace, Meter::new("loading"));
+        let report = |progress| meter.show(progress);
+        let (reader, clusters) = (self.reader(folder, &report), folder.clusters());
+        let mut options = RestoreOptions::default();
+        (options.history, options.own_cluster, options.clusters) =
+            (history, Some(list.cluster.as_str()), Some(&clusters));
+        let mut origin = Origin {
+            description: format!(
+                "the backups {:?} in {}, keys {:?}",
+                folder.name(),
+                args.place.url,
+                args.prefix
+            ),
+            uid: None,
+            is_resumable: true,
+        };
+        let found;
+        if destination::is_staged(list, keyspace) {
+            found = reader.find(point, options).await?;
+            options.history = Some(&found);
+            origin.description += &format!(", {point:?} of {found}");
+            origin.uid = folders::restored_uid(folder, &found, list, keyspace).filter(|_| args.prefix.is_empty());
+        }
+        let (destination, notes, mut place) = Destination::open::<Place>(reach, list, self.stages, origin).await?;
+        if let Some(place) = &mut place {
+            meter.say(&format!(
+                "goes on with the interrupted restore of revision {}",
+                place.through
+            ));
+            // A stage needs them again after the freeze.
+            place.users &= matches!(destination, Destination::InPlace(_));
+        }
+        options.skips_history = notes.skips_history;
+        let reader = Restoration {
+            note: &|place| notes.write(place),
+            ..reader
+        };
+        let (mut restored, history) = reader.run_with(point, place, destination.target(), options).await?;
+        notes.end()?;
+        (restored.revision, restored.clients) =
+            destination.serve(keyspace, restored.revision, restored.clients).await?;
+        Ok(result(reach, folder.name(), &restored, &history))
+    }
+}
+
+/// The result for a person and for a program.
+pub(super) fn result(reach: &Reach, name: &str, restored: &Restored, history: &str) -> (String, Value) {
     let sentence = format!(
         "{} has the keys of {name} at revision {} of cluster {history}, and goes on from revision {}{}",
         reach.keyspace,
@@ -109,195 +155,16 @@ pub(super) async fn restore_keyspace(
         "changes": restored.progress.changes, "bytes": restored.progress.bytes,
         "usersMissing": restored.clients == Clients::Unchecked, "history": history,
     });
-    Ok((sentence, fields))
-}
-
-/// Ends when a person presses Enter, and never if standard input is closed.
-async fn enter() {
-    let (pressed, wait) = tokio::sync::oneshot::channel();
-    // Not a task of the runtime, which would wait for the person before the program ends.
-    std::thread::spawn(move || {
-        let read = std::io::stdin().read_line(&mut String::new());
-        if read.is_ok_and(|bytes| bytes > 0) {
-            let _ = pressed.send(());
-        }
-    });
-    if wait.await.is_err() {
-        std::future::pending::<()>().await;
-    }
-}
-
-pub(super) async fn import(args: Import, here: Here<'_>) -> Result<(), Error> {
-    let mut reach = Reach::of(&args.members, here, Purpose::Load).await?;
-    if Path::new(&args.from).is_file() {
-        return import_file(&args, &reach).await;
-    }
-    let source = Reach::etcd(&args)?.source().await?;
-    let mut target = reach.target()?;
-    let from = format!("the etcd cluster {}", source.head().await?.cluster);
-    let (notes, place) = Notes::find::<work::Place>(&mut target, from).await?;
-    let meter = Meter::new("loading");
-    if place.is_some() {
-        meter.say("goes on with the interrupted import");
-    }
-    if source.users().await?.is_none() {
-        meter.say(
-            "the users of the etcd do not come along: while it runs, it does not give their passwords\n  \
-             import a snapshot file instead, which has them, or add them again before clients use the keyspace",
-        );
-    }
-    let report = |progress| meter.show(progress);
-    let note = |place: &work::Place| notes.write(place);
-    let failed = |error| begin_again(error, &reach.keyspace);
-    let work = Work::begin(&source, &target, place, &report, &note).await;
-    let mut work = work.map_err(failed)?;
-    work.keys().await.map_err(failed)?;
-    loop {
-        if args.follow {
-            meter.say("all keys are here, and changes follow\n  stop the clients of the etcd, then press Enter");
-            work.follow(enter()).await.map_err(failed)?;
-        }
-        if work.catch_up().await.map_err(failed)? || !args.follow {
-            break;
-        }
-        meter.say("the etcd is still written to, so nothing was switched");
-    }
-    let work::Imported {
-        revision,
-        progress,
-        clients,
-    } = work.finish().await?;
-    notes.end()?;
-    drop(meter);
-    if clients == Clients::Users && reach.user.is_none() {
-        // The user of the etcd is a user of the loaded keyspace now.
-        reach.user.clone_from(&args.from_user);
-    }
-    let is_stranger = clients == Clients::Users && reach.user.is_none();
-    let compared = if args.no_check || !reach.has_clients() || is_stranger {
-        None
-    } else {
-        Some(check(&source, &reach, revision).await?)
-    };
-    let checked = match compared {
-        Some(Some(same)) => format!("; {} keys are the same in both", HumanCount(same)),
-        Some(None) => "; the etcd has compacted this revision, so the keys were not compared".to_owned(),
-        None if is_stranger && !args.no_check => {
-            "; the keys were not compared, because that needs a user (--user)".to_owned()
-        }
-        None => String::new(),
-    };
-    let sentence = format!(
-        "{} has all keys of the etcd, and goes on from its revision {revision}{checked}{}",
-        reach.keyspace,
-        about(clients)
-    );
-    let fields = json!({
-        "keyspace": reach.keyspace, "revision": revision.0, "changes": progress.changes, "bytes": progress.bytes,
-        "compared": compared.flatten(), "usersMissing": clients == Clients::Unchecked,
-    });
-    tell(args.output, &sentence, &fields)
-}
-
-/// Adds what to do if the etcd has compacted changes before they were read, such as those after an interruption.
-fn begin_again(error: BackupError, keyspace: &str) -> Error {
-    if let BackupError::Compacted { after } = error {
-        Error::Data(format!(
-            "the etcd has compacted the changes after revision {after}, which are not here yet\n  \
-             begin again with another keyspace than {keyspace} (--keyspace NAME)"
-        ))
-    } else {
-        error.into()
-    }
-}
-
-/// Compares both keyspaces. Returns the number of keys; `None` if they cannot be compared any more.
-async fn check(source: &dyn Source, reach: &Reach, revision: Revision) -> Result<Option<u64>, Error> {
-    let loaded = reach.source().await?;
-    let meter = Meter::new("comparing");
-    let compared = match compare(source, &loaded, revision, &|progress| meter.show(progress)).await {
-        Err(BackupError::Compacted { .. }) => return Ok(None),
-        compared => compared?,
-    };
-    if compared.different == 0 {
-        return Ok(Some(compared.same));
-    }
-    let examples = compared.examples.iter().map(|key| key.escape_ascii().to_string());
-    Err(Error::Data(format!(
-        "{} keys of {} are not as in the etcd, such as {}\n  do not use it, and report this",
-        compared.different,
-        reach.keyspace,
-        examples.collect::<Vec<_>>().join(", ")
-    )))
-}
-
-/// Tells a snapshot file from a later one of the same name: those often have the same size, because an etcd enlarges its
-/// database in large steps.
-fn identity(name: &str, file: &Metadata) -> String {
-    let saved = file.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
-    let saved = saved.map_or_else(String::new, |time| format!(" of {time}"));
-    format!("{name} with {} bytes{saved}", file.len())
-}
-
-async fn import_file(args: &Import, reach: &Reach) -> Result<(), Error> {
-    if args.follow {
-        return Err(Error::Data(format!(
-            "{} is a file, and has no changes to follow\n  leave out --follow, or name a member of the etcd",
-            args.from
-        )));
-    }
-    let file = File::open(&args.from).map_err(Error::file("read", &args.from))?;
-    let metadata = file.metadata().map_err(Error::file("read", &args.from))?;
-    let mut target = reach.target()?;
-    let (notes, _) = Notes::find::<()>(&mut target, identity(&args.from, &metadata)).await?;
-    let meter = Meter::new("loading");
-    let snapshot = Snapshot::open(&args.from, file)?;
-    if !snapshot.has_checksum() {
-        meter.say(
-            "the file has no checksum, so damage may go unnoticed\n  \
-             a member's database lacks the newest writes, unless the member was up to date and stopped cleanly",
-        );
-    }
-    notes.write(&());
-    let work::Imported {
-        revision,
-        progress,
-        clients,
-    } = work::snapshot(snapshot, &target, &|progress| meter.show(progress)).await?;
-    notes.end()?;
-    drop(meter);
-    let sentence = format!(
-        "{} has all keys of {}, and goes on from its revision {revision}{}",
-        reach.keyspace,
-        args.from,
-        about(clients)
-    );
-    let fields = json!({
-        "keyspace": reach.keyspace, "revision": revision.0, "changes": progress.changes, "bytes": progress.bytes,
-    });
-    tell(args.output, &sentence, &fields)
+    (sentence, fields)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, UNIX_EPOCH};
-
     use clap::Parser;
 
     use super::super::args::Data;
     use super::*;
     use crate::args::{Cli, Command};
-
-    #[test]
-    fn a_snapshot_that_was_saved_again_is_another_one_although_name_and_size_are_the_same() {
-        let file = tempfile::tempfile().unwrap();
-        let saved_at = |seconds: u64| {
-            file.set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
-            identity("etcd.db", &file.metadata().unwrap())
-        };
-        assert_eq!(saved_at(86_400), "etcd.db with 0 bytes of 1970-01-02T00:00:00Z");
-        assert_ne!(saved_at(86_400), saved_at(86_401));
-    }
 
     #[test]
     fn a_restore_names_a_revision_or_a_time_as_people_write_it() {

@@ -4,26 +4,29 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, Partitioning};
-use althing_backup::Revision;
+use althing_admin::tenants::{OrderState, TenantPhase};
+use althing_admin::{KeyspaceRequest, KeyspaceStatus, Partitioning};
 use althing_backup::catalog::{Point, plan_with_key, saved_by};
 use althing_backup::format::Key;
 use althing_backup::history::ClusterHistory;
+use althing_backup::owners::{Folder, name_of};
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::settings;
-use althing_backup::work::restore::{REVISION_JUMP, RestoreOptions, clock_time};
-use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
+use althing_backup::work::restore::{REVISION_JUMP, clock_time};
+use althing_backup::{BackupError, Revision};
+use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_plan::backup::run::cluster_in_use;
-use serde_json::json;
+use futures::{StreamExt, stream};
+use serde_json::{Value, json};
 
-use super::args::Restore;
-use super::load::restore_keyspace;
+use super::failure::Failure;
+use super::load::RestoreRun;
 use super::reach::Reach;
-use super::{sum, tell, write_report};
+use super::{destination, folders, sum};
 use crate::error::Error;
 
-/// Characters of the failures in a report. Kubernetes keeps 4,096 bytes of a pod's last words.
-const REPORTED_CHARS_MAX: usize = 2_000;
+/// Each load waits some seconds for the scheduler. This is half of the stages that a cluster takes.
+const CONCURRENT_LOADS_MAX: usize = 8;
 /// Members report their shards every second; these are for five times as long.
 const REPORT_ROUNDS: u32 = 20;
 const REPORT_PAUSE: Duration = Duration::from_millis(250);
@@ -68,7 +71,7 @@ struct PendingLoad {
     reach: Reach,
     layout: KeyspaceRequest,
     /// What to restore, or why there is nothing.
-    point: Result<Point, String>,
+    backup: Result<(Folder, Point), BackupError>,
 }
 
 /// The cluster's keyspaces. A restore that has just opened `default` and left others closed shows in its revision only after the
@@ -76,9 +79,13 @@ struct PendingLoad {
 async fn present(reach: &Reach) -> Result<Vec<KeyspaceStatus>, Error> {
     let mut present = Vec::new();
     for _ in 0..REPORT_ROUNDS {
-        present = reach.target()?.members.keyspaces().await?;
-        present
-            .retain(|keyspace| keyspace.state != KeyspaceState::Dropping && !keyspace.name.starts_with(TEST_KEYSPACE));
+        let target = reach.target()?;
+        let (list, _) = target.tenants().await?;
+        present = target.members.keyspaces().await?;
+        present.retain(|keyspace| {
+            list.named(&keyspace.name)
+                .is_none_or(|tenant| !tenant.temporary && tenant.phase != TenantPhase::Dropping)
+        });
         let may_be_outdated =
             |one: &KeyspaceStatus| one.name == DEFAULT_KEYSPACE && !one.loading && !is_restored(one, 0);
         if !(present.iter().any(|keyspace| keyspace.loading) && present.iter().any(may_be_outdated)) {
@@ -121,11 +128,18 @@ async fn pending_loads(
     }
     let mut loads = Vec::new();
     for name in names {
-        let mut manifests = storage.list_readable(name).await?.0.manifests;
-        manifests.retain(|manifest| manifest.cluster == history.cluster);
-        let point = time_of(point).map_or(point, |time| saved_by(&manifests, time));
-        let plan = plan_with_key(&manifests, point, key.map(Key::encryption).as_ref());
-        let through = plan.as_ref().map_or(0, |plan| plan.through.0);
+        let mut through = 0;
+        let backup = async {
+            let folder = history.folder(storage, name).await?;
+            let mut manifests = storage.list_readable(folder.name()).await?.0.manifests;
+            manifests.retain(|manifest| manifest.cluster == history.cluster);
+            let point = time_of(point).map_or(point, |time| saved_by(&manifests, time));
+            through = plan_with_key(&manifests, point, key.map(Key::encryption).as_ref())?
+                .through
+                .0;
+            Ok((folder, point))
+        };
+        let backup = backup.await;
         if find(name).is_some_and(|found| is_restored(found, through)) {
             eprintln!("{name} is restored already");
             continue;
@@ -138,14 +152,16 @@ async fn pending_loads(
         loads.push(PendingLoad {
             reach: reach.of_keyspace(name),
             layout: layout.unwrap_or_default(),
-            point: plan.map(|_| point).map_err(|error| error.to_string()),
+            backup,
         });
     }
     loads.sort_by_key(|load| load.reach.keyspace == DEFAULT_KEYSPACE);
-    let is_hopeless =
-        loads.len() == present.len().max(history.index.keyspaces.len()) && loads.iter().all(|load| load.point.is_err());
+    let is_hopeless = loads.len() == present.len().max(history.index.keyspaces.len())
+        && loads.iter().all(|load| load.backup.is_err());
     if let Some(PendingLoad {
-        reach, point: Err(why), ..
+        reach,
+        backup: Err(why),
+        ..
     }) = loads.last().filter(|_| is_hopeless)
     {
         return Err(Error::Data(format!("keyspace {}: {why}", reach.keyspace)));
@@ -184,38 +200,72 @@ async fn close_pending<Load>(
     }
 }
 
-pub(super) async fn restore(
-    args: &Restore,
-    storage: &Storage,
-    key: Option<&Key>,
-    reach: &Reach,
-    point: Point,
-) -> Result<(), Error> {
-    let (url, own) = (&args.place.url, reach.target()?.cluster().await?);
-    let history = history(storage, url, (args.history.as_deref(), Some(&own)), time_of(point)).await?;
+/// Records the saved cluster's orders as spent, so that none is carried out on the restored keys.
+async fn record_orders(history: &ClusterHistory, storage: &Storage, reach: &Reach) -> Result<(), Error> {
+    let target = reach.target()?;
+    for mut order in history.orders(storage).await? {
+        if order.state == OrderState::Open {
+            order.state = OrderState::Failed;
+        }
+        let mut standing = target.record(&order).await?;
+        // A recreated object has been faster.
+        if standing.state == OrderState::Open {
+            standing.state = OrderState::Failed;
+            target.record(&standing).await?;
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn restore(run: &RestoreRun<'_>, reach: &Reach, point: Point) -> Result<(String, Value), Failure> {
+    let RestoreRun {
+        args,
+        storage,
+        key,
+        stages,
+    } = *run;
+    let tenants = destination::tenants(reach, true).await?;
+    let (url, own) = (&args.place.url, &tenants.cluster);
+    let history = history(storage, url, (args.history.as_deref(), Some(own)), time_of(point)).await?;
     let cluster = history.cluster.as_str();
     let list = async || pending_loads(&history, storage, key, reach, point).await;
     let close = async |load: &PendingLoad| {
-        load.reach.target()?.close(load.layout.clone()).await?;
+        let uid = load
+            .backup
+            .as_ref()
+            .ok()
+            .and_then(|(folder, _)| folders::restored_uid(folder, cluster, &tenants, &load.reach.keyspace));
+        load.reach.target()?.close_for(load.layout.clone(), uid).await?;
         Ok(())
     };
     let loads = close_pending(list, close).await?;
-    let mut options = RestoreOptions::default();
-    options.history = Some(cluster);
-    let (mut reports, mut failures) = (Vec::new(), Vec::new());
-    for load in &loads {
-        let restored = match &load.point {
-            Ok(point) => restore_keyspace(args, storage, key, &load.reach, (*point, options)).await,
-            Err(why) => Err(Error::Data(why.clone())),
+    let tenants = destination::tenants(reach, false).await?;
+    if tenants.is_upgraded {
+        record_orders(&history, storage, reach).await?;
+    }
+    let restore = async |load: &PendingLoad| {
+        let restored = match &load.backup {
+            Ok((folder, point)) => run.restore(&load.reach, &tenants, folder, *point, Some(cluster)).await,
+            Err(why) => Err(why.clone().into()),
         };
-        match restored {
-            Ok((sentence, fields)) => {
-                eprintln!("{sentence}");
-                reports.push(fields);
+        stages.release(&load.reach.keyspace).await;
+        restored.map_err(|failure| format!("keyspace {}: {}", load.reach.keyspace, failure.error))
+    };
+    let (others, last) = loads.split_at(loads.partition_point(|load| load.reach.keyspace != DEFAULT_KEYSPACE));
+    let (mut reports, mut failures) = (Vec::new(), Vec::new());
+    for group in [others, last] {
+        let mut results = stream::iter(group).map(&restore).buffer_unordered(CONCURRENT_LOADS_MAX);
+        while let Some(restored) = results.next().await {
+            match restored {
+                Ok((sentence, fields)) => {
+                    eprintln!("{sentence}");
+                    reports.push(fields);
+                }
+                Err(failure) => failures.push(failure),
             }
-            Err(error) => failures.push(format!("keyspace {}: {error}", load.reach.keyspace)),
         }
     }
+    failures.sort();
     let mut names: BTreeSet<&String> = history.index.keyspaces.keys().collect();
     names.extend(loads.iter().map(|load| &load.reach.keyspace));
     for name in storage
@@ -223,7 +273,7 @@ pub(super) async fn restore(
         .await
         .unwrap_or_default()
         .iter()
-        .filter(|name| !names.contains(name))
+        .filter(|name| !names.contains(name) && name_of(name) == *name)
     {
         eprintln!(
             "{name} has backups too, and was dropped or is another cluster's: to restore it, add --keyspace {name} in place of --all-keyspaces"
@@ -236,9 +286,7 @@ pub(super) async fn restore(
             names.len(),
             failures.join("\n")
         );
-        let reported: String = failure.chars().take(REPORTED_CHARS_MAX).collect();
-        write_report(&json!({"history": cluster, "failure": reported}))?;
-        return Err(Error::Data(failure));
+        return Err(Failure::partial(failure, &json!({"history": cluster})));
     }
     let mut fields = sum(reports.iter());
     fields["history"] = cluster.into();
@@ -246,7 +294,7 @@ pub(super) async fn restore(
         "{} keyspaces are restored from cluster {cluster}, with their layouts",
         names.len()
     );
-    tell(args.output, &sentence, &fields)
+    Ok((sentence, fields))
 }
 
 #[cfg(test)]

@@ -2,7 +2,11 @@
 //! machine reaches. `althing-backup` does the work.
 
 pub(crate) mod args;
+mod destination;
+mod failure;
+mod folders;
 mod follower_status;
+mod import;
 #[cfg(feature = "kubernetes")]
 mod in_kubernetes;
 mod load;
@@ -13,6 +17,7 @@ mod reach;
 mod replace;
 mod save;
 mod save_all;
+mod stages;
 mod writer;
 
 use std::path::Path;
@@ -38,12 +43,14 @@ pub(crate) async fn run(data: Data, place: &common::Place, plugin: bool) -> Resu
     #[cfg(feature = "kubernetes")]
     in_kubernetes::check_place(&data)?;
     let here = reach::Here { place, plugin };
-    match data {
+    let stages = stages::Stages::default();
+    let ended = match data {
         Data::Backup(args) => save::backup(args, here).await,
-        Data::Restore(args) => load::restore(args, here).await,
-        Data::Import(args) => load::import(args, here).await,
-        Data::Export(args) => save::export(args, here).await,
-    }
+        Data::Restore(args) => stages.guard(Box::pin(load::restore(args, here, &stages))).await,
+        Data::Import(args) => stages.guard(Box::pin(import::import(args, here, &stages))).await,
+        Data::Export(args) => save::export(args, here).await.map_err(Into::into),
+    };
+    ended.map_err(failure::Failure::report)
 }
 
 /// Names a file that gets the result as JSON too. The operator reads it there: a pod's last words.
@@ -93,7 +100,7 @@ const LEFT_OUT_NAMES_MAX: usize = 5;
 
 /// Warns that a backup of the keyspace `saved` leaves the cluster's other `keyspaces` out.
 fn warn_of_left_out(saved: &str, keyspaces: impl IntoIterator<Item = String>) {
-    let is_left_out = |name: &String| name != saved && !name.starts_with(althing_crds::names::TEST_KEYSPACE);
+    let is_left_out = |name: &String| name != saved;
     let others: std::collections::BTreeSet<String> = keyspaces.into_iter().filter(is_left_out).collect();
     let mut names = Vec::from_iter(others.iter().take(LEFT_OUT_NAMES_MAX).cloned()).join(", ");
     if others.len() > LEFT_OUT_NAMES_MAX {

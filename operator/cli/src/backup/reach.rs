@@ -1,6 +1,7 @@
 //! Finds the members that a command means, and connects to them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use althing_admin::KeyspaceRequest;
 use althing_backup::source::etcd::EtcdSource;
@@ -17,7 +18,10 @@ use crate::kv::{Server, cause, configure, endpoint, healthiest};
 use crate::local::ports::admin_beside;
 use crate::run;
 
-const LIST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+/// For what a command can do without.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Between two looks of a follower at its certificates.
+const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
 
 /// What was said about the place of clusters.
 #[derive(Clone, Copy)]
@@ -47,7 +51,7 @@ pub(super) struct Reach {
     pub(super) keyspace: String,
     /// The host name that chooses the keyspace; without it, the address chooses.
     host: Option<String>,
-    tls: Tls,
+    certificates: Certificates,
     /// `NAME:PASSWORD`.
     pub(super) user: Option<String>,
 }
@@ -73,6 +77,38 @@ pub(crate) fn tls(
         },
         host,
     })
+}
+
+/// Certificates whose files may be renewed while a command runs.
+#[derive(Clone)]
+struct Certificates {
+    /// Of the CAs, the certificate and its key.
+    files: [Option<PathBuf>; 3],
+    first: Tls,
+}
+
+impl Certificates {
+    fn read(files: [&Option<PathBuf>; 3], host: Option<String>) -> Result<Self, Error> {
+        let [cacert, cert, key] = files.map(Option::as_deref);
+        Ok(Self {
+            first: tls(cacert, cert, key, host)?,
+            files: files.map(Clone::clone),
+        })
+    }
+
+    /// `None` if the files are half written, or pipes, which cannot be read twice.
+    fn reread(&self) -> Option<Tls> {
+        let is_whole = |file: &PathBuf| file.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
+        if !self.files.iter().flatten().all(is_whole) {
+            return None;
+        }
+        let tls = Self::read(self.files.each_ref(), self.first.host.clone()).ok()?.first;
+        tls.connector(OPTIONAL_TIMEOUT).is_ok().then_some(tls)
+    }
+
+    fn current(&self) -> Tls {
+        self.reread().unwrap_or_else(|| self.first.clone())
+    }
 }
 
 impl Reach {
@@ -102,10 +138,8 @@ impl Reach {
             as_admin: false,
             host: Some(keyspace.clone()).filter(|keyspace| keyspace != DEFAULT_KEYSPACE),
             keyspace,
-            tls: tls(
-                members.cacert.as_deref(),
-                members.cert.as_deref(),
-                members.key.as_deref(),
+            certificates: Certificates::read(
+                [&members.cacert, &members.cert, &members.key],
                 members.server_name.clone(),
             )?,
             user: members.user.clone(),
@@ -120,12 +154,7 @@ impl Reach {
             as_admin: false,
             keyspace: DEFAULT_KEYSPACE.to_owned(),
             host: None,
-            tls: tls(
-                args.from_cacert.as_deref(),
-                args.from_cert.as_deref(),
-                args.from_key.as_deref(),
-                None,
-            )?,
+            certificates: Certificates::read([&args.from_cacert, &args.from_cert, &args.from_key], None)?,
             user: args.from_user.clone(),
         })
     }
@@ -145,9 +174,32 @@ impl Reach {
         let Some(target) = self.target().ok().filter(|_| !self.admins.is_empty()) else {
             return Vec::new();
         };
-        let listed = tokio::time::timeout(LIST_TIMEOUT, target.members.keyspaces()).await;
-        let keyspaces = listed.into_iter().flatten().flatten();
-        keyspaces.map(|keyspace| keyspace.name).collect()
+        let listed = tokio::time::timeout(OPTIONAL_TIMEOUT, target.tenants()).await;
+        let tenants = listed.into_iter().flatten().flat_map(|(list, _)| list.tenants);
+        tenants
+            .filter(super::save_all::needs_backup)
+            .map(|tenant| tenant.name)
+            .collect()
+    }
+
+    /// The id of the keyspace at the client ports, if it tells that at once.
+    pub(super) async fn answering_keyspace(&self) -> Option<u32> {
+        let asked = async { self.source().await.ok()?.answering_keyspace().await };
+        tokio::time::timeout(OPTIONAL_TIMEOUT, asked).await.ok()?
+    }
+
+    /// Ends when the files have other certificates than at this call. A connection keeps those that it was made with.
+    pub(super) fn renewal(&self) -> impl Future<Output = ()> {
+        let used = self.certificates.current();
+        async move {
+            while self
+                .certificates
+                .reread()
+                .is_none_or(|tls| tls.authorities == used.authorities && tls.identity == used.identity)
+            {
+                tokio::time::sleep(CERTIFICATE_POLL).await;
+            }
+        }
     }
 
     /// Whether its keys can be read too, or only loaded.
@@ -158,7 +210,8 @@ impl Reach {
     /// Connects to a member, and logs in.
     pub(super) async fn source(&self) -> Result<EtcdSource, Error> {
         let (address, channel) = healthiest(&self.clients, |address| self.connect(address)).await?;
-        let source = EtcdSource::new(channel, address.to_owned());
+        let mut source = EtcdSource::new(channel, address.to_owned());
+        let _ = tokio::time::timeout(OPTIONAL_TIMEOUT, source.exempt(&self.target()?.members)).await;
         let source = match &self.host {
             Some(keyspace) => source.of_keyspace(keyspace)?,
             None => source,
@@ -186,7 +239,11 @@ impl Reach {
 
     async fn connect(&self, address: &str) -> Result<Channel, String> {
         let server = endpoint(address)?.uri().clone();
-        let (endpoint, connector) = self.tls.grpc(server.clone()).map_err(|error| error.to_string())?;
+        let (endpoint, connector) = self
+            .certificates
+            .current()
+            .grpc(server.clone())
+            .map_err(|error| error.to_string())?;
         configure(endpoint, &server, self.host.as_deref())
             .connect_with_connector(connector)
             .await
@@ -195,8 +252,10 @@ impl Reach {
 
     /// The keyspace to load.
     pub(super) fn target(&self) -> Result<AdminTarget, Error> {
+        let certificates = self.certificates.clone();
         Ok(AdminTarget {
-            members: Admins::new(self.admins.clone(), &self.tls)?,
+            members: Admins::new(self.admins.clone(), &certificates.current())?
+                .reloading(move || certificates.reread()),
             keyspace: self.keyspace.clone(),
             request: KeyspaceRequest {
                 shards: 1,

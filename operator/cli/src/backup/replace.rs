@@ -1,174 +1,331 @@
-//! `restore --replace`: empties a keyspace that serves, so that it can be rolled back in place. Nothing is dropped until the backup to
-//! restore has been read whole, and the keyspace is frozen and saved up to its last write. An interrupted run begins anew.
+//! `restore --replace`: rolls a tenant back by a staged load. The swap comes after the present keys are saved up to the last write.
+//! A run that fails leaves its order open, and the next one begins anew.
 
-use althing_admin::KeyspaceState;
-use althing_backup::Revision;
+use std::time::{Duration, Instant};
+
+use althing_admin::staging::FreezeRequest;
+use althing_admin::tenants::{Order, OrderState, TenantInfo, TenantList, TenantPhase, state_id};
 use althing_backup::catalog::Point;
-use althing_backup::format::Key;
+use althing_backup::manifest::Manifest;
+use althing_backup::owners::{self, Folder};
+use althing_backup::source::etcd::EtcdSource;
 use althing_backup::storage::Storage;
-use althing_backup::target::Nowhere;
-use althing_backup::target::admin::{AdminTarget, settings};
+use althing_backup::target::admin::AdminTarget;
+use althing_backup::target::stage::Stage;
+use althing_backup::work::Clients;
 use althing_backup::work::backup::Backups;
-use althing_backup::work::restore::{Restore as Restoration, RestoreOptions};
+use althing_backup::work::restore::RestoreOptions;
+use althing_backup::{BackupError, Revision};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use futures::{StreamExt, TryStreamExt, stream};
+use serde_json::{Value, json};
 
-use super::args::Restore;
+use super::destination::{LIST_PAUSE, stage_request};
+use super::failure::Failure;
+use super::folders;
+use super::load::{RestoreRun, result};
 use super::meter::Meter;
-use super::notes::Notes;
 use super::reach::Reach;
 use super::save::{now, warn_of_lost_keys};
+use super::stages::{FREEZES_MAX, not_swapped, swap_unsaved};
 use crate::error::Error;
 
 const CONCURRENT_LISTINGS_MAX: usize = 16;
+/// The holder of all orders that are given without --holder.
+const BY_HAND: &str = "cli";
+/// For the end of an upgrade: a rollout of five members takes a few minutes.
+const UPGRADE_WAIT: Duration = Duration::from_secs(600);
+/// For a keyspace that is being created or dropped.
+const KEYSPACE_WAIT: Duration = Duration::from_secs(30);
+/// For a response of the keyspace, before --force gives its keys up: several elections.
+const FORCE_WAIT: Duration = Duration::from_secs(15);
 
-/// Leaves the keyspace empty and closed, with its settings. Returns the history to restore from, and the last revision of the
-/// keyspace that this run or an interrupted one has dropped.
-pub(super) async fn make_room(
-    args: &Restore,
-    (storage, key): (&Storage, Option<&Key>),
+pub(super) async fn roll_back(
+    run: &RestoreRun<'_>,
     reach: &Reach,
     point: Point,
     save_as: &str,
-) -> Result<(String, Option<Revision>), Error> {
-    let keyspace = reach.keyspace.as_str();
+) -> Result<(String, Value), Failure> {
+    let (args, keyspace, target) = (run.args, reach.keyspace.as_str(), reach.target()?);
     if keyspace == DEFAULT_KEYSPACE {
-        return Err(Error::Data(
-            "the keyspace default cannot be replaced\n  restore it into another keyspace, or into a new cluster"
-                .to_owned(),
+        return Err(Failure::refusal(
+            "the keyspace default cannot be replaced\n  restore it into another keyspace, or into a new cluster",
         ));
     }
-    let target = reach.target()?;
-    let (own, meter) = (target.cluster().await?, Meter::new("verifying"));
-    let check = Restoration {
-        storage,
-        keyspace: args.place.name.as_deref().unwrap_or(keyspace),
-        key,
-        prefix: Default::default(),
-        report: &|progress| meter.show(progress),
-        note: &|_| {},
+    let list = settled_tenants(&target).await?;
+    let mut order = Order::default();
+    (order.keyspace, order.id) = (keyspace.to_owned(), save_as.to_owned());
+    order.holder = args.holder.as_deref().unwrap_or(BY_HAND).to_owned();
+    let done = || {
+        Ok((
+            format!("{keyspace} is rolled back already"),
+            json!({"keyspace": keyspace}),
+        ))
     };
+    if let Some(recorded) = list
+        .orders
+        .iter()
+        .find(|other| other.keyspace == keyspace && other.id == save_as)
+        && is_done(&order, recorded)?
+    {
+        return done();
+    }
+    check_state(&list, keyspace, args.state.as_deref())?;
+    let tenant = list.named(keyspace);
+    let serving = tenant.filter(|tenant| tenant.phase == TenantPhase::Live);
+    let saved = check_name(run.storage, &list, &order, serving).await?;
+    let folder = match tenant.filter(|_| args.tenant.is_none() && args.place.name.is_none()) {
+        Some(tenant) => own_folder(run.storage, &list, tenant, saved.as_ref()).await?,
+        None => folders::named(args, run.storage, &list, keyspace).await?,
+    };
+    let meter = Meter::new("loading");
+    let report = |progress| meter.show(progress);
+    let (reader, clusters) = (run.reader(&folder, &report), folder.clusters());
     let mut options = RestoreOptions::default();
-    (options.history, options.own_cluster) = (args.history.as_deref(), Some(own.as_str()));
-    let (_, history) = check.run_with(point, None, &Nowhere, options).await?;
+    (options.history, options.own_cluster, options.clusters) =
+        (args.history.as_deref(), Some(list.cluster.as_str()), Some(&clusters));
+    let history = reader.find(point, options).await?;
+    (options.history, options.skips_history) = (Some(history.as_str()), true);
+
+    let present = match serving {
+        Some(tenant) => connect(reach, tenant, args.force).await?.map(|(_, revision)| revision),
+        None => None,
+    };
+    options.replaced = present.max(saved.map(|backup| backup.content.through()));
+    if serving.is_some() && present.is_none() {
+        let reported = target
+            .members
+            .keyspaces()
+            .await?
+            .into_iter()
+            .filter(|status| status.name == keyspace);
+        options.replaced = options.replaced.max(
+            reported
+                .flat_map(|status| status.shards)
+                .map(|shard| Revision(shard.revision))
+                .max(),
+        );
+    } else if options.replaced <= Some(Revision(1)) {
+        options.replaced = revision_saved_before(run.storage, &list).await?;
+    }
+
+    if is_done(&order, &target.record(&order).await?)? {
+        return done();
+    }
+    let uid = folders::restored_uid(&folder, &history, &list, keyspace).filter(|_| serving.is_none());
+    let mut request = stage_request(&list, keyspace, uid)?;
+    request.order = Some(order);
+    let stage = run.stages.add(reach, false)?;
+    stage.open(&request).await?;
+    let (mut restored, _) = reader.run_with(point, None, &*stage, options).await?;
     drop(meter);
 
-    let present = known_status(&target).await?;
-    let serving = present
-        .as_ref()
-        .filter(|present| present.state == KeyspaceState::Active && !present.loading);
-    let mut replaced = check_name(storage, &target, (&own, serving.map(|present| present.id)), save_as).await?;
-    let is_unused = serving.is_none_or(|present| present.shards.iter().all(|shard| shard.revision <= 1));
-    if is_unused && replaced <= Some(Revision(1)) {
-        replaced = revision_saved_before(storage, &target, &own).await?;
+    let mut freeze = FreezeRequest::default();
+    (freeze.keep_users, freeze.force) = (restored.clients == Clients::Unchecked, args.force);
+    let swap = Swap {
+        run,
+        target: &target,
+        stage: &stage,
+        freeze,
+    };
+    // Anew: the load may have outlasted a member or a certificate, and lost shards may be back.
+    restored.revision = if let Some(tenant) = serving
+        && let Some((source, _)) = connect(reach, tenant, args.force).await?
+    {
+        owners::record(run.storage, save_as, &list.cluster, &tenant.uid).await?;
+        swap.after_saving(&source, save_as).await?
+    } else {
+        if serving.is_some() {
+            eprintln!("warning: {keyspace} does not respond, so its present keys are not saved");
+        }
+        swap.without_saving().await?
+    };
+    if stage.has_logins() {
+        restored.clients = Clients::Users;
     }
-    Notes::forget(&target).await?;
-    if serving.is_some() {
-        // An interrupted run may have left it frozen.
-        target.set_frozen(false).await?;
-        let source = reach.of_keyspace(keyspace).source().await?.without_lost_values();
-        let meter = Meter::new("backing up");
-        let backups = Backups {
-            source: &source,
+    Ok(result(reach, folder.name(), &restored, &history))
+}
+
+/// The tenants, once the keyspace can be replaced.
+async fn settled_tenants(target: &AdminTarget) -> Result<TenantList, Failure> {
+    let (began, mut told) = (Instant::now(), None);
+    loop {
+        let (list, _) = target.tenants().await?;
+        let phase = list.named(&target.keyspace).map(|tenant| tenant.phase);
+        let (wait, awaited) = if !list.is_upgraded {
+            (UPGRADE_WAIT, "all members are upgraded")
+        } else if matches!(phase, Some(TenantPhase::Creating | TenantPhase::Dropping)) {
+            (KEYSPACE_WAIT, "the keyspace is no longer being created or dropped")
+        } else {
+            return Ok(list);
+        };
+        if began.elapsed() > wait {
+            return Err(Failure::new(format!(
+                "{} cannot be replaced yet; nothing was changed\n  run this again when {awaited}",
+                target.keyspace
+            )));
+        }
+        if told.replace(awaited) != Some(awaited) {
+            eprintln!("waits until {awaited}");
+        }
+        tokio::time::sleep(LIST_PAUSE).await;
+    }
+}
+
+/// Whether its holder has carried the order out. Refuses one that is spent otherwise, or another's.
+fn is_done(own: &Order, recorded: &Order) -> Result<bool, Failure> {
+    match (recorded.holder == own.holder, recorded.state) {
+        (true, OrderState::Open) => Ok(false),
+        (true, OrderState::Done) if own.holder != BY_HAND => Ok(true),
+        _ => Err(Failure::refusal(format!(
+            "{} is the name of an earlier rollback; nothing was changed\n  to roll {} back again, save its present keys under another name",
+            own.id, own.keyspace
+        ))),
+    }
+}
+
+fn check_state(list: &TenantList, keyspace: &str, expected: Option<&str>) -> Result<(), Failure> {
+    let tenant = list.named(keyspace);
+    if tenant.is_some_and(|tenant| !matches!(tenant.phase, TenantPhase::Live | TenantPhase::Loading)) {
+        return Err(Failure::refusal(format!(
+            "the tenant {keyspace} is deleted; nothing was changed\n  bring it back first"
+        )));
+    }
+    let state = tenant.map(|tenant| state_id(&list.cluster, tenant.keyspace_id));
+    match expected.filter(|_| expected != state.as_deref()) {
+        None => Ok(()),
+        Some(expected) => Err(Failure::refusal(format!(
+            "this rollback replaces the state {expected}, and that of {keyspace} is {}; nothing was changed",
+            state.as_deref().unwrap_or("gone")
+        ))),
+    }
+}
+
+/// The tenant's own backups. `saved` is the newest safety copy of this order.
+async fn own_folder(
+    storage: &Storage,
+    list: &TenantList,
+    tenant: &TenantInfo,
+    saved: Option<&Manifest>,
+) -> Result<Folder, BackupError> {
+    // An earlier release has saved and dropped that keyspace for the same order, and left a closed one in its place.
+    if let Some(dropped) = saved
+        .and_then(|saved| saved.keyspace_id)
+        .filter(|_| tenant.phase == TenantPhase::Loading)
+    {
+        return Folder::of(
             storage,
+            &tenant.name,
+            folders::owner(list, tenant).at(&list.cluster, dropped),
+        )
+        .await;
+    }
+    Folder::of(storage, &tenant.name, folders::owner(list, tenant)).await
+}
+
+/// The keyspace that serves, with its revision. `None`: it does not respond, and the swap is forced. Wrong addresses and
+/// refusals are errors even then.
+async fn connect(reach: &Reach, tenant: &TenantInfo, force: bool) -> Result<Option<(EtcdSource, Revision)>, Failure> {
+    let connected = async {
+        let mut source = reach.of_keyspace(&tenant.name).source().await?.without_lost_values();
+        let (head, uid) = source.pin_tenant().await?;
+        if (head.keyspace_id, uid.as_ref()) != (Some(tenant.keyspace_id), Some(&tenant.uid)) {
+            return Err(Failure::new(format!(
+                "another keyspace than {} answers: it was replaced meanwhile, or --endpoint is wrong",
+                tenant.name
+            )));
+        }
+        Ok(Some((source, head.revision)))
+    };
+    if force {
+        tokio::time::timeout(FORCE_WAIT, connected).await.unwrap_or(Ok(None))
+    } else {
+        connected.await
+    }
+}
+
+/// The last step. Both ways return the revision that the keyspace goes on from.
+struct Swap<'a> {
+    run: &'a RestoreRun<'a>,
+    target: &'a AdminTarget,
+    stage: &'a Stage,
+    freeze: FreezeRequest,
+}
+
+impl Swap<'_> {
+    async fn after_saving(&self, source: &EtcdSource, save_as: &str) -> Result<Revision, Failure> {
+        let (keyspace, meter) = (&self.target.keyspace, Meter::new("backing up"));
+        let backups = Backups {
+            source,
+            storage: self.run.storage,
             keyspace: save_as,
-            key,
+            key: self.run.key,
             now: &now,
             report: &|progress| meter.show(progress),
         };
+        // A run of an earlier release may have left it frozen, and a new leader then cannot list its leases.
+        self.target.set_frozen(false).await?;
         let mut stored = backups.stored().await?;
         backups.full(&mut stored).await?;
-        // Clients have gone on meanwhile, and should not wait while all of that is saved.
-        backups.changes(&mut stored).await?;
-        let rest = async {
-            target.set_frozen(true).await?;
-            backups.changes(&mut stored).await
-        };
-        let saved = rest.await;
-        if saved.is_err()
-            && let Err(error) = target.set_frozen(false).await
-        {
-            meter.say(&format!("warning: {keyspace} may still refuse writes: {error}"));
-        }
-        let revision = saved?;
-        replaced = replaced.max(Some(revision));
-        warn_of_lost_keys(&source, &meter);
-        meter.say(&format!("{keyspace} is backed up as {save_as} at revision {revision}"));
-    }
-    if let Some(present) = present {
-        if present.loading {
-            // The member that said so may be behind. The leader refuses this for a keyspace that serves.
-            target.close(settings(present.clone())).await?;
-        }
-        target.drop_keyspace(present.id).await?;
-        target.close(settings(present)).await?;
-    }
-    Ok((history, replaced))
-}
-
-/// The keyspace, once it is known whether it has keys. A member that has just started lists every keyspace as being created.
-async fn known_status(target: &AdminTarget) -> Result<Option<althing_admin::KeyspaceStatus>, Error> {
-    const TRIES_MAX: u32 = 120;
-    const PAUSE: std::time::Duration = std::time::Duration::from_millis(250);
-    for _ in 0..TRIES_MAX {
-        match target.status().await? {
-            Some(present) if present.state == KeyspaceState::Creating && !present.loading => {
-                tokio::time::sleep(PAUSE).await;
+        warn_of_lost_keys(source, &meter);
+        for _ in 0..FREEZES_MAX {
+            let saved = backups
+                .last_changes(&mut stored, self.stage.freeze(self.freeze))
+                .await?;
+            if let Some(revision) = self.stage.swap(saved).await? {
+                meter.say(&format!("{keyspace} is backed up as {save_as} at revision {saved}"));
+                return Ok(revision);
             }
-            known => return Ok(known),
         }
+        Err(not_swapped(keyspace))
     }
-    Err(Error::Data(format!(
-        "the keyspace {} does not serve yet, so its keys cannot be saved; nothing is changed\n  run this again when it serves",
-        target.keyspace
-    )))
+
+    async fn without_saving(&self) -> Result<Revision, Failure> {
+        swap_unsaved(self.stage, self.freeze, &self.target.keyspace).await
+    }
 }
 
-/// The newest revision that an interrupted run may have saved before it dropped the keyspace. A backup does not say which keyspace
+/// The newest revision that an earlier release may have saved before it dropped the keyspace. A backup does not say which keyspace
 /// it has replaced, so all of this cluster count whose names are no keyspace's.
-async fn revision_saved_before(
-    storage: &Storage,
-    target: &AdminTarget,
-    cluster: &str,
-) -> Result<Option<Revision>, Error> {
-    let keyspaces = target.members.keyspaces().await?;
+async fn revision_saved_before(storage: &Storage, list: &TenantList) -> Result<Option<Revision>, Error> {
     let mut names = storage.keyspaces().await?;
-    names.retain(|name| keyspaces.iter().all(|keyspace| keyspace.name != *name));
+    names.retain(|name| list.named(owners::name_of(name)).is_none());
     let listings = stream::iter(&names).map(|name| storage.list_readable(name));
     let mut listings = listings.buffer_unordered(CONCURRENT_LISTINGS_MAX);
     let mut newest = None;
     while let Some((listing, _)) = listings.try_next().await? {
-        let of_cluster = listing.manifests.iter().filter(|backup| backup.cluster == cluster);
+        let of_cluster = listing.manifests.iter().filter(|backup| backup.cluster == list.cluster);
         newest = newest.max(of_cluster.map(|backup| backup.content.through()).max());
     }
     Ok(newest)
 }
 
-/// Refuses a name that stands for other keys. So a command that is repeated after its success changes nothing, nor does one that
-/// is repeated in a restored cluster. `serving` is the keyspace's id, unless an interrupted run has closed it. Returns the newest
-/// revision that is saved under the name.
+/// Refuses to save under a name that stands for other keys. Returns the newest backup of an interrupted run.
 async fn check_name(
     storage: &Storage,
-    target: &AdminTarget,
-    (cluster, serving): (&str, Option<u32>),
-    save_as: &str,
-) -> Result<Option<Revision>, Error> {
-    let (listing, unreadable) = storage.list_readable(save_as).await?;
-    let mut backups = listing.manifests.iter();
-    let has_others =
-        backups.any(|backup| backup.cluster != cluster || (serving.is_some() && backup.keyspace_id != serving));
-    let is_keyspace = target
-        .members
-        .keyspaces()
-        .await?
-        .iter()
-        .any(|other| other.name == save_as);
-    if has_others || is_keyspace || !unreadable.is_empty() {
-        return Err(Error::Data(format!(
-            "{save_as} is the name of a keyspace or of other backups, such as those of an earlier rollback; nothing was changed\n  \
-             save the present keys of {} under another name",
-            target.keyspace
+    list: &TenantList,
+    order: &Order,
+    serving: Option<&TenantInfo>,
+) -> Result<Option<Manifest>, Failure> {
+    let (mut listing, mut unreadable) = storage.list_readable(&order.id).await?;
+    if let Some(backup) = unreadable.pop() {
+        return Err(Failure::new(format!(
+            "{} has other backups, and {backup}; nothing was changed",
+            order.id
         )));
     }
-    Ok(listing.manifests.iter().map(|backup| backup.content.through()).max())
+    let is_other = |backup: &Manifest| {
+        backup.cluster != list.cluster || serving.is_some_and(|tenant| backup.keyspace_id != Some(tenant.keyspace_id))
+    };
+    if listing.manifests.iter().any(is_other)
+        || list.named(owners::name_of(&order.id)).is_some()
+        || order.id == order.keyspace
+    {
+        return Err(Failure::refusal(format!(
+            "{} is the name of a keyspace or of other backups, such as those of an earlier rollback; nothing was changed\n  \
+             save the present keys of {} under another name",
+            order.id, order.keyspace
+        )));
+    }
+    Ok(listing.manifests.pop())
 }

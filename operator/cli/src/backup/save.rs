@@ -9,7 +9,10 @@ use althing_backup::Source;
 use althing_backup::catalog::{Point, Retention};
 use althing_backup::format::Key;
 use althing_backup::history;
-use althing_backup::manifest::{Content, Manifest};
+use althing_backup::manifest::{Content, Manifest, Mark};
+use althing_backup::owners::{self, Folder, Owner};
+use althing_backup::source::Head;
+use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::snapshot::Snapshot;
 use althing_backup::storage::Storage;
 use althing_backup::target::Nowhere;
@@ -22,10 +25,11 @@ use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::args::{Backup, Export};
+use super::failure::Failure;
 use super::follower_status::FollowerStatus;
 use super::meter::Meter;
 use super::reach::{Here, Purpose, Reach};
-use super::writer::{announce, announce_regularly};
+use super::writer::{announce, announce_regularly, checkpoint, checkpoint_regularly};
 use super::{key, load_all, save_all, sum, tell};
 use crate::args::Output;
 use crate::error::Error;
@@ -39,6 +43,8 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 const HOUR_SECONDS: u64 = 60 * 60;
 /// Time between two looks of a follower at its key file: less than between two segments, so that few get the old key.
 const KEY_POLL: Duration = Duration::from_secs(2);
+/// Time between two looks of a follower at a keyspace's oldest backup, which other programs may delete.
+const OLDEST_POLL: Duration = Duration::from_secs(600);
 /// What a person has to know of a backup that lacks the users.
 const WITHOUT_USERS: &str =
     "its users are not saved: that takes a user with the role root (--user), and a cluster of Althing";
@@ -57,7 +63,7 @@ fn time(seconds: u64) -> String {
     time.map(|time| time.to_string()).unwrap_or_default()
 }
 
-pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
+pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Failure> {
     let storage = Storage::connect(&args.place.url).await?;
     let named = args.place.name.clone().or_else(|| args.members.keyspace.clone());
     let name = named.unwrap_or_else(|| althing_crds::names::DEFAULT_KEYSPACE.to_owned());
@@ -67,22 +73,23 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
             "{deleted} backups of cluster {cluster} are deleted from {}",
             args.place.url
         );
-        return tell(args.output, &sentence, &json!({"history": cluster, "deleted": deleted}));
+        return Ok(tell(
+            args.output,
+            &sentence,
+            &json!({"history": cluster, "deleted": deleted}),
+        )?);
     }
     if args.list {
-        let (listing, unreadable) = storage.list_readable(&name).await?;
-        if let Some(backup) = unreadable.first().filter(|_| listing.manifests.is_empty()) {
-            return Err(Error::Data(backup.to_string()));
-        }
-        unreadable.iter().for_each(|backup| eprintln!("warning: {backup}"));
-        return list(&args, &name, &listing.manifests);
+        return Ok(list(&args, &name, &storage).await?);
     }
     let key = key(args.place.key_file.as_deref())?;
     if args.check {
-        return check(&args, &name, &storage, key.as_ref()).await;
+        return Ok(check(&args, &name, &storage, key.as_ref()).await?);
     }
     if args.all_keyspaces && args.members.endpoint.is_empty() != args.members.admin.is_empty() {
-        return Err(Error::Data("--all-keyspaces lists them at the admin ports, and reads them at the client ports\n  name both: --admin and --endpoint".to_owned()));
+        return Err(Failure::refusal(
+            "--all-keyspaces lists them at the admin ports, and reads them at the client ports\n  name both: --admin and --endpoint",
+        ));
     }
     let reach = Reach::of(&args.members, here, Purpose::Read).await?;
     if !args.all_keyspaces && args.members.keyspace.is_none() {
@@ -104,24 +111,71 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Error> {
     };
     if args.follow {
         let status = FollowerStatus::start(args.status_port, args.all_keyspaces).await?;
-        return tokio::select! {
-            ended = save_all::follow(&run, &reach, &status), if args.all_keyspaces => ended,
-            ended = run.follow(&reach, &name, &status), if !args.all_keyspaces => ended,
-            ended = announce_regularly(&storage, &status, writer) => ended,
-            // What was not written yet is read again by the next run.
-            changed = key_change(args.place.key_file.as_deref(), key.as_ref(), KEY_POLL) => Err(changed),
-            _ = tokio::signal::ctrl_c() => Ok(()),
-        };
+        let scope = (!args.all_keyspaces).then_some(name.as_str());
+        loop {
+            let ended = tokio::select! {
+                () = reach.renewal() => {
+                    eprintln!("connects again, with the renewed certificates");
+                    continue;
+                }
+                ended = save_all::follow(&run, &reach, &status), if args.all_keyspaces => ended,
+                ended = run.follow(&reach, &name, &status), if !args.all_keyspaces => ended,
+                ended = announce_regularly(&storage, &status, &writer) => ended,
+                ended = checkpoint_regularly(&storage, &status, scope, Duration::from_secs(args.every)) => ended,
+                // What was not written yet is read again by the next run.
+                changed = key_change(args.place.key_file.as_deref(), key.as_ref(), KEY_POLL) => Err(changed),
+                _ = tokio::signal::ctrl_c() => Ok(()),
+            };
+            return Ok(ended?);
+        }
     }
     if args.all_keyspaces {
         return save_all::save(&run, &reach).await;
     }
-    let (sentence, mut fields) = run.save(&reach, &name).await?;
-    let cluster = fields["history"].as_str().unwrap_or_default().to_owned();
+    let Saved {
+        sentence,
+        mut fields,
+        head,
+        ..
+    } = run.save(&reach, &name).await?;
+    let (cluster, mark) = (
+        head.cluster,
+        Mark {
+            time: now(),
+            revision: head.revision.0,
+        },
+    );
+    if checkpoint(
+        &storage,
+        &cluster,
+        Some(&name),
+        &[(head.keyspace_id.unwrap_or_default(), mark)].into(),
+    )
+    .await
+    {
+        fields["until"] = mark.time.into();
+    }
     fields["conflict"] = announce(&storage, &BackupWriter::of_keyspace(cluster, &name))
         .await
         .into();
-    tell(args.output, &sentence, &fields)
+    Ok(tell(args.output, &sentence, &fields)?)
+}
+
+/// A backup of one keyspace, with the result for a person and for a program.
+pub(super) struct Saved {
+    pub(super) sentence: String,
+    pub(super) fields: Value,
+    /// With the revision that is saved.
+    pub(super) head: Head,
+    pub(super) uid: Option<String>,
+}
+
+/// A keyspace to save.
+struct Connected {
+    source: EtcdSource,
+    head: Head,
+    uid: Option<String>,
+    folder: String,
 }
 
 /// What the keyspaces of one command have in common.
@@ -168,10 +222,27 @@ impl BackupRun<'_> {
         }
     }
 
+    async fn connect(&self, reach: &Reach, name: &str) -> Result<Connected, Error> {
+        let mut source = reach.source().await?.without_lost_values();
+        let (head, uid) = source.pin_tenant().await?;
+        let folder = match &uid {
+            Some(uid) => owners::claim(self.storage, name, uid, &head).await?,
+            None => name.to_owned(),
+        };
+        Ok(Connected {
+            source,
+            head,
+            uid,
+            folder,
+        })
+    }
+
     /// Saves the changes of one keyspace until that fails.
     pub(super) async fn follow(&self, reach: &Reach, name: &str, status: &FollowerStatus) -> Result<(), Error> {
         let args = self.args;
-        let source = reach.source().await?.without_lost_values();
+        let Connected {
+            source, head, folder, ..
+        } = self.connect(reach, name).await?;
         let meter = Meter::new("backing up");
         lacks_users(&source, &meter).await?;
         meter.say(&format!(
@@ -183,36 +254,59 @@ impl BackupRun<'_> {
             full_seconds: args.full_every.saturating_mul(HOUR_SECONDS),
             retention: self.retention(),
         };
-        let id = source.head().await?.keyspace_id.unwrap_or_default();
+        let id = head.keyspace_id.unwrap_or_default();
+        status.state().cluster.clone_from(&head.cluster);
+        let has_backup = tokio::sync::Notify::new();
         let report = |progress| meter.show(progress);
         let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
         let saved = |mark| {
-            if status.state().saved.insert(id, mark).is_none() {
+            has_backup.notify_one();
+            if status.state().save(id, mark) {
                 warn_of_lost_keys(&source, &meter);
             }
         };
-        Ok(self
-            .backups(&source, name, &report)
-            .follow_with(rhythm, &warn, &saved)
-            .await?)
+        let watch_oldest = async {
+            loop {
+                has_backup.notified().await;
+                if let Some(since) = Folder::read(self.storage, &folder)
+                    .await
+                    .ok()
+                    .and_then(|folder| folder.since(&head.cluster))
+                {
+                    status.state().from.insert(id, since);
+                    tokio::time::sleep(OLDEST_POLL).await;
+                }
+            }
+        };
+        let backups = self.backups(&source, &folder, &report);
+        tokio::select! {
+            ended = backups.follow_with(rhythm, &warn, &saved) => Ok(ended?),
+            never = watch_oldest => never,
+        }
     }
 
-    /// Saves one keyspace once. Returns the result for a person and for a program.
-    pub(super) async fn save(&self, reach: &Reach, name: &str) -> Result<(String, Value), Error> {
+    /// Saves one keyspace once.
+    pub(super) async fn save(&self, reach: &Reach, name: &str) -> Result<Saved, Error> {
         let (args, url, retention) = (self.args, &self.args.place.url, self.retention());
-        let source = reach.source().await?.without_lost_values();
+        let Connected {
+            source,
+            mut head,
+            uid,
+            folder,
+        } = self.connect(reach, name).await?;
         let meter = Meter::new("backing up");
         let lacks_users = lacks_users(&source, &meter).await?;
         let report = |progress| meter.show(progress);
         let warn = |warning: &str| meter.say(&format!("warning: {warning}"));
-        let backups = self.backups(&source, name, &report);
+        let backups = self.backups(&source, &folder, &report);
         let mut stored = backups.stored().await?;
-        let cluster = source.head().await?.cluster;
         stored.unreadable().iter().for_each(|backup| warn(&backup.to_string()));
         let mut fields = if args.changes {
-            json!({"revision": backups.changes(&mut stored).await?.0})
+            head.revision = backups.changes(&mut stored).await?;
+            json!({"revision": head.revision.0})
         } else {
             let written = backups.full(&mut stored).await?;
+            (head.revision, head.keyspace_id) = (written.content.through(), written.keyspace_id);
             let (changes, bytes) = size(&written);
             json!({"revision": written.content.through().0, "changes": changes, "bytes": bytes, "keyspaceIds": written.keyspace_id.as_slice()})
         };
@@ -236,11 +330,18 @@ impl BackupRun<'_> {
             sentence += &format!("; deleted {} older backups", deleted.len());
         }
         fields["name"] = name.into();
-        fields["history"] = cluster.into();
+        fields["history"] = head.cluster.clone().into();
+        fields["tenant"] = uid.clone().into();
+        fields["folder"] = folder.into();
         fields["place"] = url.as_str().into();
         fields["deleted"] = deleted.into();
         fields["usersMissing"] = lacks_users.into();
-        Ok((sentence, fields))
+        Ok(Saved {
+            sentence,
+            fields,
+            head,
+            uid,
+        })
     }
 }
 
@@ -275,13 +376,26 @@ fn size(manifest: &Manifest) -> (u64, u64) {
 async fn check(args: &Backup, name: &str, storage: &Storage, key: Option<&Key>) -> Result<(), Error> {
     let named = args.history.as_deref();
     if !args.all_keyspaces {
-        let (sentence, fields) = check_keyspace(name, storage, key, named).await?;
+        let folder = match &args.tenant {
+            Some(uid) => Folder::of(storage, name, Owner::new(uid)).await?,
+            None => Folder::only(storage, name, None).await?,
+        };
+        let (sentence, fields) = check_keyspace(&folder, storage, key, named).await?;
         return tell(args.output, &sentence, &fields);
     }
     let history = load_all::history(storage, &args.place.url, (named, None), None).await?;
     let (mut sentences, mut reports, mut failures) = (Vec::new(), Vec::new(), Vec::new());
     for name in history.index.keyspaces.keys() {
-        match check_keyspace(name, storage, key, Some(&history.cluster)).await {
+        let checked = async {
+            check_keyspace(
+                &history.folder(storage, name).await?,
+                storage,
+                key,
+                Some(&history.cluster),
+            )
+            .await
+        };
+        match checked.await {
             Ok((sentence, fields)) => {
                 sentences.push(sentence);
                 reports.push(fields);
@@ -300,11 +414,12 @@ async fn check(args: &Backup, name: &str, storage: &Storage, key: Option<&Key>) 
 }
 
 async fn check_keyspace(
-    name: &str,
+    folder: &Folder,
     storage: &Storage,
     key: Option<&Key>,
     history: Option<&str>,
 ) -> Result<(String, Value), Error> {
+    let (name, clusters) = (folder.name(), folder.clusters());
     let meter = Meter::new("reading");
     let restore = Restore {
         storage,
@@ -315,7 +430,7 @@ async fn check_keyspace(
         note: &|_| {},
     };
     let mut options = RestoreOptions::default();
-    options.history = history;
+    (options.history, options.clusters) = (history, Some(&clusters));
     let (found, history) = restore.run_with(Point::Latest, None, &Nowhere, options).await?;
     drop(meter);
     let (changes, bytes) = (found.progress.changes, found.progress.bytes);
@@ -334,16 +449,31 @@ async fn check_keyspace(
     Ok((sentence, fields))
 }
 
-fn list(args: &Backup, name: &str, manifests: &[Manifest]) -> Result<(), Error> {
+async fn list(args: &Backup, name: &str, storage: &Storage) -> Result<(), Error> {
+    let (mut manifests, mut unreadable) = (Vec::new(), Vec::new());
+    for folder in Folder::all(storage, name).await? {
+        let (listing, skipped) = storage.list_readable(folder.name()).await?;
+        manifests.extend(
+            listing
+                .manifests
+                .into_iter()
+                .map(|manifest| (folder.uid(&manifest.cluster), manifest)),
+        );
+        unreadable.extend(skipped);
+    }
+    if let Some(backup) = unreadable.first().filter(|_| manifests.is_empty()) {
+        return Err(Error::Data(backup.to_string()));
+    }
+    unreadable.iter().for_each(|backup| eprintln!("warning: {backup}"));
     if manifests.is_empty() && matches!(args.output, Output::Table | Output::Wide) {
         eprintln!("there are no backups of {name} in {}", args.place.url);
         return Ok(());
     }
-    print(&listed(paint(), args.output, manifests)?)
+    print(&listed(paint(), args.output, &manifests)?)
 }
 
-fn listed(paint: Paint, output: Output, manifests: &[Manifest]) -> Result<String, Error> {
-    let rows = manifests.iter().map(|manifest| {
+fn listed(paint: Paint, output: Output, manifests: &[(Option<String>, Manifest)]) -> Result<String, Error> {
+    let rows = manifests.iter().map(|(tenant, manifest)| {
         let (kind, after, through) = match manifest.content {
             Content::Full { revision } => ("all keys", None, revision),
             Content::Changes { after, through } if after == through => ("users", Some(after), through),
@@ -360,32 +490,45 @@ fn listed(paint: Paint, output: Output, manifests: &[Manifest]) -> Result<String
             bytes,
             manifest.encryption.is_some(),
             &manifest.cluster,
+            tenant.as_deref(),
         )
     });
     match output {
         Output::Table | Output::Wide => {
-            let rows = rows.map(|(kind, after, through, made, changes, bytes, encrypted, history)| {
-                vec![
-                    cell(if after.is_none() { Tone::Strong } else { Tone::Plain }, kind),
-                    plain(match after {
-                        Some(after) if after < through => format!("{}-{through}", after + 1),
-                        Some(_) | None => through.to_string(),
-                    }),
-                    plain(made),
-                    plain(changes),
-                    plain(HumanBytes(bytes)),
-                    plain(if encrypted { "yes" } else { "no" }),
-                    plain(history),
-                ]
-            });
-            let heading = ["CONTENT", "REVISION", "TIME", "KEYS", "SIZE", "ENCRYPTED", "HISTORY"];
+            let rows = rows.map(
+                |(kind, after, through, made, changes, bytes, encrypted, history, tenant)| {
+                    vec![
+                        cell(if after.is_none() { Tone::Strong } else { Tone::Plain }, kind),
+                        plain(match after {
+                            Some(after) if after < through => format!("{}-{through}", after + 1),
+                            Some(_) | None => through.to_string(),
+                        }),
+                        plain(made),
+                        plain(changes),
+                        plain(HumanBytes(bytes)),
+                        plain(if encrypted { "yes" } else { "no" }),
+                        plain(history),
+                        plain(tenant.unwrap_or("-")),
+                    ]
+                },
+            );
+            let heading = [
+                "CONTENT",
+                "REVISION",
+                "TIME",
+                "KEYS",
+                "SIZE",
+                "ENCRYPTED",
+                "HISTORY",
+                "TENANT",
+            ];
             Ok(paint.table(&heading, rows.collect()))
         }
         Output::Json | Output::Yaml => {
-            let rows = rows.map(|(_, after, through, made, changes, bytes, encrypted, history)| {
+            let rows = rows.map(|(_, after, through, made, changes, bytes, encrypted, history, tenant)| {
                 json!({
                     "after": after, "through": through, "time": made, "changes": changes, "bytes": bytes, "encrypted": encrypted,
-                    "history": history
+                    "history": history, "tenant": tenant
                 })
             });
             rendered(output, &Value::Array(rows.collect())).map_err(Error::Supervisor)
@@ -425,7 +568,7 @@ pub(super) async fn export(args: Export, here: Here<'_>) -> Result<(), Error> {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use althing_backup::manifest::{FORMAT, Mark, ObjectRecord};
+    use althing_backup::manifest::{FORMAT, ObjectRecord};
     use expect_test::expect;
 
     use super::*;
@@ -484,11 +627,12 @@ mod tests {
                 ..manifest(Content::Changes { after: 25, through: 25 })
             },
         ];
+        let all = all.map(|manifest| (Some("00000000000000a1-2".to_owned()), manifest));
         expect![[r#"
-            CONTENT    REVISION   TIME                   KEYS   SIZE       ENCRYPTED   HISTORY
-            all keys   13         2027-01-15T08:00:00Z   12     2.00 KiB   no          00000000000000a1
-            changes    14-25      2027-01-15T08:00:00Z   12     2.00 KiB   no          00000000000000a1
-            users      25         2027-01-15T08:00:00Z   0      0 B        no          00000000000000a1
+            CONTENT    REVISION   TIME                   KEYS   SIZE       ENCRYPTED   HISTORY            TENANT
+            all keys   13         2027-01-15T08:00:00Z   12     2.00 KiB   no          00000000000000a1   00000000000000a1-2
+            changes    14-25      2027-01-15T08:00:00Z   12     2.00 KiB   no          00000000000000a1   00000000000000a1-2
+            users      25         2027-01-15T08:00:00Z   0      0 B        no          00000000000000a1   00000000000000a1-2
         "#]]
         .assert_eq(&listed(Paint::Mono, Output::Table, &all).unwrap());
         let json: Value = serde_json::from_str(&listed(Paint::Mono, Output::Json, &all).unwrap()).unwrap();

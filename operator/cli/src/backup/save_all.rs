@@ -1,24 +1,27 @@
 //! `backup --all-keyspaces`: each keyspace is saved as it would be alone, and an index names them with their layouts. One that
 //! fails does not keep the others from being saved.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use althing_admin::{KeyspaceState, KeyspaceStatus};
+use althing_admin::KeyspaceRequest;
+use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
+use althing_backup::manifest::Mark;
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::{AdminTarget, settings};
 use althing_backup::writers::BackupWriter;
-use althing_crds::names::{DEFAULT_KEYSPACE, TEST_KEYSPACE};
+use althing_crds::names::DEFAULT_KEYSPACE;
 use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::failure::Failure;
 use super::follower_status::FollowerStatus;
 use super::reach::Reach;
 use super::save::{BackupRun, now};
-use super::writer::announce;
+use super::writer::{announce, checkpoint};
 use super::{sum, tell};
 use crate::error::Error;
 
@@ -26,33 +29,57 @@ use crate::error::Error;
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// A follower that lasts for so many segments works. Storage that only refuses writes lets it start.
 const STABLE_SEGMENTS: u64 = 3;
+/// How often tenants and layouts are listed until both lists agree. They differ if a tenant is deleted in between.
+const LIST_TRIES_MAX: u32 = 5;
 
-/// The keyspaces that belong into a backup.
-async fn present(cluster: &AdminTarget) -> Result<Vec<KeyspaceStatus>, Error> {
-    let mut keyspaces = cluster.members.keyspaces().await?;
-    keyspaces.retain(|keyspace| is_created(keyspace) && !keyspace.name.starts_with(TEST_KEYSPACE));
-    if keyspaces
-        .iter()
-        .any(|keyspace| is_default(keyspace) && keyspace.loading)
+pub(super) fn needs_backup(tenant: &TenantInfo) -> bool {
+    !tenant.temporary
+        && !matches!(
+            tenant.phase,
+            TenantPhase::Creating | TenantPhase::Deleted | TenantPhase::Dropping
+        )
+}
+
+/// The tenants that belong into a backup. `default` is first: its backup shows that the location is this cluster's.
+async fn present(cluster: &AdminTarget) -> Result<TenantList, Error> {
+    let (mut list, _) = cluster.tenants().await?;
+    list.tenants.retain(needs_backup);
+    list.tenants.sort_by_key(|tenant| tenant.name != DEFAULT_KEYSPACE);
+    if list
+        .named(DEFAULT_KEYSPACE)
+        .is_some_and(|default| default.phase == TenantPhase::Loading)
     {
         return Err(Error::Data(
             "the cluster is being restored\n  back it up when that has ended".to_owned(),
         ));
     }
-    Ok(keyspaces)
+    Ok(list)
 }
 
-/// A member that has just started lists every keyspace as being created, also those with keys.
-fn is_created(keyspace: &KeyspaceStatus) -> bool {
-    match keyspace.state {
-        KeyspaceState::Active => true,
-        KeyspaceState::Creating => keyspace.shards.iter().any(|shard| shard.revision > 1),
-        KeyspaceState::Dropping => false,
+/// As [`present`], with the layout of each.
+async fn with_layouts(cluster: &AdminTarget) -> Result<(TenantList, Vec<KeyspaceRequest>), Error> {
+    for _ in 0..LIST_TRIES_MAX {
+        let list = present(cluster).await?;
+        let mut keyspaces = BTreeMap::from_iter(
+            cluster
+                .members
+                .keyspaces()
+                .await?
+                .into_iter()
+                .map(|keyspace| (keyspace.name.clone(), keyspace)),
+        );
+        let layouts = list
+            .tenants
+            .iter()
+            .map(|tenant| keyspaces.remove(&tenant.name).map(settings));
+        if let Some(layouts) = layouts.collect() {
+            return Ok((list, layouts));
+        }
+        tokio::time::sleep(super::destination::LIST_PAUSE).await;
     }
-}
-
-fn is_default(keyspace: &KeyspaceStatus) -> bool {
-    keyspace.name == DEFAULT_KEYSPACE
+    Err(Error::Data(
+        "the members do not list the layouts of all tenants\n  try again".to_owned(),
+    ))
 }
 
 /// Writes the index if it has changed, and returns it with its time. It waits for a backup of `default`, which shows that the
@@ -60,25 +87,32 @@ fn is_default(keyspace: &KeyspaceStatus) -> bool {
 async fn write_index(
     storage: &Storage,
     cluster: &AdminTarget,
-    is_saved: impl Fn(u32) -> bool,
+    saved_uids: &BTreeSet<String>,
 ) -> Result<Option<(u64, ClusterIndex)>, Error> {
     let before = ClusterIndex::read(storage, u64::MAX).await?;
     // After the index: a follower may have added a keyspace to it meanwhile.
-    let keyspaces = present(cluster).await?;
-    if !keyspaces
-        .iter()
-        .any(|keyspace| is_default(keyspace) && is_saved(keyspace.id))
+    let (list, layouts) = with_layouts(cluster).await?;
+    let is_saved = |uid: &str| saved_uids.contains(uid);
+    if !list
+        .named(DEFAULT_KEYSPACE)
+        .is_some_and(|default| is_saved(&default.uid))
     {
         return Ok(None);
     }
     // Later than the one before, whatever the clocks say.
     let since = before.as_ref().map_or(0, |(time, _)| time.saturating_add(1)).max(now());
-    let indexed = keyspaces.into_iter().map(|keyspace| {
-        let (name, id, layout) = (keyspace.name.clone(), keyspace.id, settings(keyspace));
-        (name, IndexedKeyspace { id, layout, since })
+    let indexed = list.tenants.iter().zip(layouts).map(|(tenant, layout)| {
+        (
+            tenant.name.clone(),
+            IndexedKeyspace {
+                id: tenant.keyspace_id,
+                layout,
+                since,
+            },
+        )
     });
     let old = before.as_ref().map(|(_, index)| index);
-    let index = ClusterIndex::next(old, &cluster.cluster().await?, indexed.collect(), is_saved);
+    let index = ClusterIndex::of_tenants(old, &list, indexed.collect(), is_saved);
     if old == Some(&index) {
         return Ok(before);
     }
@@ -88,51 +122,81 @@ async fn write_index(
 
 /// This cluster, as a writer of all its keyspaces.
 pub(super) async fn writer(reach: &Reach) -> Result<BackupWriter, Error> {
-    let cluster = reach.target()?;
-    let names = present(&cluster).await?.into_iter().map(|keyspace| keyspace.name);
-    Ok(BackupWriter::of_all(cluster.cluster().await?, names))
+    let list = present(&reach.target()?).await?;
+    Ok(BackupWriter::of_all(
+        list.cluster,
+        list.tenants.into_iter().map(|tenant| tenant.name),
+    ))
 }
 
 /// Saves each keyspace once.
-pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Error> {
+pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Failure> {
     let cluster = reach.target()?;
-    let (mut saved, mut failures) = (BTreeMap::<u32, Value>::new(), Vec::new());
-    for KeyspaceStatus { id, name, loading, .. } in present(&cluster).await? {
-        if loading {
+    let (mut saved, mut uids, mut failures) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    for TenantInfo {
+        name,
+        uid,
+        keyspace_id,
+        phase,
+        ..
+    } in present(&cluster).await?.tenants
+    {
+        if phase == TenantPhase::Loading {
             eprintln!("{name} is being loaded, and is not backed up");
             continue;
         }
         match run.save(&reach.of_keyspace(&name), &name).await {
-            Ok((sentence, fields)) => {
-                eprintln!("{sentence}");
-                saved.insert(id, fields);
+            Ok(backup) => {
+                eprintln!("{}", backup.sentence);
+                uids.insert(backup.uid.clone().unwrap_or(uid));
+                saved.insert(backup.head.keyspace_id.unwrap_or(keyspace_id), backup);
             }
-            Err(error) => failures.push(format!("keyspace {name}: {error}")),
+            Err(error) => failures.push((uid, format!("keyspace {name}: {error}"))),
         }
     }
-    let index = write_index(run.storage, &cluster, |id| saved.contains_key(&id)).await?;
-    let conflict = if saved.is_empty() {
-        None
-    } else {
-        announce(run.storage, &writer(reach).await?).await
-    };
-    let Some((written, index)) = index.filter(|_| failures.is_empty()) else {
-        return Err(Error::Data(format!(
+    let (list, url) = (present(&cluster).await?, &run.args.place.url);
+    // A tenant that was deleted meanwhile needs no backup.
+    failures.retain(|(uid, _)| list.tenants.iter().any(|tenant| tenant.uid == *uid));
+    let mut failures = Vec::from_iter(failures.into_iter().map(|(_, failure)| failure));
+    let mut fields = sum(saved.values().map(|backup| &backup.fields));
+    fields["history"] = list.cluster.as_str().into();
+    fields["place"] = url.as_str().into();
+    fields["keyspaceIds"] = json!(saved.keys().collect::<Vec<_>>());
+    let mut until = now();
+    match write_index(run.storage, &cluster, &uids).await {
+        Ok(Some((written, index))) => {
+            until = until.max(written);
+            fields["from"] = index
+                .restorable_from(|id| saved.get(&id)?.fields["from"].as_u64())
+                .into();
+            fields["until"] = until.into();
+        }
+        Ok(None) => failures.push("the index is not written, because default is not backed up".to_owned()),
+        Err(error) => failures.push(format!("the index is not written: {error}")),
+    }
+    if !saved.is_empty() {
+        let marks = saved.iter().map(|(id, backup)| {
+            (
+                *id,
+                Mark {
+                    time: until,
+                    revision: backup.head.revision.0,
+                },
+            )
+        });
+        checkpoint(run.storage, &list.cluster, None, &marks.collect()).await;
+        fields["conflict"] = announce(run.storage, &writer(reach).await?).await.into();
+    }
+    if !failures.is_empty() {
+        let why = format!(
             "{}\n  {} other keyspaces are backed up",
             failures.join("\n"),
             saved.len()
-        )));
-    };
-    let url = &run.args.place.url;
-    let mut fields = sum(saved.values());
-    fields["history"] = index.cluster().into();
-    fields["conflict"] = conflict.into();
-    fields["place"] = url.as_str().into();
-    fields["keyspaceIds"] = json!(saved.keys().collect::<Vec<_>>());
-    fields["from"] = index.restorable_from(|id| saved.get(&id)?["from"].as_u64()).into();
-    fields["until"] = written.max(now()).into();
+        );
+        return Err(Failure::partial(why, &fields));
+    }
     let sentence = format!("{} keyspaces are backed up to {url}, with their layouts", saved.len());
-    tell(run.args.output, &sentence, &fields)
+    Ok(tell(run.args.output, &sentence, &fields)?)
 }
 
 async fn follow_keyspace(run: &BackupRun<'_>, reach: Reach, id: u32, status: &FollowerStatus) {
@@ -168,47 +232,44 @@ async fn follow_keyspace(run: &BackupRun<'_>, reach: Reach, id: u32, status: &Fo
 pub(super) async fn follow(run: &BackupRun<'_>, reach: &Reach, status: &FollowerStatus) -> Result<(), Error> {
     let cluster = reach.target()?;
     let mut followers = FuturesUnordered::new();
-    let mut handles = BTreeMap::<(u32, String), AbortHandle>::new();
-    let mut keyspaces = present(&cluster).await?;
-    let mut indexed = Vec::new();
+    let mut handles = BTreeMap::<u32, AbortHandle>::new();
+    let mut tenants = present(&cluster).await?.tenants;
+    let mut indexed = None;
     loop {
-        keyspaces.retain(|keyspace| !keyspace.loading);
-        handles.retain(|(id, name), handle| {
-            let stays = keyspaces
-                .iter()
-                .any(|keyspace| keyspace.id == *id && keyspace.name == *name);
-            if !stays {
+        tenants.retain(|tenant| tenant.phase != TenantPhase::Loading);
+        let ids = BTreeSet::from_iter(tenants.iter().map(|tenant| tenant.keyspace_id));
+        handles.retain(|id, handle| {
+            if !ids.contains(id) {
                 handle.abort();
-                status.state().saved.remove(id);
-                status.state().failures.remove(id);
             }
-            stays
+            ids.contains(id)
         });
-        for KeyspaceStatus { id, name, .. } in &keyspaces {
-            handles.entry((*id, name.clone())).or_insert_with(|| {
-                let (follower, handle) = abortable(follow_keyspace(run, reach.of_keyspace(name), *id, status));
+        status.state().retain(|id| ids.contains(&id));
+        for TenantInfo { keyspace_id, name, .. } in &tenants {
+            handles.entry(*keyspace_id).or_insert_with(|| {
+                let (follower, handle) = abortable(follow_keyspace(run, reach.of_keyspace(name), *keyspace_id, status));
                 followers.push(follower);
                 handle
             });
         }
         let list = async {
             tokio::time::sleep(LIST_INTERVAL).await;
-            let listed = present(&cluster).await?;
-            let saved = status.state().saved.clone();
-            let is_saved = |id: u32| saved.contains_key(&id);
-            let state = listed
+            let (listed, layouts) = with_layouts(&cluster).await?;
+            let saved = listed
+                .tenants
                 .iter()
-                .map(|one| (one.id, is_saved(one.id), settings(one.clone())));
-            let state: Vec<_> = state.collect();
+                .filter(|tenant| status.state().saved.contains_key(&tenant.keyspace_id));
+            let uids = BTreeSet::from_iter(saved.map(|tenant| tenant.uid.clone()));
+            let state = Some((listed.tenants.clone(), listed.orders, layouts, uids.clone()));
             // Requests to the storage cost money.
             if state != indexed {
-                write_index(run.storage, &cluster, is_saved).await?;
+                write_index(run.storage, &cluster, &uids).await?;
                 indexed = state;
             }
-            Ok::<_, Error>(listed)
+            Ok::<_, Error>(listed.tenants)
         };
         let mut list = std::pin::pin!(list);
-        keyspaces = loop {
+        tenants = loop {
             tokio::select! {
                 listed = &mut list => break listed?,
                 Some(_) = followers.next() => {}

@@ -1,7 +1,10 @@
 //! Tells the location that this cluster is alive, and the user that another one is.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use althing_backup::checkpoints;
+use althing_backup::manifest::Mark;
 use althing_backup::storage::Storage;
 use althing_backup::writers::{ANNOUNCE_SECONDS, BackupWriter};
 
@@ -37,5 +40,37 @@ pub(super) async fn announce_regularly(
             pause = Duration::from_secs(ANNOUNCE_SECONDS);
         }
         tokio::time::sleep(pause).await;
+    }
+}
+
+/// Records until when these backups were current, and returns whether that has worked. They are there even if not.
+pub(super) async fn checkpoint(
+    storage: &Storage,
+    cluster: &str,
+    name: Option<&str>,
+    saved: &BTreeMap<u32, Mark>,
+) -> bool {
+    let recorded = checkpoints::record(storage, cluster, name, saved).await;
+    recorded
+        .map_err(|error| eprintln!("warning: times after the last change cannot be restored: {error}"))
+        .is_ok()
+}
+
+/// Never ends.
+pub(super) async fn checkpoint_regularly(
+    storage: &Storage,
+    status: &FollowerStatus,
+    name: Option<&str>,
+    every: Duration,
+) -> Result<(), Error> {
+    loop {
+        tokio::time::sleep(every).await;
+        let cluster = status.state().cluster.clone();
+        let saved = status.state().saved.clone();
+        if !saved.is_empty() && checkpoint(storage, &cluster, name, &saved).await {
+            saved
+                .iter()
+                .for_each(|(id, mark)| status.state().extend(*id, mark.time));
+        }
     }
 }

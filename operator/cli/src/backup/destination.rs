@@ -1,0 +1,151 @@
+//! Where a restore or an import puts its keys: into a stage, or into the keyspace itself where there can be none.
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use althing_admin::staging::{FreezeRequest, LoadPhase, StageRequest};
+use althing_admin::tenants::{TenantList, TenantPhase};
+use althing_backup::target::admin::AdminTarget;
+use althing_backup::target::stage::Stage;
+use althing_backup::work::Clients;
+use althing_backup::{Revision, Target};
+use althing_crds::names::DEFAULT_KEYSPACE;
+use serde::de::DeserializeOwned;
+
+use super::failure::Failure;
+use super::notes::{NotedStage, Notes};
+use super::reach::Reach;
+use super::stages::{Stages, new_key, swap_unsaved};
+use crate::error::Error;
+
+/// For how long a new cluster may take to find that all its members know staged loads.
+const FEATURE_WAIT: Duration = Duration::from_secs(10);
+pub(super) const LIST_PAUSE: Duration = Duration::from_millis(250);
+
+/// The tenants of the cluster that is loaded.
+pub(super) async fn tenants(reach: &Reach, needs_stages: bool) -> Result<TenantList, Error> {
+    let (target, began) = (reach.target()?, Instant::now());
+    loop {
+        let (list, is_listed) = target.tenants().await?;
+        if list.is_upgraded || !is_listed || !needs_stages || began.elapsed() > FEATURE_WAIT {
+            return Ok(list);
+        }
+        tokio::time::sleep(LIST_PAUSE).await;
+    }
+}
+
+/// As [`tenants`], for a load of one keyspace. It refuses `default` if the client ports lead to another.
+pub(super) async fn tenants_for_one(reach: &Reach) -> Result<TenantList, Failure> {
+    let is_default = reach.keyspace == DEFAULT_KEYSPACE;
+    let list = tenants(reach, !is_default).await?;
+    if is_default
+        && list.tenants.len() > 1
+        && let Some(id) = reach.answering_keyspace().await
+        && let Some(other) = list
+            .tenants
+            .iter()
+            .find(|other| other.keyspace_id == id && other.name != DEFAULT_KEYSPACE)
+    {
+        return Err(Failure::refusal(format!(
+            "--endpoint leads to the keyspace {0}, and this would load default; nothing was changed\n  add --keyspace {0}",
+            other.name
+        )));
+    }
+    if list.named(&reach.keyspace).is_none() {
+        eprintln!(
+            "warning: there is no keyspace {} yet, so this creates one",
+            reach.keyspace
+        );
+    }
+    Ok(list)
+}
+
+/// A load in place that was interrupted before an upgrade ends in place.
+pub(super) fn is_staged(list: &TenantList, keyspace: &str) -> bool {
+    let is_closed = list
+        .named(keyspace)
+        .is_some_and(|tenant| tenant.phase == TenantPhase::Loading);
+    list.is_upgraded && keyspace != DEFAULT_KEYSPACE && !(is_closed && Notes::exist(&list.cluster, keyspace))
+}
+
+pub(super) fn stage_request(list: &TenantList, keyspace: &str, uid: Option<String>) -> Result<StageRequest, Error> {
+    let mut request = StageRequest::default();
+    (request.keyspace, request.key, request.uid) = (keyspace.to_owned(), new_key()?, uid);
+    request.replaces = list.named(keyspace).map(|tenant| tenant.keyspace_id);
+    Ok(request)
+}
+
+/// What is loaded.
+pub(super) struct Origin {
+    /// Tells these keys from others.
+    pub(super) description: String,
+    /// The tenant that they bring back.
+    pub(super) uid: Option<String>,
+    pub(super) is_resumable: bool,
+}
+
+pub(super) enum Destination {
+    Staged(Rc<Stage>),
+    InPlace(Box<AdminTarget>),
+}
+
+impl Destination {
+    /// Also returns how far an interrupted load of the same keys into it is.
+    pub(super) async fn open<P: DeserializeOwned>(
+        reach: &Reach,
+        list: &TenantList,
+        stages: &Stages,
+        origin: Origin,
+    ) -> Result<(Self, Notes, Option<P>), Error> {
+        if !is_staged(list, &reach.keyspace) {
+            let mut target = reach.target()?;
+            let (notes, place) = Notes::find(&mut target, origin.description).await?;
+            return Ok((Self::InPlace(Box::new(target)), notes, place));
+        }
+        let (mut notes, place) = Notes::find_staged(&list.cluster, &reach.keyspace, origin.description);
+        let stage = stages.add(reach, origin.is_resumable)?;
+        let request = stage_request(list, &reach.keyspace, origin.uid)?;
+        if let Some(noted) = &notes.stage {
+            let mut resumed = request.clone();
+            resumed.key.clone_from(&noted.key);
+            let load = stage.open(&resumed).await.inspect_err(|_| {
+                if stage.is_refused() {
+                    drop(notes.end());
+                }
+            })?;
+            if load.id == noted.id && load.phase == LoadPhase::Filling {
+                return Ok((Self::Staged(stage), notes, place));
+            }
+            notes.end()?;
+            stage.cancel().await?;
+        }
+        let stage = stages.add(reach, origin.is_resumable)?;
+        let id = stage.open(&request).await?.id;
+        notes.stage = Some(NotedStage { key: request.key, id });
+        notes.witness = Default::default();
+        Ok((Self::Staged(stage), notes, None))
+    }
+
+    pub(super) fn target(&self) -> &dyn Target {
+        match self {
+            Self::Staged(stage) => &**stage,
+            Self::InPlace(target) => &**target,
+        }
+    }
+
+    /// Lets the finished load serve. A swap may raise its revision, and keeps the users that the keyspace has.
+    pub(super) async fn serve(
+        &self,
+        keyspace: &str,
+        revision: Revision,
+        clients: Clients,
+    ) -> Result<(Revision, Clients), Failure> {
+        let Self::Staged(stage) = self else {
+            return Ok((revision, clients));
+        };
+        let mut freeze = FreezeRequest::default();
+        freeze.keep_users = true;
+        let revision = swap_unsaved(stage, freeze, keyspace).await?;
+        Ok((revision, if stage.has_logins() { Clients::Users } else { clients }))
+    }
+}

@@ -1,0 +1,242 @@
+//! `import`: loads a keyspace that never had a key from a running etcd, or from a snapshot file.
+
+use std::fs::{File, Metadata};
+use std::path::Path;
+
+use althing_admin::tenants::TenantList;
+use althing_backup::source::snapshot::Snapshot;
+use althing_backup::work::Clients;
+use althing_backup::work::compare::{compare, compare_stage};
+use althing_backup::work::import::{self as work, Import as Work};
+use althing_backup::{BackupError, Revision, Source};
+use indicatif::HumanCount;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::json;
+
+use super::args::Import;
+use super::destination::{self, Destination, Origin};
+use super::failure::Failure;
+use super::load::about;
+use super::meter::Meter;
+use super::reach::{Here, Purpose, Reach};
+use super::stages::Stages;
+use super::tell;
+use crate::error::Error;
+
+/// Ends when a person presses Enter, and never if standard input is closed.
+async fn enter() {
+    let (pressed, wait) = tokio::sync::oneshot::channel();
+    // Not a task of the runtime, which would wait for the person before the program ends.
+    std::thread::spawn(move || {
+        let read = std::io::stdin().read_line(&mut String::new());
+        if read.is_ok_and(|bytes| bytes > 0) {
+            let _ = pressed.send(());
+        }
+    });
+    if wait.await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+pub(super) async fn import(args: Import, here: Here<'_>, stages: &Stages) -> Result<(), Failure> {
+    let mut reach = Reach::of(&args.members, here, Purpose::Load).await?;
+    let list = destination::tenants_for_one(&reach).await?;
+    if Path::new(&args.from).is_file() {
+        return import_file(&args, &reach, &list, stages).await;
+    }
+    let source = Reach::etcd(&args)?.source().await?;
+    let origin = Origin {
+        description: format!("the etcd cluster {}", source.head().await?.cluster),
+        uid: None,
+        is_resumable: true,
+    };
+    let (destination, notes, place) = Destination::open::<work::Place>(&reach, &list, stages, origin).await?;
+    let advice = match destination {
+        Destination::Staged(_) => "run the command again: it begins anew".to_owned(),
+        Destination::InPlace(_) => format!(
+            "begin again with another keyspace than {} (--keyspace NAME)",
+            reach.keyspace
+        ),
+    };
+    let meter = Meter::new("loading");
+    if let Some(place) = &place {
+        if let Some(witness) = notes.witness()
+            && witness.contradicts(&source, place.through).await?
+        {
+            return Err(Failure::new(format!(
+                "the interrupted import has read another etcd with the same cluster id\n  check the address, or {advice}"
+            )));
+        }
+        meter.say("goes on with the interrupted import");
+    }
+    if source.users().await?.is_none() {
+        meter.say(
+            "the users of the etcd do not come along: while it runs, it does not give their passwords\n  \
+             import a snapshot file instead, which has them, or add them again before clients use the keyspace",
+        );
+    }
+    let report = |progress| meter.show(progress);
+    let note = |place: &work::Place| notes.write(place);
+    let failed = |error| begin_again(error, &advice);
+    let work = Work::begin(&source, destination.target(), place, &report, &note).await;
+    let mut work = work.map_err(failed)?;
+    work.keep_witness(&notes.witness);
+    work.keys().await.map_err(failed)?;
+    loop {
+        if args.follow {
+            meter.say("all keys are here, and changes follow\n  stop the clients of the etcd, then press Enter");
+            work.follow(enter()).await.map_err(failed)?;
+        }
+        if work.catch_up().await.map_err(failed)? || !args.follow {
+            break;
+        }
+        meter.say("the etcd is still written to, so nothing was switched");
+    }
+    let work::Imported {
+        revision,
+        progress,
+        clients,
+    } = work.finish().await?;
+    notes.end()?;
+    drop(meter);
+    if clients == Clients::Users && reach.user.is_none() {
+        // The user of the etcd is a user of the loaded keyspace now.
+        reach.user.clone_from(&args.from_user);
+    }
+    let is_stranger = clients == Clients::Users && reach.user.is_none();
+    let is_readable = matches!(destination, Destination::Staged(_)) || (reach.has_clients() && !is_stranger);
+    let compared = if args.no_check || !is_readable {
+        None
+    } else {
+        Some(check(&source, &reach, &destination, revision).await?)
+    };
+    let (revision, clients) = destination.serve(&reach.keyspace, revision, clients).await?;
+    let checked = match compared {
+        Some(Some(same)) => format!("; {} keys are the same in both", HumanCount(same)),
+        Some(None) => "; the etcd has compacted this revision, so the keys were not compared".to_owned(),
+        None if is_stranger && !args.no_check => {
+            "; the keys were not compared, because that needs a user (--user)".to_owned()
+        }
+        None => String::new(),
+    };
+    let sentence = format!(
+        "{} has all keys of the etcd, and goes on from its revision {revision}{checked}{}",
+        reach.keyspace,
+        about(clients)
+    );
+    let fields = json!({
+        "keyspace": reach.keyspace, "revision": revision.0, "changes": progress.changes, "bytes": progress.bytes,
+        "compared": compared.flatten(), "usersMissing": clients == Clients::Unchecked,
+    });
+    Ok(tell(args.output, &sentence, &fields)?)
+}
+
+/// Adds what to do if the etcd has compacted changes before they were read, such as those after an interruption.
+fn begin_again(error: BackupError, advice: &str) -> Error {
+    if let BackupError::Compacted { after } = error {
+        Error::Data(format!(
+            "the etcd has compacted the changes after revision {after}, which are not here yet\n  {advice}"
+        ))
+    } else {
+        error.into()
+    }
+}
+
+/// Compares both keyspaces. Returns the number of keys; `None` if they cannot be compared any more.
+async fn check(
+    source: &dyn Source,
+    reach: &Reach,
+    destination: &Destination,
+    revision: Revision,
+) -> Result<Option<u64>, Error> {
+    let meter = Meter::new("comparing");
+    let report = |progress| meter.show(progress);
+    let compared = match destination {
+        Destination::Staged(stage) => compare_stage(source, stage, revision, &report).await,
+        Destination::InPlace(_) => compare(source, &reach.source().await?, revision, &report).await,
+    };
+    let compared = match compared {
+        Err(BackupError::Compacted { .. }) => return Ok(None),
+        compared => compared?,
+    };
+    if compared.different == 0 {
+        return Ok(Some(compared.same));
+    }
+    let examples = compared.examples.iter().map(|key| key.escape_ascii().to_string());
+    Err(Error::Data(format!(
+        "{} keys of {} are not as in the etcd, such as {}\n  do not use it, and report this",
+        compared.different,
+        reach.keyspace,
+        examples.collect::<Vec<_>>().join(", ")
+    )))
+}
+
+/// Tells a snapshot file from a later one of the same name: those often have the same size, because an etcd enlarges its
+/// database in large steps.
+fn identity(name: &str, file: &Metadata) -> String {
+    let saved = file.modified().ok().and_then(|time| Timestamp::try_from(time).ok());
+    let saved = saved.map_or_else(String::new, |time| format!(" of {time}"));
+    format!("{name} with {} bytes{saved}", file.len())
+}
+
+async fn import_file(args: &Import, reach: &Reach, list: &TenantList, stages: &Stages) -> Result<(), Failure> {
+    if args.follow {
+        return Err(Failure::refusal(format!(
+            "{} is a file, and has no changes to follow\n  leave out --follow, or name a member of the etcd",
+            args.from
+        )));
+    }
+    let file = File::open(&args.from).map_err(Error::file("read", &args.from))?;
+    let metadata = file.metadata().map_err(Error::file("read", &args.from))?;
+    let meter = Meter::new("loading");
+    let snapshot = Snapshot::open(&args.from, file)?;
+    if !snapshot.has_checksum() {
+        meter.say(
+            "the file has no checksum, so damage may go unnoticed\n  \
+             a member's database lacks the newest writes, unless the member was up to date and stopped cleanly",
+        );
+    }
+    let origin = Origin {
+        description: identity(&args.from, &metadata),
+        uid: None,
+        is_resumable: false,
+    };
+    let (destination, notes, _) = Destination::open::<()>(reach, list, stages, origin).await?;
+    notes.write(&());
+    let work::Imported {
+        revision,
+        progress,
+        clients,
+    } = work::snapshot(snapshot, destination.target(), &|progress| meter.show(progress)).await?;
+    notes.end()?;
+    drop(meter);
+    let (revision, clients) = destination.serve(&reach.keyspace, revision, clients).await?;
+    let sentence = format!(
+        "{} has all keys of {}, and goes on from its revision {revision}{}",
+        reach.keyspace,
+        args.from,
+        about(clients)
+    );
+    let fields = json!({
+        "keyspace": reach.keyspace, "revision": revision.0, "changes": progress.changes, "bytes": progress.bytes,
+    });
+    Ok(tell(args.output, &sentence, &fields)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_was_saved_again_is_another_one_although_name_and_size_are_the_same() {
+        let file = tempfile::tempfile().unwrap();
+        let saved_at = |seconds: u64| {
+            file.set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
+            identity("etcd.db", &file.metadata().unwrap())
+        };
+        assert_eq!(saved_at(86_400), "etcd.db with 0 bytes of 1970-01-02T00:00:00Z");
+        assert_ne!(saved_at(86_400), saved_at(86_401));
+    }
+}

@@ -1,0 +1,125 @@
+//! Cancels the staged loads of a command that fails or is stopped.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use althing_admin::staging::{EXPIRY_SECONDS, FreezeRequest, LoadPhase};
+use althing_backup::target::stage::Stage;
+use althing_backup::{BackupError, Revision};
+use futures::future::join_all;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::failure::Failure;
+use super::reach::Reach;
+use crate::error::Error;
+
+/// Shorter than a pod's grace period. The members end a load that is not renewed in any case.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a keyspace is frozen before its load gives up. A freeze ends early only with a very slow storage or a new leader.
+pub(super) const FREEZES_MAX: u32 = 3;
+
+struct Entry {
+    stage: Rc<Stage>,
+    is_resumable: bool,
+}
+
+/// The stages of a command, by keyspace.
+#[derive(Default)]
+pub(super) struct Stages(RefCell<BTreeMap<String, Entry>>);
+
+/// A key that no other load has.
+pub(super) fn new_key() -> Result<String, Error> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| Error::Data(format!("the system gives no random numbers: {error}")))?;
+    Ok(data_encoding::HEXLOWER.encode(&bytes))
+}
+
+pub(super) fn not_swapped(keyspace: &str) -> Failure {
+    Failure::new(format!(
+        "the freeze of {keyspace} has ended {FREEZES_MAX} times before the swap; check the members and the storage, and try again"
+    ))
+}
+
+/// Replaces a keyspace that has nothing to save. Returns the revision that it goes on from.
+pub(super) async fn swap_unsaved(stage: &Stage, freeze: FreezeRequest, keyspace: &str) -> Result<Revision, Failure> {
+    for _ in 0..FREEZES_MAX {
+        stage.freeze(freeze).await?;
+        if let Some(revision) = stage.swap(Revision(0)).await? {
+            return Ok(revision);
+        }
+    }
+    Err(not_swapped(keyspace))
+}
+
+impl Stages {
+    pub(super) fn add(&self, reach: &Reach, is_resumable: bool) -> Result<Rc<Stage>, Error> {
+        let stage = Rc::new(Stage::new(reach.target()?));
+        let entry = Entry {
+            stage: Rc::clone(&stage),
+            is_resumable,
+        };
+        self.0.borrow_mut().insert(reach.keyspace.clone(), entry);
+        Ok(stage)
+    }
+
+    /// Runs a command. After Ctrl-C or the loss of its source, a load that can be resumed stays.
+    pub(super) async fn guard(&self, command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+        let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("cannot handle signals: {error}")));
+        let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let (may_resume, mut failure) = tokio::select! {
+            ended = command => match ended {
+                Ok(()) => return Ok(()),
+                Err(failure) if matches!(*failure.error, Error::Print(_)) => return Err(failure),
+                Err(failure) => (matches!(*failure.error, Error::Backup(BackupError::Read { .. })), failure),
+            },
+            _ = interrupt.recv() => (true, Failure::new("the command was interrupted")),
+            _ = terminate.recv() => (false, Failure::new("the command was terminated")),
+        };
+        let entries = self.0.take();
+        failure.is_final |= entries.values().any(|entry| entry.stage.is_refused());
+        let ended = entries.iter().map(|(keyspace, entry)| entry.end(keyspace, may_resume));
+        join_all(ended)
+            .await
+            .iter()
+            .flatten()
+            .for_each(|outcome| failure.add_line(outcome));
+        Err(failure)
+    }
+
+    /// Cancels the load of one keyspace, unless it is swapped in.
+    pub(super) async fn release(&self, keyspace: &str) {
+        let entry = self.0.borrow_mut().remove(keyspace);
+        if let Some(entry) = entry {
+            entry.end(keyspace, false).await;
+        }
+    }
+}
+
+impl Entry {
+    /// Returns what has become of the keyspace.
+    async fn end(&self, keyspace: &str, may_resume: bool) -> Option<String> {
+        let (mut phase, minutes) = (self.stage.status()?.phase, EXPIRY_SECONDS / 60);
+        if may_resume && self.is_resumable && phase == LoadPhase::Filling {
+            return Some(format!(
+                "{keyspace} is unchanged; within {minutes} minutes, the same command resumes its load"
+            ));
+        }
+        if phase != LoadPhase::Swapped {
+            match tokio::time::timeout(CANCEL_TIMEOUT, self.stage.cancel()).await {
+                Ok(Ok(ended)) => phase = ended,
+                Ok(Err(_)) | Err(_) => {
+                    return Some(format!(
+                        "the load of {keyspace} cannot be cancelled; unless it was swapped in, the members delete it in {minutes} minutes"
+                    ));
+                }
+            }
+        }
+        Some(if phase == LoadPhase::Swapped {
+            format!("the load was complete by then: {keyspace} serves the loaded keys")
+        } else {
+            format!("the load is cancelled, and {keyspace} keeps its keys")
+        })
+    }
+}
