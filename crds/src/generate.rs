@@ -4,7 +4,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-use crate::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout};
+use crate::latest::ShardLayout;
+use crate::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore};
 
 /// A definition as a file of the chart.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -14,6 +14,7 @@ pub mod generate;
 mod job_pod_template;
 mod keyspace_access;
 mod last_valid;
+pub mod latest;
 pub mod names;
 mod object_templates;
 mod otlp;

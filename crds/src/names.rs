@@ -25,8 +25,12 @@ pub const LABEL_SERVICE: &str = "althing.dev/service";
 pub const SERVICE_PEERS: &str = "peers";
 /// The label of the same service that says how Prometheus asks members: `https`, or none for `http`.
 pub const LABEL_SCHEME: &str = "althing.dev/scheme";
-/// The label of a keyspace's Service, with the name of its cluster.
+/// The label of a keyspace's Service and Secret, with the name of its cluster.
 pub const LABEL_KEYSPACE_OF: &str = "althing.dev/keyspace-of";
+/// The annotation of these two with the name of their keyspace.
+pub const ANNOTATION_KEYSPACE: &str = "althing.dev/keyspace";
+/// The annotation of these two, and of a layout's `RaftRestore`, with the UID of their tenant.
+pub const ANNOTATION_TENANT: &str = "althing.dev/tenant-uid";
 /// The annotation by which a Secret accepts the credentials of a layout: `namespace/name`.
 pub const ANNOTATION_ACCEPT_FROM: &str = "althing.dev/accept-from";
 /// The label with a member's ordinal.
@@ -39,7 +43,8 @@ pub const PLACE_NODE: &str = "node";
 pub const PLACE_ZONE: &str = "zone";
 /// A member's label in the shard map, with the value `true`: every shard is to have a replica on another member.
 pub const PLACE_EVACUATE: &str = "evacuate";
-/// The finalizer of a `ShardLayout`, or of the `RaftRestore` of a test, whose keyspace is deleted with it.
+/// The finalizer of a `ShardLayout`, or of the `RaftRestore` of a test, whose keyspace is deleted with it; and of a rollback,
+/// which its deletion cancels.
 pub const FINALIZER_KEYSPACE: &str = "althing.dev/keyspace";
 /// The annotation with the hash of everything that only a restart can change.
 pub const ANNOTATION_WORKLOAD_HASH: &str = "althing.dev/workload-hash";

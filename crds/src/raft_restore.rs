@@ -114,8 +114,20 @@ pub struct KeyspaceReplacement {
     #[schemars(length(min = 1, max = 40))]
     pub confirm_keyspace: String,
     /// A new name in spec.storage for the backup of the replaced keys. As savedKeyspace of another restore, it undoes this one.
+    /// It also names this order, which is spent after one attempt.
     #[schemars(length(max = 40), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub save_as: String,
+    /// The status.state of the ShardLayout. The rollback is refused if the keyspace has another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 27), regex(pattern = r"^[0-9a-f]{16}-[0-9]{1,10}$"))]
+    pub state: Option<String>,
+    /// Also replaces a keyspace whose shards are lost. Writes that no backup has are lost too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+    /// The UID of the tenant whose backup to take, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 27), regex(pattern = r"^[0-9a-f]{16}-[0-9]{1,10}$"))]
+    pub saved_tenant: Option<String>,
 }
 
 impl KeyspaceReplacement {
@@ -124,7 +136,7 @@ impl KeyspaceReplacement {
     pub fn new(confirm_keyspace: String, save_as: String) -> Self {
         Self {
             confirm_keyspace,
-            save_as,
+            save_as,state: None, force: false, saved_tenant: None,
         }
     }
 }

@@ -10,7 +10,7 @@ use kube::core::cel::{CompiledSchema, Validator, compile_schema};
 use serde::Serialize;
 
 use crate::raft_cluster::RaftCluster;
-use crate::shard_layout::ShardLayout;
+use crate::latest::ShardLayout;
 use crate::validated::Problem;
 
 /// The rules of a `RaftCluster`.

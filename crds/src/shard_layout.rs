@@ -129,7 +129,8 @@ pub struct ShardLayoutSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub deliver_to: Vec<crate::SecretDelivery>,
-    /// Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, they stay as they are.
+    /// Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, these users are
+    /// deleted, and authentication stays on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<crate::KeyspaceAuth>,
     /// Storage quota of all shards together, such as 8Gi. Beyond it, writes are refused as in etcd; deletes and
@@ -184,10 +185,10 @@ fn one() -> i32 {
 /// What becomes of a keyspace whose ShardLayout is deleted.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletionPolicy {
-    /// It stays as it is, with its data. A ShardLayout of the same keyspace takes it over.
+    /// It stays as it is, with its data, Service and Secret. A ShardLayout of the same keyspace takes it over.
     #[default]
     Retain,
-    /// It is dropped, with its data.
+    /// It is dropped, with its data, after deletionGraceSeconds.
     Delete,
 }
 

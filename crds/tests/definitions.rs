@@ -79,3 +79,22 @@ fn the_definitions_fit_an_annotation() {
         );
     }
 }
+
+#[test]
+fn the_latest_layout_has_every_field_and_rule_of_the_released_one() {
+    fn is_within(old: &Value, new: &Value) -> bool {
+        match (old, new) {
+            (Value::Object(old), _) => old.iter().all(|(key, value)| is_within(value, &new[key])),
+            (Value::Array(old), Value::Array(new)) => {
+                old.iter().all(|one| new.iter().any(|other| is_within(one, other)))
+            }
+            _ => old == new,
+        }
+    }
+    let [old, new] = [
+        althing_crds::ShardLayout::crd(),
+        althing_crds::latest::ShardLayout::crd(),
+    ]
+    .map(|crd| serde_json::json!(crd));
+    assert!(is_within(&old, &new) && !is_within(&new, &old));
+}

@@ -35,3 +35,4 @@ spec:
   port: 2479
   quota: 1Gi
   deletionPolicy: Delete # deleting this ShardLayout drops the events
+  deletionGraceSeconds: 86400 # for a day, spec.tenantUID undoes the deletion

@@ -34,6 +34,7 @@ spec:
     watches: 5000
     leases: 5000
   deletionPolicy: Delete
+  deletionGraceSeconds: 86400 # for a day, spec.tenantUID undoes the deletion
 ---
 # A larger one: where the two want the same thing at the same time, it gets twice as many turns.
 apiVersion: althing.dev/v1alpha1
@@ -51,3 +52,4 @@ spec:
     bytesPerSecond: 200Mi
     weight: 200
   deletionPolicy: Delete
+  deletionGraceSeconds: 86400 # for a day, spec.tenantUID undoes the deletion
