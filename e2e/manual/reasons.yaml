@@ -71,7 +71,7 @@ sections:
   - title: Certificates
     names:
       Valid: Healthy.
-      NotSigned CertificatePending: The operator, or cert-manager, has not issued certificates yet.
+      NotSigned CertificatePending: The operator, or cert-manager, has not issued certificates yet; or a keyspace's new CAs are on their way to the members.
       EndsSoon Ended: A certificate or its CA expires soon, or has expired.
       AuthorityChanges: A CA rotation is in progress.
       ClientsMove: Clients must now switch to certificates of the new TLS mode.
@@ -84,6 +84,11 @@ sections:
       Resharding: The number of shards is not as declared, for example for lack of keys to split at.
       Loading: A restore or import is in progress; clients are refused.
       Frozen: A rollback has stopped its writes. If none runs, the message says how to end that.
+      TenantDeleted: A deleted tenant keeps the name. The message says how to bring it back, or purge it.
+      TenantNotFound: The tenant of `spec.tenantUID` does not exist, and no empty one is created.
+      TenantDiffers: Another tenant has the keyspace's name. The layout neither changes nor deletes it.
+      RevocationPending: A running member has not confirmed the removal of a client CA.
+      UpgradePending: A deletion with a grace period, or a rollback, waits until all members are upgraded.
       QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port.
@@ -100,7 +105,7 @@ sections:
       JobRefused JobFailing: The Job cannot be created, or cannot work.
       AnotherRestore: Another RaftRestore targets this keyspace first. Delete the unwanted one.
       NoRoom: A restore test waits for free space.
-      Stopping: A deleted restore test waits for its Job to end.
+      Stopping: A deleted restore test or rollback waits for its Job to end.
       BackedUp NoBackup: The schedule has a complete full backup, or none yet. In `KeyspacesCovered`, the same of every keyspace.
       Idle: The schedule has no run in progress.
       Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.

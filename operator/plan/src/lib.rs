@@ -50,6 +50,6 @@ pub use explain::explain;
 pub use guard::{holds_drains, min_available, spare, spare_for_drains, spare_now, voters};
 pub use planner::{plan, plan_cluster};
 pub use reason::Reason;
-pub use space::told_hours;
+pub use space::{told_hours, volume_hours};
 pub use state::{ClusterPlan, ClusterState, UnboundClaim, UnreachableCause};
 pub use volume_size::EnlargedVolumes;

@@ -42,7 +42,7 @@ reasons! {
     // ShardLayout
     Sequencing, Splitting, Merging, Moving, Resharding, Loading, QuotaExceeded, TooFewMembers, KeyspaceTaken,
     PortTaken, PartitioningDiffers, ClientCARefused, PortNotServed, ServicePending, DeliveryRefused, UsersRefused,
-    Frozen,
+    Frozen, TenantDeleted, TenantNotFound, TenantDiffers, RevocationPending, UpgradePending,
     // Backups and restores
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
     NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,

@@ -4,7 +4,7 @@ use althing_admin::conditions::MemberConditionKind;
 
 use crate::Reason;
 use crate::assess::{ConditionKind, ConditionState, ConditionStatus, hibernating, state};
-use crate::model::Desired;
+use crate::model::{Desired, Observed};
 use crate::state::ClusterState;
 
 /// The hours that a status can tell. Each change of a status is written to the API server, and forecasts vary.
@@ -44,6 +44,13 @@ pub(crate) fn forecast(hours: u64) -> String {
 #[must_use]
 pub fn told_hours(message: &str) -> Option<u64> {
     HOURS.into_iter().find(|hours| message.contains(&forecast(*hours)))
+}
+
+/// The hours within which the status says that a volume is full: the next [`Observed::told_hours`].
+#[must_use]
+pub fn volume_hours(observed: &Observed) -> Option<u64> {
+    let forecasts = observed.slots.values().filter_map(|slot| slot.report.as_ref()?.full_in_seconds);
+    within_hours(forecasts.min()?, observed.told_hours)
 }
 
 /// Judges the volumes of the members that answer. Layouts tell of single quotas.

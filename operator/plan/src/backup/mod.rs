@@ -4,6 +4,7 @@
 //! what its end means. Times are since 1970, and come from the caller. Every step is safe to repeat.
 
 pub mod keyspace_ids;
+pub mod rollback;
 pub mod run;
 pub mod schedule;
 

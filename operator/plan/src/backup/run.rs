@@ -103,7 +103,7 @@ pub enum JobSeen {
     },
 }
 
-/// The operator's finalizer, which only tests have.
+/// The operator's finalizer, which only tests and rollbacks have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Finalizer {
     /// The object does not have it.
@@ -298,18 +298,18 @@ pub struct RunPlan {
 }
 
 impl RunPlan {
-    fn step(step: RunStep, why: impl Into<String>) -> Self {
+    pub(super) fn step(step: RunStep, why: impl Into<String>) -> Self {
         Self {
             step: Some(step),
             state: RunState::Running { message: why.into() },
         }
     }
 
-    fn state(state: RunState) -> Self {
+    pub(super) fn state(state: RunState) -> Self {
         Self { step: None, state }
     }
 
-    fn wait(reason: Reason, message: String) -> Self {
+    pub(super) fn wait(reason: Reason, message: String) -> Self {
         Self::state(RunState::Waiting {
             reason: reason.word(),
             message,
@@ -380,6 +380,38 @@ pub fn plan_all(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
         return RunPlan::state(RunState::Failed { message });
     }
     planned
+}
+
+/// As [`plan`], for a test. It creates its keyspace by [`RunStep::Close`], which the executor marks as temporary. `is_tenant`: a
+/// keyspace without that mark has the name, and is never touched.
+#[must_use]
+pub fn plan_test(wanted: &Wanted, observed: &RunObserved, is_tenant: bool) -> RunPlan {
+    let name = &wanted.keyspace;
+    let Seen::Layout(map) = &observed.layout else { return plan(wanted, observed) };
+    if is_tenant {
+        let mut without = observed.clone();
+        if let Seen::Layout(map) = &mut without.layout {
+            map.keyspaces.retain(|keyspace| keyspace.name != *name);
+        }
+        if without.job == JobSeen::Absent {
+            let message = format!("keyspace {name} is a tenant's; give the test another keyspace, or its schedule another name");
+            without.job = JobSeen::Failed { message };
+        }
+        return plan(wanted, &without);
+    }
+    let planned = plan(wanted, observed);
+    // What an earlier test has left goes before the finalizer comes.
+    let is_own = observed.job == JobSeen::Absent && observed.finalizer == Finalizer::Present;
+    match planned.step {
+        Some(RunStep::Start) => {
+            let request = KeyspaceRequest { shards: 1, loading: true, ..KeyspaceRequest::default() };
+            RunPlan::step(RunStep::Close(Box::new(request)), format!("keyspace {name} is made for the test"))
+        }
+        Some(RunStep::Drop) if is_own && is_loading(&map.keyspaces, name) => {
+            RunPlan::step(RunStep::Start, format!("keyspace {name} waits for its keys"))
+        }
+        Some(_) | None => planned,
+    }
 }
 
 /// Whether a keyspace refuses clients until it is loaded.
@@ -532,7 +564,7 @@ fn paused(wanted: &Wanted) -> RunPlan {
     RunPlan::wait(Reason::Paused, message)
 }
 
-fn no_leader(wanted: &Wanted) -> RunPlan {
+pub(super) fn no_leader(wanted: &Wanted) -> RunPlan {
     let message = format!(
         "no member of RaftCluster {} leads its meta group: see its conditions",
         wanted.cluster

@@ -14,7 +14,7 @@ use crate::{ConditionState, ConditionStatus, Reason};
 /// last one stopped.
 pub const FOLLOW: Duration = Duration::from_secs(86_400);
 /// When a failed backup or test is tried again. The Job has had its own tries by then, so the cause lasts.
-const RETRY: Duration = Duration::from_secs(900);
+pub const RETRY: Duration = Duration::from_secs(900);
 /// How many finished runs of each kind of work stay, to find the cause of a failure.
 const HISTORY: usize = 3;
 
@@ -198,7 +198,10 @@ pub fn due(schedule: &Schedule, next_full: &dyn Fn(Duration) -> Duration, runs: 
 /// earlier declaration; and what cannot work as it was declared then.
 fn replaced(follows: bool, runs: &[RunSeen], now: Duration) -> Vec<ScheduleStep> {
     let gives_way = |run: &&RunSeen| match (&run.phase, run.work) {
-        (RunPhase::Open { .. }, Work::Follow) => !follows || run.is_outdated || run.began + FOLLOW <= now,
+        (RunPhase::Open { .. }, Work::Follow) => {
+ // An adopted one may have come beside the schedule's own.
+ let is_surplus = newest(runs, Work::Follow).is_some_and(|newest| newest.is_open() && newest.name != run.name);
+ !follows || is_surplus || run.is_outdated || run.began + FOLLOW <= now }
         (RunPhase::Open { trouble }, Work::Backup | Work::Restore | Work::RestoreTest) => {
             run.is_outdated && trouble.is_some()
         }

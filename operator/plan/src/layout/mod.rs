@@ -9,6 +9,7 @@ mod assess;
 mod events;
 pub mod ownership;
 mod request;
+pub mod tenant;
 
 use crate::Reason;
 use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};

@@ -1,0 +1,180 @@
+//! Binds a layout to a tenant. [`super::plan`] knows only the keyspace's name, which a deleted or another tenant may have.
+
+use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, parse_state_id, state_id};
+use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
+use k8s_openapi::jiff::Timestamp;
+
+use super::{LayoutObserved, LayoutPlan, LayoutStep, Seen, ownership};
+use crate::Reason;
+use crate::space::within_hours;
+
+/// A request about a tenant, by its UID. Each is safe to repeat.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct TenantStep {
+    /// The tenant.
+    pub uid: String,
+    /// Deletes it with this grace period; `None` brings it back.
+    pub grace_seconds: Option<u64>,
+}
+
+impl TenantStep {
+    /// One word for programs.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        self.grace_seconds.map_or("UndeleteTenant", |_| LayoutStep::Drop.word())
+    }
+
+    /// The step as a clause.
+    #[must_use]
+    pub fn describe(&self, keyspace: &str) -> String {
+        let uid = &self.uid;
+        match self.grace_seconds {
+            None => format!("bring back keyspace {keyspace} (tenant {uid})"),
+            Some(0) => format!("delete keyspace {keyspace} (tenant {uid})"),
+            Some(seconds) => format!("delete keyspace {keyspace} (for {seconds} s, spec.tenantUID: {uid} brings it back)"),
+        }
+    }
+}
+
+/// A layout, and the tenant that has the name of its keyspace.
+#[derive(Clone, Copy, Debug)]
+pub struct Binding<'a> {
+    layout: &'a ShardLayout,
+    observed: &'a LayoutObserved,
+    tenants: &'a TenantList,
+    named: Option<&'a TenantInfo>,
+}
+
+impl<'a> Binding<'a> {
+    /// `tenants` was read after the observed shard map.
+    #[must_use]
+    pub fn new(layout: &'a ShardLayout, observed: &'a LayoutObserved, tenants: &'a TenantList) -> Self {
+        Self { layout, observed, tenants, named: tenants.named(&layout.spec.keyspace) }
+    }
+
+    fn keyspace(&self) -> Option<&'a althing_admin::KeyspaceStatus> {
+        let Seen::Layout(map) = &self.observed.layout else { return None };
+        map.keyspaces.iter().find(|one| one.name == self.layout.spec.keyspace)
+    }
+
+    /// Whether the tenant was created, replaced or brought back between the two reads. Nothing may be planned then.
+    #[must_use]
+    pub fn is_torn(&self) -> bool {
+        let id = self.keyspace().map(|keyspace| keyspace.id);
+        self.named.is_some_and(|named| named.phase == TenantPhase::Live && Some(named.keyspace_id) != id)
+    }
+
+    /// The UID that the layout means, if the named tenant has another. One that is being loaded gets its UID with its keys.
+    fn other_uid(&self) -> Option<&'a str> {
+        let named = self.named.filter(|named| named.phase != TenantPhase::Loading)?;
+        let is_foreign = |id: &str| parse_state_id(id).is_some_and(|(cluster, _)| cluster != self.tenants.cluster);
+        // The layout has outlived its cluster, whose backup may have an earlier tenant of this name.
+        let status = self.layout.status.as_ref();
+        let survivor = status.filter(|status| status.state.as_deref().is_some_and(is_foreign) && is_foreign(&named.uid));
+        let meant = self.layout.spec.tenant_uid.as_deref().or_else(|| survivor?.tenant_uid.as_deref());
+        meant.filter(|meant| *meant != named.uid)
+    }
+
+    /// The layout's tenant, unless that is deleted or does not exist yet.
+    #[must_use]
+    pub fn tenant(&self) -> Option<&'a TenantInfo> {
+        let name = self.layout.metadata.name.as_deref().unwrap_or_default();
+        let is_own = self.other_uid().is_none() && ownership::taken(name, &self.observed.claims).is_none();
+        let stays = [TenantPhase::Creating, TenantPhase::Loading, TenantPhase::Live];
+        self.named.filter(|named| is_own && stays.contains(&named.phase))
+    }
+
+    /// Restricts a plan to the layout's own tenant.
+    #[must_use]
+    pub fn plan(&self, planned: LayoutPlan, now: Timestamp) -> (LayoutPlan, Option<TenantStep>) {
+        if self.layout.metadata.deletion_timestamp.is_some() {
+            return self.deletion(planned);
+        }
+        let is_finalizer = |step: &LayoutStep| matches!(step, LayoutStep::AddFinalizer | LayoutStep::RemoveFinalizer);
+        if planned.obstacle.is_some() {
+            return (planned, None);
+        }
+        let (mut bound, step) = self.declaration(&planned, now).unwrap_or_else(|| (planned.clone(), None));
+        if planned.steps.iter().any(|(step, _)| is_finalizer(step)) {
+            bound.steps = planned.steps;
+            return (bound, None);
+        }
+        (bound, step)
+    }
+
+    /// `None` if the plan stands.
+    fn declaration(&self, planned: &LayoutPlan, now: Timestamp) -> Option<(LayoutPlan, Option<TenantStep>)> {
+        let spec = &self.layout.spec;
+        let (name, cluster) = (&spec.keyspace, &spec.cluster_ref.name);
+        let stuck = |reason, message| Some((LayoutPlan::obstacle(reason, message, true), None));
+        let Some(named) = self.named else {
+            let opens = |(step, _): &(LayoutStep, String)| matches!(step, LayoutStep::Put(request) if !request.loading);
+            let uid = spec.tenant_uid.as_ref().filter(|_| planned.steps.iter().any(opens))?;
+            let message = format!(
+                "RaftCluster {cluster} has no tenant {uid} named {name}; name its backup in spec.restoreFrom, or remove spec.tenantUID for a new, empty tenant"
+            );
+            return stuck(Reason::TenantNotFound, message);
+        };
+        let uid = &named.uid;
+        if let Some(meant) = self.other_uid() {
+            let message = format!(
+                "keyspace {name} is tenant {uid}, and this layout is for tenant {meant}; only if its clients may have that tenant's keys, set spec.tenantUID: {uid}"
+            );
+            return stuck(Reason::TenantDiffers, message);
+        }
+        let purge_at = named.purge_at.and_then(|at| Timestamp::from_second(i64::try_from(at).ok()?).ok());
+        let waits = |reason, message| LayoutPlan::obstacle(reason, message, false);
+        match purge_at.filter(|at| named.phase == TenantPhase::Deleted && *at > now) {
+            Some(_) if spec.tenant_uid.is_some() => {
+                let step = TenantStep { uid: uid.clone(), grace_seconds: None };
+                Some((waits(Reason::TenantDeleted, format!("tenant {uid} is being brought back")), Some(step)))
+            }
+            Some(at) => {
+                let namespace = self.layout.metadata.namespace.as_deref().unwrap_or("default");
+                let message = format!(
+                    "the deleted tenant {uid} keeps the name {name} until {at}; to bring it back, set spec.tenantUID: {uid}; to destroy its keys and start empty, run `althing purge {cluster} {uid} --namespace {namespace}`"
+                );
+                stuck(Reason::TenantDeleted, message)
+            }
+            None if matches!(named.phase, TenantPhase::Deleted | TenantPhase::Dropping) => {
+                Some((waits(Reason::Dropping, format!("tenant {uid}, which has the name {name}, is being purged")), None))
+            }
+            None => None,
+        }
+    }
+
+    fn deletion(&self, planned: LayoutPlan) -> (LayoutPlan, Option<TenantStep>) {
+        if !planned.steps.iter().any(|(step, _)| *step == LayoutStep::Drop) {
+            return (planned, None);
+        }
+        let Some(tenant) = self.tenant() else {
+            return (LayoutPlan::step(LayoutStep::RemoveFinalizer, "the keyspace is not its tenant's"), None);
+        };
+        let spec = &self.layout.spec;
+        let grace = spec.deletion_grace_seconds.map_or(0, i32::unsigned_abs);
+        if self.tenants.is_upgraded {
+            let step = TenantStep { uid: tenant.uid.clone(), grace_seconds: Some(grace.into()) };
+            return (LayoutPlan::default(), Some(step));
+        }
+        if grace == 0 {
+            return (planned, None);
+        }
+        let message = format!(
+            "keyspace {} serves until all members of RaftCluster {} know grace periods; raise its spec.version, or remove spec.deletionGraceSeconds to destroy the keys now",
+            spec.keyspace, spec.cluster_ref.name
+        );
+        (LayoutPlan::obstacle(Reason::UpgradePending, message, true), None)
+    }
+
+    /// Writes the tenant's identity and forecast. The last identity stays while the layout has no tenant that serves.
+    pub fn describe(&self, status: &mut ShardLayoutStatus) {
+        let tenant = self.tenant().filter(|tenant| tenant.phase != TenantPhase::Loading);
+        let forecast = tenant.and_then(|_| within_hours(self.keyspace()?.full_in_seconds?, self.observed.told_hours));
+        status.full_within_hours = forecast.map(u64::cast_signed);
+        if let Some(tenant) = tenant {
+            status.tenant_uid = Some(tenant.uid.clone());
+            status.state = Some(state_id(&self.tenants.cluster, tenant.keyspace_id));
+        }
+    }
+}
