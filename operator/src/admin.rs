@@ -7,6 +7,7 @@ use althing_admin::conditions::{self, Conditions, legacy};
 use althing_admin::http::{describe, direct, read_body};
 use althing_admin::load::{RootToken, TOKEN_PATH};
 use althing_admin::recovery::RecoveryRequest;
+use althing_admin::tenants::{self, DeletionRequest, KeyspaceQuery, Order, RevocationRequest, TenantList};
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, KeyspaceRequest, LabelsRequest, LayoutStatus, MemberList,
     NodeStatus, Problem, ProblemReason, TransferLeaderRequest, paths,
@@ -205,6 +206,72 @@ impl AdminClient {
             Some(request),
         )
         .await
+    }
+
+    /// Creates the keyspace of a restore test.
+    pub(crate) async fn put_temporary(
+        &self,
+        base: &str,
+        name: &str,
+        request: &KeyspaceRequest,
+    ) -> Result<(), AdminError> {
+        let mut query = KeyspaceQuery::default();
+        query.temporary = true;
+        self.change(Method::PUT, base, &query.path(name), Some(request)).await
+    }
+
+    /// Reads the tenants from the leader whose shard map this is; `None` if it does not say.
+    pub(crate) async fn tenants(&self, base: &str, layout: &LayoutStatus) -> Option<TenantList> {
+        let url = format!("{base}{}", tenants::LIST_PATH);
+        match self.read(&url, self.http.get(&url), MAP_TIMEOUT).await {
+            Ok(listed) => Some(listed),
+            Err(AdminError::Strange { status: 404, .. }) => {
+                let cluster = self.status(base).await.ok()?.cluster_id?;
+                Some(tenants::legacy::of_keyspaces(&cluster, &layout.keyspaces))
+            }
+            Err(error) => {
+                tracing::info!(%error, "cannot read the tenants from the leader");
+                None
+            }
+        }
+    }
+
+    pub(crate) async fn delete_tenant(&self, base: &str, uid: &str, grace_seconds: u64) -> Result<(), AdminError> {
+        let mut request = DeletionRequest::default();
+        request.grace_seconds = grace_seconds;
+        self.change(
+            Method::PUT,
+            base,
+            &tenants::DELETION_PATH.replace("{uid}", uid),
+            Some(&request),
+        )
+        .await
+    }
+
+    pub(crate) async fn undelete_tenant(&self, base: &str, uid: &str) -> Result<(), AdminError> {
+        self.change(
+            Method::DELETE,
+            base,
+            &tenants::DELETION_PATH.replace("{uid}", uid),
+            NOTHING,
+        )
+        .await
+    }
+
+    /// Returns the order that stands.
+    pub(crate) async fn record_order(&self, base: &str, order: &Order) -> Result<Order, AdminError> {
+        let url = format!("{base}{}", tenants::ORDERS_PATH);
+        self.read(&url, self.http.put(&url).json(order), CHANGE_TIMEOUT).await
+    }
+
+    /// Has a member distrust a keyspace's own CAs until its shard map has this version.
+    pub(crate) async fn revoke(&self, base: &str, keyspace: &str, version: u64) -> Result<(), AdminError> {
+        let mut request = RevocationRequest::default();
+        request.version = version;
+        let url = format!("{base}{}", tenants::REVOCATION_PATH.replace("{name}", keyspace));
+        self.send(&url, self.http.post(&url).json(&request), OBSERVE_TIMEOUT)
+            .await
+            .map(drop)
     }
 
     /// Asks the meta group's leader to delete a keyspace.

@@ -4,7 +4,9 @@
 
 mod execution;
 mod planning;
+mod ports;
 mod reporting;
+mod retained;
 mod tenants;
 
 use std::sync::Arc;
@@ -220,7 +222,8 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
     });
     let tenants = planned.tenants.as_ref()?;
     let is_current = (!planned.acts()
-        || apply::is_applied(context, cluster, &planned.resources(context, cluster, tenants)))
+        || apply::is_applied(context, cluster, &planned.resources(context, cluster, tenants))
+            && retained::chores(&cluster.name, tenants, &planned.world).is_empty())
         && tenants.label_changes(&cluster.name, &planned.world).is_empty();
     let told = status_report(raw, cluster, &planned, &Outcome::default());
     if !planned.plan.steps.is_empty() || !as_remembered || !is_current || !is_told(raw, &told) {

@@ -8,12 +8,15 @@ use kube::Client;
 use kube::runtime::events::{Recorder, Reporter};
 
 use crate::admin::AdminClient;
+use crate::backup::{RecordedOrders, TenantBackups};
 use crate::certificates::Standing;
 use crate::layout::{Checked, DeclaredLayout, KeyspaceService, LayoutCache};
 use crate::leader_election::LeaseObservation;
 use crate::memory::Memory;
 use crate::metrics::Metrics;
+use crate::secret_watch::SecretWatch;
 use crate::settings::Settings;
+use crate::tenant_mark::TenantMark;
 use crate::watch_store::WatchStore;
 
 /// The wait after the first failure.
@@ -45,6 +48,22 @@ pub(crate) struct Context {
     pub(crate) services: WatchStore<KeyspaceService>,
     pub(crate) layout_cache: LayoutCache,
     keyspace_secrets: Mutex<KeyspaceSecrets>,
+    /// The Secrets of keyspaces.
+    pub(crate) secrets: WatchStore<TenantMark>,
+    pub(crate) secret_watch: SecretWatch,
+    pub(crate) recorded_orders: RecordedOrders,
+    pub(crate) tenant_backups: TenantBackups,
+    /// By `namespace/cluster`.
+    notes: Mutex<BTreeMap<String, ClusterNotes>>,
+}
+
+/// What a cluster's last plan leaves for the next.
+#[derive(Clone, Default)]
+pub(crate) struct ClusterNotes {
+    /// The forecast in its status.
+    pub(crate) told_hours: Option<u64>,
+    /// The keyspaces on its Service, by port; `None` until that was read.
+    pub(crate) ports: Option<BTreeMap<u16, String>>,
 }
 
 /// The layouts whose Secrets were up to date, by `namespace/cluster` and the layout's name.
@@ -72,11 +91,20 @@ impl Context {
             services: WatchStore::default(),
             layout_cache: LayoutCache::new(),
             keyspace_secrets: Mutex::default(),
+            secrets: WatchStore::default(),
+            secret_watch: SecretWatch::default(),
+            recorded_orders: RecordedOrders::default(),
+            tenant_backups: TenantBackups::new(),
+            notes: Mutex::default(),
         }
     }
 
     pub(crate) fn keyspace_secrets(&self) -> MutexGuard<'_, KeyspaceSecrets> {
         self.keyspace_secrets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn notes(&self) -> MutexGuard<'_, BTreeMap<String, ClusterNotes>> {
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn standings(&self) -> MutexGuard<'_, BTreeMap<String, Standing>> {
@@ -96,6 +124,7 @@ impl Context {
         self.applied.forget(&key);
         self.memory.forget(&key);
         self.standings().remove(&key);
+        self.notes().remove(&key);
         self.keyspace_secrets().remove(&key);
         self.metrics.forget(namespace, name);
     }

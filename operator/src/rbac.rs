@@ -11,7 +11,7 @@ pub(crate) struct Rule {
 
 /// Rights in the namespaces that are watched. All that the operator may adopt has `delete`: the admission plugin
 /// OwnerReferencesPermissionEnforcement, as on OpenShift, demands it for a change of owners.
-pub(crate) const RULES: [Rule; 18] = [
+pub(crate) const RULES: [Rule; 17] = [
     // Read by name before they are applied (create, patch), because another application may have the name; watched for
     // changes.
     Rule {
@@ -26,11 +26,11 @@ pub(crate) const RULES: [Rule; 18] = [
         resources: &["persistentvolumeclaims", "pods"],
         verbs: &["create", "delete", "get", "list", "patch", "watch"],
     },
-    // The certificates and keys of clusters with TLS. Read by name, and neither listed nor watched.
+    // The certificates and keys of clusters with TLS. Read by name; only their metadata is listed and watched.
     Rule {
         group: "",
         resources: &["secrets"],
-        verbs: &["create", "delete", "get", "patch"],
+        verbs: &["create", "delete", "get", "list", "patch", "watch"],
     },
     // Asked of cert-manager, for clusters that want it.
     Rule {
@@ -56,17 +56,11 @@ pub(crate) const RULES: [Rule; 18] = [
         // Patched for the finalizer only.
         verbs: &["get", "list", "patch", "watch"],
     },
-    // Made by schedules, which also delete old ones.
+    // Made by schedules, which also adopt and delete old ones. Restores are patched for their finalizer.
     Rule {
         group: "althing.dev",
         resources: &["raftbackups", "raftrestores"],
-        verbs: &["create", "delete", "get", "list", "watch"],
-    },
-    // Patched for the finalizer of tests only.
-    Rule {
-        group: "althing.dev",
-        resources: &["raftrestores"],
-        verbs: &["patch"],
+        verbs: &["create", "delete", "get", "list", "patch", "watch"],
     },
     Rule {
         group: "althing.dev",

@@ -5,16 +5,17 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use althing_crds::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout, names};
+use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, names};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{ApiResource, DynamicObject};
-use kube::core::{DeserializeGuard, NamespaceResourceScope};
+use kube::core::{DeserializeGuard, NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::controller::{self, Controller};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::{WatchStreamExt, watcher};
@@ -271,6 +272,7 @@ async fn clusters(
         |context| &context.services,
     );
     let controller = controller.reconcile_on(services.filter_map(|_| std::future::ready(None)));
+    let controller = controller.reconcile_on(secrets(context, scope));
     controller
         .graceful_shutdown_on(stopped)
         .run(
@@ -287,6 +289,43 @@ async fn clusters(
             std::future::ready(())
         })
         .await;
+}
+
+/// Watches the metadata of Secrets. Yields the clusters of which a keyspace's Secret was deleted.
+fn secrets(
+    context: &Arc<Context>,
+    scope: Option<&str>,
+) -> impl Stream<Item = ObjectRef<DeserializeGuard<RaftCluster>>> + Send + use<> {
+    let events = watcher(
+        api::<PartialObjectMeta<Secret>>(context, scope),
+        watcher::Config::default(),
+    );
+    let (context, scope) = (Arc::clone(context), scope.map(str::to_owned));
+    events.default_backoff().filter_map(move |event| {
+        let event =
+            event.inspect_err(|error| tracing::warn!(%error, "the watch of Secrets has failed; it begins again"));
+        std::future::ready(event.ok().and_then(|event| {
+            context.secret_watch.apply(scope.as_deref(), &event);
+            let (namespace, cluster) = context.secrets.apply(scope.as_deref(), &event).pop()?;
+            matches!(event, watcher::Event::Delete(_)).then(|| {
+                context.memory().forget(&format!("{namespace}/{cluster}"));
+                ObjectRef::new(&cluster).within(&namespace)
+            })
+        }))
+    })
+}
+
+/// Yields the layouts of which a Secret has changed.
+fn due_layouts(
+    context: &Arc<Context>,
+    scope: Option<&str>,
+) -> impl Stream<Item = ObjectRef<DeserializeGuard<ShardLayout>>> + Send + use<> {
+    let (context, scope) = (Arc::clone(context), scope.map(str::to_owned));
+    let signals = futures::stream::unfold(context.secret_watch.subscribe(), |mut changes| async move {
+        changes.changed().await.ok().map(|()| ((), changes))
+    });
+    let due = signals.flat_map(move |()| futures::stream::iter(context.secret_watch.take_due(scope.as_deref())));
+    due.map(|(namespace, name)| ObjectRef::new(&name).within(&namespace))
 }
 
 /// Watches one kind of a cluster's objects. `applied`: the operator applies this kind, and does so again after a
@@ -347,6 +386,7 @@ async fn layouts(
     // What layouts depend on, by `namespace/cluster`. Other changes, such as most of the status, wait for their next check.
     let followed = Mutex::new(BTreeMap::<String, String>::new());
     controller
+        .reconcile_on(due_layouts(context, scope))
         .watches(
             api::<DeserializeGuard<RaftCluster>>(context, scope),
             watcher::Config::default(),
@@ -385,6 +425,7 @@ async fn layouts(
                 let namespace = gone.namespace.as_deref().unwrap_or_default();
                 context.metrics.forget_layout(namespace, &gone.name);
                 context.layout_cache.forget(namespace, &gone.name);
+                context.secret_watch.forget(namespace, &gone.name);
             }
             ended(outcome, health, &ShardLayout::kind(&()), scope, objects.len());
             std::future::ready(())
@@ -403,10 +444,19 @@ async fn runs<K: Run>(
     let controller = Controller::new(api::<DeserializeGuard<K>>(context, scope), watcher::Config::default())
         .owns(api::<Job>(context, scope), watcher::Config::default().labels(&jobs));
     let (objects, store) = (controller.store(), controller.store());
+    let shared = Arc::clone(context);
     // A Job must not outlive its cluster, and find the next one by name.
     let open_runs = move |cluster: DeserializeGuard<RaftCluster>| {
         let is_concerned = |run: &K| {
-            run.namespace() == cluster.namespace() && run.is_open() && run.wanted().cluster == cluster.name_any()
+            let is_unrecorded = || {
+                cluster
+                    .0
+                    .as_ref()
+                    .is_ok_and(|cluster| shared.recorded_orders.lacks(run, cluster))
+            };
+            run.namespace() == cluster.namespace()
+                && run.wanted().cluster == cluster.name_any()
+                && (run.is_open() || is_unrecorded())
         };
         let runs = store
             .state()
@@ -423,6 +473,11 @@ async fn runs<K: Run>(
             Arc::clone(context),
         )
         .for_each(|outcome| {
+            if let Err(controller::Error::ObjectNotFound(gone)) = &outcome {
+                context
+                    .recorded_orders
+                    .forget(gone.namespace.as_deref().unwrap_or_default(), &gone.name);
+            }
             ended(outcome, health, K::KIND, scope, objects.len());
             std::future::ready(())
         })
@@ -458,6 +513,7 @@ async fn schedules(
             if let Err(controller::Error::ObjectNotFound(gone)) = &outcome {
                 let namespace = gone.namespace.as_deref().unwrap_or_default();
                 context.metrics.forget_schedule(namespace, &gone.name);
+                context.tenant_backups.forget(namespace, &gone.name);
             }
             ended(outcome, health, &RaftBackupSchedule::kind(&()), scope, objects.len());
             std::future::ready(())

@@ -104,7 +104,7 @@ groups:
       # before it stops, and gets some back afterwards.
       - alert: AlthingLeaderChangesOften
         expr: |
-          max by (namespace, althing_cluster, shard) (increase(althing_raft_leader_changes_total[15m])) > 5
+          max by (namespace, althing_cluster, shard) (increase(althing_raft_leader_changes_total{shard!="other"}[15m])) > 5
           unless max by (namespace, althing_cluster, shard) (increase(althing_raft_leader_changes_total[15m]))
             <= on (namespace, althing_cluster) group_left ()
             5 + 2 * sum by (namespace, althing_cluster) (label_join(increase(althing_operator_steps_total{step="StartMember"}[15m]), "althing_cluster", "", "name"))

@@ -164,6 +164,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'althing_raft_leader_changes_total{namespace="n",althing_cluster="c",pod="c-0",shard="1"}', values: '1 2x19 3+1x20'}
+      # The sum of all shards without series of their own.
+      - {series: 'althing_raft_leader_changes_total{namespace="n",althing_cluster="c",pod="c-0",shard="other"}', values: '0+2x40'}
     alert_rule_test:
       - {eval_time: 18m, alertname: AlthingLeaderChangesOften, exp_alerts: []}
       - eval_time: 40m

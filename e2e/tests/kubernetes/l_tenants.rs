@@ -136,6 +136,11 @@ fn a_tenant_has_declared_users_and_a_certificate_that_is_revoked_alone() {
             .contains("authentication failed")
     );
 
+    cluster.edit_object("shardlayout/blue", &json!({"auth": null}));
+    cluster.wait_layout("blue", 1);
+    let removed = put(&blue, &old, &[&next_login]).unwrap_err().to_string();
+    assert!(removed.contains("authentication failed"), "{removed}");
+
     cluster.edit_object("shardlayout/blue", &json!({"tls": {"revokedAt": "now"}}));
     cluster.wait_layout("blue", 1);
     let new = homes[0].secret_files("etcd", &ENTRIES);
@@ -145,6 +150,17 @@ fn a_tenant_has_declared_users_and_a_certificate_that_is_revoked_alone() {
         is_refused.then_some(()).ok_or_else(String::new)
     })
     .unwrap();
+    // With `Retain`, garbage collection leaves the way in.
+    cluster.kubectl(&[
+        "delete",
+        "shardlayout",
+        "green",
+        "--cascade=foreground",
+        "--timeout=120s",
+    ]);
+    apply(&cluster, [layout(&cluster, "green")]);
+    cluster.wait_layout("green", 1);
+    assert_eq!(address(&cluster, "green"), green);
     put(&green, &of_green, &[]).unwrap();
     for home in homes {
         kubectl(&testbed, &["delete", "namespace", &home.namespace, "--wait=false"]);

@@ -1,9 +1,8 @@
 //! What the backups of a cluster cover: which keyspaces, and which times. Pure.
 
-use althing_admin::{KeyspaceState, KeyspaceStatus, LayoutStatus};
-use althing_crds::names::TEST_KEYSPACE;
-use althing_crds::{RaftBackup, RestorableWindow};
-use althing_plan::backup::run::COMPLETE;
+use althing_admin::{KeyspaceState, KeyspaceStatus};
+use althing_crds::{BackupRunStatus, RaftBackup, RestorableWindow};
+use althing_plan::backup::run::{COMPLETE, FAILED};
 use althing_plan::layout::Seen;
 use althing_plan::{ConditionStatus, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -36,7 +35,7 @@ pub(super) fn condition(
         ),
         Seen::Layout(map) => {
             let unsaved = map.keyspaces.iter().filter(|keyspace| {
-                let stays = keyspace.state != KeyspaceState::Dropping && !keyspace.name.starts_with(TEST_KEYSPACE);
+                let stays = keyspace.state != KeyspaceState::Dropping;
                 stays && !backups.iter().any(|backup| covers(backup, keyspace))
             });
             let names: Vec<&str> = unsaved.map(|keyspace| keyspace.name.as_str()).collect();
@@ -68,13 +67,9 @@ pub(super) fn condition(
     }
 }
 
-/// The newest time that these backups can restore of each keyspace, in seconds since 1970.
-pub(super) fn newest<'a>(map: &'a LayoutStatus, backups: &'a [RaftBackup]) -> impl Iterator<Item = (&'a str, i64)> {
-    map.keyspaces.iter().filter_map(|keyspace| {
-        let own = backups.iter().filter(|backup| covers(backup, keyspace));
-        let until = own.filter_map(|backup| Some(backup.status.as_ref()?.restorable.as_ref()?.until.0.as_second()));
-        Some((keyspace.name.as_str(), until.max()?))
-    })
+/// Whether a full backup has saved some keyspaces, and failed for others.
+pub(super) fn is_partial(status: &BackupRunStatus) -> bool {
+    status.phase.as_deref() == Some(FAILED) && !status.keyspace_ids.is_empty()
 }
 
 /// The window of a schedule's backups. The newest full one knows what retention has left, and a follower extends it.

@@ -7,10 +7,11 @@
 
 use std::time::Duration;
 
-use althing_crds::names::DEFAULT_KEYSPACE;
-use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource, ShardLayout};
+use althing_crds::latest::ShardLayout;
+use althing_crds::names::{ANNOTATION_TENANT, DEFAULT_KEYSPACE};
+use althing_crds::{BackupCluster, RaftCluster, RaftRestore, RaftRestoreSpec, RestoreSource};
 use althing_plan::Reason;
-use althing_plan::backup::run::{COMPLETE, is_loading};
+use althing_plan::backup::run::{COMPLETE, Finalizer, is_loading};
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle, Seen};
 use althing_plan::model::Held;
 use k8s_openapi::jiff::Timestamp;
@@ -29,7 +30,7 @@ const COMPLETE_GRACE: Duration = Duration::from_secs(60);
 
 const CORRECT_SOURCE: &str = "correct spec.restoreFrom";
 const NOT_RESTORED: &str = "the cluster's restore has not filled this keyspace. Name a backup in spec.restoreFrom; for an empty keyspace, \
-                            delete this layout with deletionPolicy Delete and apply it again";
+                            delete this layout with deletionPolicy Delete and no grace period, and apply it again";
 
 fn restoring(message: String) -> Obstacle {
     Obstacle {
@@ -67,15 +68,17 @@ fn spec(source: &RestoreSource, cluster: &RaftCluster, keyspace: &str) -> RaftRe
 }
 
 /// Whether the restore was for an earlier cluster or keyspace, or fails with a source that was edited since.
-fn is_outdated(found: &RaftRestore, wanted: &RaftRestoreSpec, cluster: &RaftCluster) -> bool {
+fn is_outdated(found: &RaftRestore, wanted: &RaftRestore, cluster: &RaftCluster) -> bool {
     let Some(status) = &found.status else { return false };
     let completed = status
         .ended_at
         .as_ref()
         .filter(|_| status.phase.as_deref() == Some(COMPLETE));
+    let is_edited = found.spec != wanted.spec
+        || found.annotations().get(ANNOTATION_TENANT) != wanted.annotations().get(ANNOTATION_TENANT);
     (status.cluster_uid.is_some() && status.cluster_uid != cluster.uid())
         || completed.is_some_and(|completed| completed.0 + COMPLETE_GRACE < Timestamp::now())
-        || (found.spec != *wanted && last_trouble(found).is_some())
+        || (is_edited && last_trouble(found).is_some())
 }
 
 /// Sees to it that the owner has this restore, and says how far that is.
@@ -101,7 +104,7 @@ async fn keep<K: Resource<DynamicType = ()>>(
                 "spec.restoreFrom needs the name of RaftRestore {name}; delete that one"
             ));
         }
-        Ok(Some(found)) if is_outdated(&found, &wanted.spec, cluster) => {
+        Ok(Some(found)) if is_outdated(&found, &wanted, cluster) => {
             restores.delete(&name, &DeleteParams::background()).await.map(drop)
         }
         Ok(Some(found)) => match last_trouble(&found) {
@@ -180,36 +183,20 @@ fn held(message: String) -> LayoutPlan {
     }
 }
 
-/// Keeps a layout from creating an empty, open keyspace in place of one that a rollback has dropped. Returns whether there is such a
-/// rollback. To be called while the keyspace is absent or being loaded.
-pub(crate) fn hold_for_rollback(
-    layout: &ShardLayout,
-    rollbacks: &[RaftRestore],
-    exists: bool,
-    plan: &mut LayoutPlan,
-) -> bool {
-    let own = rollbacks.iter().filter(|one| one.spec.keyspace == layout.spec.keyspace);
-    let Some(rollback) = own.max_by_key(|one| one.creation_timestamp()) else {
-        return false;
+/// The Job of an earlier operator's rollback, which has no finalizer, drops its keyspace before it loads. The layout must not fill that
+/// gap with an open one. To be called while the keyspace is absent.
+pub(crate) fn hold_for_legacy_rollback(layout: &ShardLayout, rollbacks: &[RaftRestore], plan: &mut LayoutPlan) {
+    let runs = |one: &RaftRestore| {
+        let phase = one.status.as_ref().and_then(|status| status.phase.as_deref());
+        one.spec.keyspace == layout.spec.keyspace
+            && phase == Some(Reason::Running.word())
+            && one.finalizer() == Finalizer::Absent
     };
-    let is_complete = rollback.status.as_ref().and_then(|status| status.phase.as_deref()) == Some(COMPLETE);
-    let is_of_earlier_layout = rollback.has_ended() && rollback.creation_timestamp() < layout.creation_timestamp();
-    if is_complete || is_of_earlier_layout {
-        return false;
-    }
     for (step, _) in &mut plan.steps {
         if let LayoutStep::Put(request) = step {
-            request.loading = !exists;
+            request.loading = rollbacks.iter().any(runs);
         }
     }
-    let name = rollback.name_any();
-    plan.obstacle = Some(match last_trouble(rollback) {
-        Some(trouble) => failed(format!(
-            "RaftRestore {name} has not filled the keyspace; make another one with spec.replace: {trouble}"
-        )),
-        None => restoring(format!("clients are refused until RaftRestore {name} is complete")),
-    });
-    true
 }
 
 /// Changes a layout's plan so that its keyspace is never created empty and open while a backup is due for it.
@@ -268,10 +255,16 @@ pub(crate) async fn restore_layout(
         }
     }
     if present.is_some() {
-        let wanted = RaftRestore::new(
+        let mut wanted = RaftRestore::new(
             &format!("{}-keyspace", layout.name_any()),
             spec(&source, cluster, keyspace),
         );
+        // Unless the layout names a backup, it means the tenant that it had.
+        let former = layout.status.as_ref().filter(|_| layout.spec.restore_from.is_none());
+        let tenant = layout.spec.tenant_uid.clone().or_else(|| former?.tenant_uid.clone());
+        wanted
+            .annotations_mut()
+            .extend(tenant.map(|uid| (ANNOTATION_TENANT.to_owned(), uid)));
         plan.obstacle = Some(keep(context, layout, cluster, wanted, remedy).await);
     }
     plan

@@ -211,20 +211,18 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
     if !wanted.work.loads() || details.replaces {
         arguments.push(format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT));
     }
-    if wanted.work.loads() || details.all_keyspaces {
-        let peers = names::client_host(&names::peer_service(&wanted.cluster), &namespace);
-        let declared = 0..u32::try_from(cluster.spec.members).unwrap_or_default();
-        let members = declared.map(|ordinal| {
-            let member = names::member(&wanted.cluster, ordinal);
-            format!("{scheme}://{member}.{peers}:{}", names::ADMIN_PORT)
-        });
-        let members: Vec<String> = members.collect();
-        arguments.extend(
-            members
-                .chunks(MEMBERS_PER_FLAG)
-                .map(|some| format!("--admin={}", some.join(","))),
-        );
-    }
+    let peers = names::client_host(&names::peer_service(&wanted.cluster), &namespace);
+    let declared = 0..u32::try_from(cluster.spec.members).unwrap_or_default();
+    let members = declared.map(|ordinal| {
+        let member = names::member(&wanted.cluster, ordinal);
+        format!("{scheme}://{member}.{peers}:{}", names::ADMIN_PORT)
+    });
+    let members: Vec<String> = members.collect();
+    arguments.extend(
+        members
+            .chunks(MEMBERS_PER_FLAG)
+            .map(|some| format!("--admin={}", some.join(","))),
+    );
     arguments.push(if details.all_keyspaces {
         "--all-keyspaces".to_owned()
     } else {
@@ -482,6 +480,7 @@ mod tests {
                 "backup",
                 "s3://backups/shop",
                 "--endpoint=https://orders.shop.svc:2379",
+                "--admin=https://orders-0.orders-peers.shop.svc:2381,https://orders-1.orders-peers.shop.svc:2381,https://orders-2.orders-peers.shop.svc:2381",
                 "--keyspace=default",
                 "--cacert=/etc/althing-tls/ca.crt",
                 "--cert=/etc/althing-tls/tls.crt",

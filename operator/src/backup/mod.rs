@@ -1,5 +1,5 @@
 //! One reconciliation of a `RaftBackup` or `RaftRestore`: read, plan, execute, update the status. A Job does the work; the
-//! operator starts it, and reports how it goes. What has ended is never looked at again.
+//! operator starts it, and reports how it goes. What has ended never changes again.
 //!
 //! An order is bound to its cluster's UID before its first step, and fails when that cluster is deleted.
 
@@ -7,34 +7,38 @@ mod coverage;
 pub(crate) mod initial;
 mod job;
 mod observe;
+mod orders;
 pub(crate) mod schedule;
+mod tenant_backups;
 
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use althing_admin::ProblemReason;
-use althing_crds::{BackupRunStatus, RaftBackup, RaftRestore, RestorableWindow, names};
+use althing_crds::{BackupRunStatus, KeyspaceReplacement, RaftBackup, RaftRestore, RestorableWindow, names};
 use althing_plan::Reason;
 use althing_plan::backup::run::{self, COMPLETE, FAILED, Finalizer, JobSeen, RunState, RunStep, Wanted, Work};
 use althing_plan::status::conditions;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, PostParams};
 use kube::core::{DeserializeGuard, NamespaceResourceScope};
 use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
-use serde_json::json;
 
 use self::job::Details;
 use self::observe::ObservedRun;
+pub(crate) use self::orders::RecordedOrders;
+pub(crate) use self::tenant_backups::TenantBackups;
 use crate::admin::AdminError;
-use crate::apply::namespace_of;
+use crate::apply::{exactly, namespace_of};
 use crate::apply_status::{Unseen, apply_status};
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_conflict, is_not_found};
+use crate::finalizer::set_finalizer;
 use crate::health::RARELY;
 use crate::installation::ELSEWHERE;
 use crate::turn;
@@ -68,6 +72,11 @@ pub(crate) trait Run:
     /// The status; `None` before the first reconciliation.
     fn run_status(&self) -> Option<&BackupRunStatus>;
 
+    /// The consent of a rollback.
+    fn replacement(&self) -> Option<&KeyspaceReplacement> {
+        None
+    }
+
     /// The UID of the only cluster that it may act on. A continuous backup is no one-time order, and follows a successor.
     fn bound_to(&self) -> Option<&str> {
         let uid = self.run_status()?.cluster_uid.as_deref();
@@ -83,7 +92,8 @@ pub(crate) trait Run:
     /// The operator's finalizer on it.
     fn finalizer(&self) -> Finalizer {
         let mut finalizers = self.meta().finalizers.iter().flatten();
-        if self.wanted().work != Work::RestoreTest || !finalizers.any(|name| name == names::FINALIZER_KEYSPACE) {
+        let needs_one = self.wanted().work == Work::RestoreTest || self.replacement().is_some();
+        if !needs_one || !finalizers.any(|name| name == names::FINALIZER_KEYSPACE) {
             Finalizer::Absent
         } else if self.meta().deletion_timestamp.is_some() {
             Finalizer::Awaited
@@ -136,6 +146,10 @@ impl Run for RaftRestore {
     const KIND: &'static str = "RaftRestore";
     const SUFFIX: &'static str = "restore";
 
+    fn replacement(&self) -> Option<&KeyspaceReplacement> {
+        self.spec.replace.as_ref()
+    }
+
     fn wanted(&self) -> Wanted {
         Wanted {
             work: if self.spec.test {
@@ -152,9 +166,16 @@ impl Run for RaftRestore {
     fn details(&self) -> Details {
         let spec = &self.spec;
         let revision = spec.revision.map(|revision| revision.to_string());
-        let save_as = spec.replace.as_ref().map(|replace| replace.save_as.clone());
+        let replace = spec.replace.as_ref();
+        let tenant = match replace {
+            Some(replace) => replace.saved_tenant.clone(),
+            None => self.annotations().get(names::ANNOTATION_TENANT).cloned(),
+        };
         let flags = [
-            ("replace", &save_as),
+            ("replace", &replace.map(|replace| replace.save_as.clone())),
+            ("holder", &replace.and(self.uid())),
+            ("state", &replace.and_then(|replace| replace.state.clone())),
+            ("tenant", &tenant),
             ("name", &spec.saved_keyspace),
             ("revision", &revision),
             ("time", &spec.time),
@@ -171,6 +192,7 @@ impl Run for RaftRestore {
             pod_template: spec.pod_template.clone().unwrap_or_default(),
             point: flags
                 .filter_map(|(flag, value)| Some(format!("--{flag}={}", value.as_ref()?)))
+                .chain(replace.filter(|replace| replace.force).map(|_| "--force".to_owned()))
                 .collect(),
         }
     }
@@ -189,8 +211,10 @@ pub(crate) async fn reconcile<K: Run>(
 }
 
 async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context) -> Result<Action, Error> {
-    if !turn::readable(guarded)?.is_open() {
-        return Ok(Action::requeue(RARELY));
+    let watched = turn::readable(guarded)?;
+    if !watched.is_open() {
+        let is_recorded = orders::record_ended(context, watched).await?;
+        return Ok(Action::requeue(if is_recorded { RARELY } else { WHILE_UNWATCHED }));
     }
     let raw = turn::latest(context, guarded).await?;
     let Some(raw) = raw.filter(|raw| raw.is_open()) else {
@@ -208,18 +232,15 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
         }
         world.observed.job = JobSeen::Failed { message };
     }
-    let mut planned = if raw.details().all_keyspaces {
+    let planned = if let Some(replace) = raw.replacement() {
+        orders::plan(&raw, replace, &world).await?
+    } else if raw.details().all_keyspaces {
         run::plan_all(&wanted, &world.observed)
+    } else if wanted.work == Work::RestoreTest {
+        run::plan_test(&wanted, &world.observed, is_tenant(context, &raw, &world)?)
     } else {
         run::plan(&wanted, &world.observed)
     };
-    if raw.details().replaces && matches!(planned.step, Some(RunStep::Close(_))) {
-        // The keyspace serves until the Job has saved it.
-        planned.step = Some(RunStep::Start);
-        planned.state = RunState::Running {
-            message: format!("the Job saves keyspace {}, and then replaces it", wanted.keyspace),
-        };
-    }
     let raw = if planned.step.is_some() {
         bind(context, raw, &world).await?
     } else {
@@ -235,8 +256,10 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
     if !has_step || world.observed.finalizer != Finalizer::Awaited {
         write(context, &raw, &world, &state).await?;
     }
-    if world.written.is_held_by_sidecar && matches!(state, RunState::Complete(_) | RunState::Failed { .. }) {
-        // Its pod would keep the backups' volume for a day.
+    let goes_on =
+        world.written.outlives_program || matches!(world.observed.job, JobSeen::Starting | JobSeen::Running { .. });
+    if goes_on && matches!(state, RunState::Complete(_) | RunState::Failed { .. }) {
+        // Its pod would try again, or keep the backups' volume for a day.
         stop(context, &raw).await?;
     }
     Ok(Action::requeue(if has_step {
@@ -244,6 +267,19 @@ async fn reconcile_run<K: Run>(guarded: &DeserializeGuard<K>, context: &Context)
     } else {
         next_look(&state, world.observed.job == JobSeen::Starting)
     }))
+}
+
+/// Whether the keyspace that a test names is a tenant's. Older members take any with a test's name for temporary, so a layout counts too.
+fn is_tenant<K: Run>(context: &Context, raw: &K, world: &ObservedRun) -> Result<bool, Error> {
+    let wanted = raw.wanted();
+    let layouts = context.layouts.of(&namespace_of(raw), &wanted.cluster);
+    let layouts = layouts.ok_or_else(|| Error::Stale("the ShardLayouts are not listed yet".into()))?;
+    let named = world
+        .tenants
+        .as_ref()
+        .and_then(|tenants| tenants.named(&wanted.keyspace));
+    Ok(named.is_some_and(|named| !named.temporary)
+        || layouts.values().any(|layout| layout.claim.keyspace == wanted.keyspace))
 }
 
 /// Why an order that has not ended will never be carried out.
@@ -330,6 +366,9 @@ async fn take<K: Run>(
             }
             None => Ok(()),
         },
+        RunStep::Close(request) if wanted.work == Work::RestoreTest => {
+            world.admin.put_temporary(leader()?, &wanted.keyspace, request).await
+        }
         RunStep::Close(request) => world.admin.put_keyspace(leader()?, &wanted.keyspace, request).await,
         RunStep::Drop => world.admin.drop_keyspace(leader()?, &wanted.keyspace).await,
         RunStep::Stop => {
@@ -358,8 +397,8 @@ async fn take<K: Run>(
             ) =>
         {
             let message = problem.message;
-            // The keyspace of a test has to go in any case.
-            Ok(Some(if *step == RunStep::Drop {
+            // A test ends only without its keyspace and finalizer.
+            Ok(Some(if wanted.work == Work::RestoreTest {
                 RunState::Waiting {
                     reason: Reason::Refused.word(),
                     message,
@@ -408,7 +447,22 @@ async fn start<K: Run>(
         let present = jobs.get_opt(&name).await;
         let present = present.map_err(Error::kube(format!("read Job {name}")))?;
         let is_earlier = |owner: &OwnerReference| owner.kind == K::KIND && owner.name == raw.name_any();
-        return if present.is_none_or(|job| job.owner_references().iter().any(is_earlier)) {
+        // Velero restores a Job without its owner.
+        let labels = names::backup_labels(&wanted.cluster);
+        let is_ours = |job: &Job| labels.iter().all(|(key, value)| job.labels().get(key) == Some(value));
+        let orphan = present
+            .as_ref()
+            .filter(|job| job.owner_references().is_empty() && is_ours(job));
+        if let Some(orphan) = orphan {
+            let how = DeleteParams {
+                preconditions: exactly(orphan.uid()).preconditions,
+                ..DeleteParams::background()
+            };
+            jobs.delete(&name, &how)
+                .await
+                .map_err(Error::kube(format!("delete Job {name}")))?;
+        }
+        return if orphan.is_some() || present.is_none_or(|job| job.owner_references().iter().any(is_earlier)) {
             // That of an earlier object of this name, which goes with it.
             Err(Error::Stale(format!(
                 "Job {name} of an earlier {} is still there",
@@ -437,28 +491,6 @@ async fn stop<K: Run>(context: &Context, raw: &K) -> Result<(), Error> {
         Ok(_) => Ok(()),
         Err(error) if is_not_found(&error) => Ok(()),
         Err(error) => Err(Error::kube(format!("delete Job {name}"))(error)),
-    }
-}
-
-/// Adds or removes the operator's finalizer; others stay. Fails if the object has changed since it was read.
-async fn set_finalizer<K: Run>(context: &Context, raw: &K, wanted: bool) -> Result<(), Error> {
-    let name = raw.name_any();
-    let mut finalizers = raw.finalizers().to_vec();
-    finalizers.retain(|other| other != names::FINALIZER_KEYSPACE);
-    if wanted {
-        finalizers.push(names::FINALIZER_KEYSPACE.to_owned());
-    }
-    let body = json!({"metadata": {"resourceVersion": raw.resource_version(), "finalizers": finalizers}});
-    let objects: Api<K> = Api::namespaced(context.client.clone(), &namespace_of(raw));
-    match objects
-        .patch(&name, &PatchParams::default(), &Patch::Merge(&body))
-        .await
-    {
-        Ok(_) => Ok(()),
-        Err(error) if is_not_found(&error) => Ok(()),
-        Err(error) => Err(Error::kube(format!("change the finalizer of {} {name}", K::KIND))(
-            error,
-        )),
     }
 }
 

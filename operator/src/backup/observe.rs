@@ -1,10 +1,12 @@
 //! Observes what a backup or restore needs: its cluster, its Job, and for restores the shard map.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use althing_admin::tenants::TenantList;
 use althing_crds::{RaftCluster, RaftRestore};
-use althing_plan::backup::run::{JobSeen, Report, RunObserved, Wanted, Work};
+use althing_plan::backup::run::{COMPLETE, JobSeen, Report, RunObserved, Wanted, Work};
 use althing_plan::layout::Seen;
 use futures::future::join_all;
 use k8s_openapi::api::batch::v1::Job;
@@ -22,7 +24,7 @@ use crate::certificates::now;
 use crate::context::Context;
 use crate::error::Error;
 use crate::installation::is_anothers;
-use crate::layout::{cluster_seen, shard_map};
+use crate::layout::{cluster_seen, read_tenants};
 use crate::observe::{Objects, admin_url, leader_url, read};
 use crate::ownership::has_owner;
 
@@ -45,6 +47,10 @@ pub(super) struct ObservedRun {
     pub(super) anothers: bool,
     /// What the program has reported.
     pub(super) written: Written,
+    /// Read with the shard map.
+    pub(super) tenants: Option<TenantList>,
+    /// Whether it was declared before a restore of its whole cluster ended.
+    pub(super) predates_restore: bool,
 }
 
 /// What the program writes when it has done its work, and what a follower serves meanwhile.
@@ -66,11 +72,25 @@ pub(super) struct Written {
     pub(super) until: Option<i64>,
     pub(super) history: Option<String>,
     pub(super) conflict: Option<String>,
-    /// Why one of all keyspaces is not saved, or not restored.
+    /// Why the program has failed, for one keyspace or for all.
     failure: Option<String>,
-    /// The program has ended for good, and its Job never will by itself.
+    /// Whether another try would fail alike.
+    #[serde(rename = "final")]
+    is_final: bool,
+    /// Of a follower, by the ids of keyspaces.
+    pub(super) keyspaces: BTreeMap<u32, KeyspaceProgress>,
+    /// The program has ended for good, and its Job has not.
     #[serde(skip)]
-    pub(super) is_held_by_sidecar: bool,
+    pub(super) outlives_program: bool,
+}
+
+/// Times are in seconds since 1970.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct KeyspaceProgress {
+    pub(super) from: Option<i64>,
+    pub(super) until: Option<i64>,
+    pub(super) failure: Option<String>,
 }
 
 /// The name of the object's Job.
@@ -88,16 +108,17 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
     let admin = context.admin(&format!("{namespace}/{}", wanted.cluster));
     let (job, written) = job(context, &admin, &namespace, raw).await?;
     let works = matches!(job, JobSeen::Starting | JobSeen::Running { .. });
-    let ahead = if wanted.work.loads() && job == JobSeen::Absent {
-        ahead(context, &namespace, raw, wanted).await?
+    let restores = if wanted.work.loads() && job == JobSeen::Absent {
+        restores(context, &namespace, &wanted.cluster).await?
     } else {
-        None
+        Vec::new()
     };
-    let (mut leader, mut layout, mut free_bytes) = (None, Seen::NoLeader, None);
-    if let Some(cluster) = cluster.as_ref().filter(|_| wanted.work.loads() && !works) {
+    let (mut leader, mut layout, mut tenants, mut free_bytes) = (None, Seen::NoLeader, None, None);
+    let needs_map = raw.replacement().is_some() || (wanted.work.loads() && !works);
+    if let Some(cluster) = cluster.as_ref().filter(|_| needs_map) {
         let objects = read(&context.client, cluster).await?;
         leader = leader_url(&admin, cluster, &objects).await;
-        layout = shard_map(&admin, leader.as_deref()).await;
+        (layout, tenants) = read_tenants(&admin, leader.as_deref()).await;
         if wanted.work == Work::RestoreTest && job == JobSeen::Absent {
             free_bytes = least_free(&admin, &objects).await;
         }
@@ -107,10 +128,14 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
             cluster: cluster.as_ref().map(cluster_seen),
             job,
             layout,
-            ahead,
+            ahead: ahead(&restores, raw, wanted),
             finalizer: raw.finalizer(),
             free_bytes,
         },
+        tenants,
+        predates_restore: cluster
+            .as_ref()
+            .is_some_and(|cluster| predates_restore(&restores, raw, cluster)),
         anothers: cluster.as_ref().is_some_and(|cluster| is_anothers(context, cluster)),
         cluster,
         leader,
@@ -129,19 +154,40 @@ async fn least_free(admin: &AdminClient, objects: &Objects) -> Option<u64> {
     join_all(asked).await.into_iter().flatten().min()
 }
 
-/// The earlier restore of the same keyspace that has not ended, or a deleted test that is still to drop it.
-async fn ahead<K: Run>(context: &Context, namespace: &str, raw: &K, wanted: &Wanted) -> Result<Option<String>, Error> {
+async fn restores(context: &Context, namespace: &str, cluster: &str) -> Result<Vec<RaftRestore>, Error> {
     let restores: Api<RaftRestore> = Api::namespaced(context.client.clone(), namespace);
     let listed = restores.list(&ListParams::default()).await;
-    let listed = listed.map_err(Error::kube("list each RaftRestore"))?;
-    let own = (raw.meta().creation_timestamp.clone(), raw.name_any());
+    let listed = listed.map_err(Error::kube("list each RaftRestore"))?.items.into_iter();
+    Ok(listed
+        .filter(|restore| restore.spec.cluster_ref.name == cluster)
+        .collect())
+}
+
+/// The earlier restore of the same keyspace that has not ended, or a deleted test that is still to drop it. Rollbacks come last.
+fn ahead<K: Run>(restores: &[RaftRestore], raw: &K, wanted: &Wanted) -> Option<String> {
+    let own = (raw.replacement().is_some(), raw.creation_timestamp(), raw.name_any());
     let is_ahead = |other: &&RaftRestore| {
-        let theirs = other.wanted();
-        let overlaps = theirs.keyspace == wanted.keyspace || other.spec.all_keyspaces || raw.details().all_keyspaces;
-        let is_same = theirs.cluster == wanted.cluster && overlaps;
-        is_same && other.is_open() && (other.meta().creation_timestamp.clone(), other.name_any()) < own
+        let overlaps =
+            other.spec.keyspace == wanted.keyspace || other.spec.all_keyspaces || raw.details().all_keyspaces;
+        overlaps
+            && other.is_open()
+            && (
+                other.replacement().is_some(),
+                other.creation_timestamp(),
+                other.name_any(),
+            ) < own
     };
-    Ok(listed.items.iter().find(is_ahead).map(ResourceExt::name_any))
+    restores.iter().find(is_ahead).map(ResourceExt::name_any)
+}
+
+fn predates_restore<K: Run>(restores: &[RaftRestore], raw: &K, cluster: &RaftCluster) -> bool {
+    restores.iter().any(|restore| {
+        let Some(status) = &restore.status else { return false };
+        // The cluster's own restore fails if one tenant does, and has filled the others.
+        let has_filled = status.phase.as_deref() == Some(COMPLETE)
+            || has_owner(restore.owner_references(), cluster.uid().as_deref());
+        restore.spec.all_keyspaces && has_filled && raw.creation_timestamp() < status.ended_at
+    })
 }
 
 /// Asks a follower how far it is. A NetworkPolicy may prevent that, and it saves all the same.
@@ -153,7 +199,7 @@ async fn progress(admin: &AdminClient, pods: &[Pod]) -> Option<Written> {
 }
 
 /// The object's Job, and its report.
-async fn job<K: Run>(
+pub(super) async fn job<K: Run>(
     context: &Context,
     admin: &AdminClient,
     namespace: &str,
@@ -177,7 +223,13 @@ async fn job<K: Run>(
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
     let selected = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
     let pods = pods.list(&selected).await;
-    let pods = pods.map_err(Error::kube(format!("list the pods of Job {name}")))?.items;
+    let mut pods = pods.map_err(Error::kube(format!("list the pods of Job {name}")))?.items;
+    // An earlier Job of this name may have left its own.
+    pods.retain(|pod| {
+        pod.owner_references()
+            .iter()
+            .all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
+    });
     if works {
         let mut written = progress(admin, &pods).await.unwrap_or_default();
         let trouble = written.failure.take();
@@ -185,14 +237,14 @@ async fn job<K: Run>(
     }
     let said = last_words(&pods);
     let mut written = parse(said.as_deref());
-    let said = written.failure.take().or(said);
+    let said = written.failure.take().or_else(|| said.as_deref().map(last_error));
     let is_held_by_sidecar = end.is_none() && raw.wanted().work != Work::Follow && pods.iter().any(outlives_program);
-    written.is_held_by_sidecar = is_held_by_sidecar;
+    written.outlives_program = is_held_by_sidecar || (end.is_none() && written.is_final);
     let seen = match end {
         None if is_held_by_sidecar && has_succeeded(&pods) => JobSeen::Succeeded(report(&written)),
         // Kubernetes completes the Job a moment later. The last words are the report, and no trouble.
         None if has_succeeded(&pods) => JobSeen::Running { trouble: None },
-        None if is_held_by_sidecar => JobSeen::Failed {
+        None if written.outlives_program => JobSeen::Failed {
             message: said.unwrap_or_default(),
         },
         None => {
@@ -282,6 +334,13 @@ fn last_words(pods: &[Pod]) -> Option<String> {
     } else {
         words
     })
+}
+
+/// The last line of a log, with its indented advice. Without a report Kubernetes keeps the log's tail, which begins anywhere.
+fn last_error(log: &str) -> String {
+    let mut starts = log.rmatch_indices('\n').map(|(at, _)| at + 1);
+    let start = starts.find(|start| !log[*start..].starts_with(char::is_whitespace));
+    log[start.unwrap_or_default()..].to_owned()
 }
 
 /// Why a pod does not start: no node has room, or there is no image or Secret.
@@ -389,6 +448,15 @@ mod tests {
         let ended = |code: i32| json!({"terminated": {"exitCode": code}});
         assert!(has_succeeded(&pods(&[ended(1), ended(0)])));
         assert!(!has_succeeded(&pods(&[ended(1), json!({"running": {}})])));
+    }
+
+    #[test]
+    fn a_failure_without_a_report_is_not_told_from_the_middle_of_the_log() {
+        assert_eq!(
+            last_error("762560 bytes\nsaved blue\nno such bucket\n  create it"),
+            "no such bucket\n  create it"
+        );
+        assert_eq!(last_error("no route"), "no route");
     }
 
     #[test]

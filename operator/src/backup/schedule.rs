@@ -1,9 +1,12 @@
 //! One reconciliation of a `RaftBackupSchedule`: lists what it has made, plans, creates and deletes `RaftBackup`s and
 //! `RaftRestore`s, and updates the status.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use althing_admin::LayoutStatus;
+use althing_admin::tenants::TenantList;
 use althing_crds::{
     BackupCluster, CronSchedule, RaftBackup, RaftBackupSchedule, RaftBackupScheduleStatus, RaftBackupSpec, RaftCluster,
     RaftRestore, RaftRestoreSpec, names,
@@ -11,19 +14,21 @@ use althing_crds::{
 use althing_plan::Reason;
 use althing_plan::backup::run::{COMPLETE, FAILED, Work, is_loading};
 use althing_plan::backup::schedule::{
-    RunPhase, RunSeen, Schedule, SchedulePlan, ScheduleStep, due, is_failing, plan_by,
+    RETRY, RunPhase, RunSeen, Schedule, SchedulePlan, ScheduleStep, due, is_failing, plan_by,
 };
 use althing_plan::layout::{ClusterSeen, Seen};
 use althing_plan::status::conditions;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, ListParams, PostParams};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
 use serde::Serialize;
+use serde_json::json;
 
-use super::observe::last_trouble;
+use super::observe::{self, last_trouble};
+use super::tenant_backups::{self, Followers};
 use super::{Run, coverage};
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
@@ -32,7 +37,7 @@ use crate::context::Context;
 use crate::error::{Error, is_conflict, is_not_found};
 use crate::health::RARELY;
 use crate::installation::is_anothers;
-use crate::layout::{cluster_seen, shard_map};
+use crate::layout::{cluster_seen, read_tenants};
 use crate::observe::{leader_url, read};
 use crate::ownership::has_owner;
 use crate::turn;
@@ -43,6 +48,9 @@ const SOON: Duration = Duration::from_secs(1);
 const WHILE_WAITING: Duration = Duration::from_secs(5);
 /// After a refusal that only a person can end, and at the latest: no watch reports new keyspaces.
 const LATER: Duration = Duration::from_secs(60);
+
+/// On a schedule's continuous backup, with its own name. A recreated object still has that name, and a person's copy has another.
+const ANNOTATION_ORIGINAL: &str = "althing.dev/original";
 
 /// Reconciles one schedule.
 pub(crate) async fn reconcile(
@@ -70,8 +78,9 @@ async fn reconcile_schedule(
     if cluster.as_ref().is_some_and(|cluster| is_anothers(context, cluster)) {
         return Ok(Action::requeue(RARELY));
     }
-    let layout = layout(context, cluster.as_ref()).await?;
+    let (layout, tenants) = layout(context, cluster.as_ref()).await?;
     let mut backups = list::<RaftBackup>(context, &namespace).await?;
+    adopt(context, raw, &mut backups).await?;
     let tests = list::<RaftRestore>(context, &namespace).await?;
     let uid = cluster.as_ref().and_then(ResourceExt::uid);
     let uid = uid.as_deref();
@@ -87,12 +96,31 @@ async fn reconcile_schedule(
         .as_ref()
         .map(|cron| CronSchedule::parse(cron, raw.spec.time_zone.as_deref()))
         .transpose();
+    let finished = made(&backups, raw).filter(|run| !run.spec.continuous && run.has_ended());
+    let newest = finished.max_by_key(|run| (run.creation_timestamp(), run.name_any()));
+    let partial = newest.filter(|run| run.status.as_ref().is_some_and(coverage::is_partial));
+    // An edit may be the cure.
+    let retry = partial.map(|run| {
+        if seen(run, raw, uid).is_outdated {
+            Duration::ZERO
+        } else {
+            RETRY
+        }
+    });
     // A typo in the expression does not stop the backups.
     let next_full = |began: Duration| {
         let next = cron.iter().flatten().find_map(|cron| cron.next_after(began));
-        next.unwrap_or(began + schedule.every)
+        let next = next.unwrap_or(began + schedule.every);
+        retry.map_or(next, |retry| next.min(began + retry))
     };
     let mut planned = plan_by(&schedule, &next_full, cluster, &runs, now);
+    if let Some(run) = partial {
+        let why = last_trouble(run).unwrap_or_default();
+        planned = planned.degraded(
+            Reason::BackupFailed,
+            &format!("{} has saved only some keyspaces: {why}", run.name_any()),
+        );
+    }
     if let Err(why) = &cron {
         planned = planned.degraded(
             Reason::Invalid,
@@ -108,12 +136,7 @@ async fn reconcile_schedule(
     let restorable = coverage::window(made(&backups, raw).filter(|run| !is_elsewhere(*run, raw)));
     backups.retain(|backup| backup.spec.cluster_ref.name == *name && !is_of_earlier_cluster(backup, uid));
     if let Seen::Layout(map) = &layout {
-        for (keyspace, until) in coverage::newest(map, &backups) {
-            context
-                .metrics
-                .keyspaces
-                .set_backed_up(&namespace, name, keyspace, until);
-        }
+        judge_tenants(context, raw, map, &tenants, &backups).await?;
     }
     let tested = tested_keyspace(raw, &layout, &backups, &tests);
     let mut refused = None;
@@ -126,7 +149,7 @@ async fn reconcile_schedule(
         }
     }
     let is_refused = |work: Work| refused.as_ref().is_some_and(|(step, _)| *step == work);
-    let is_troubled = |work: Work| is_refused(work) || is_shared && work == Work::Backup;
+    let is_troubled = |work: Work| is_refused(work) || (is_shared || retry.is_some()) && work == Work::Backup;
     let failing = Work::ALL.map(|work| (work, is_failing(&schedule, &runs, work) || is_troubled(work)));
     let newest = [planned.last_backup, planned.last_test];
     context
@@ -156,6 +179,66 @@ async fn reconcile_schedule(
     }))
 }
 
+/// Marks the schedule's continuous backups, and takes over marked ones that were recreated without their owner.
+async fn adopt(context: &Context, raw: &RaftBackupSchedule, backups: &mut [RaftBackup]) -> Result<(), Error> {
+    let objects: Api<RaftBackup> = Api::namespaced(context.client.clone(), &namespace_of(raw));
+    let own = backup(raw, Work::Follow, Duration::ZERO);
+    for run in backups {
+        let name = run.name_any();
+        let is_marked = run.annotations().get(ANNOTATION_ORIGINAL) == Some(&name);
+        let is_orphan =
+            run.owner_references().is_empty() && run.labels().get(names::LABEL_SCHEDULE) == raw.metadata.name.as_ref();
+        let mut metadata = if is_marked && is_orphan {
+            // Generations have begun anew.
+            let generation = (run.spec == own.spec).then(|| generation(raw));
+            json!({"ownerReferences": own.metadata.owner_references, "annotations": {(names::ANNOTATION_GENERATION): generation}})
+        } else if !is_marked && run.spec.continuous && has_owner(run.owner_references(), raw.metadata.uid.as_deref()) {
+            json!({"annotations": {ANNOTATION_ORIGINAL: name}})
+        } else {
+            continue;
+        };
+        metadata["uid"] = json!(run.uid());
+        let patch = json!({"metadata": metadata});
+        let adopted = objects
+            .patch(&name, &PatchParams::default(), &Patch::Merge(&patch))
+            .await;
+        *run = adopted.map_err(Error::kube(format!("adopt RaftBackup {name}")))?;
+    }
+    Ok(())
+}
+
+/// Hands each tenant's backup health to its layout and its metric. `backups` are all of the cluster.
+async fn judge_tenants(
+    context: &Context,
+    raw: &RaftBackupSchedule,
+    map: &LayoutStatus,
+    tenants: &TenantList,
+    backups: &[RaftBackup],
+) -> Result<(), Error> {
+    let (namespace, cluster) = (namespace_of(raw), &raw.spec.cluster_ref.name);
+    let (admin, mut followers) = (context.admin(&format!("{namespace}/{cluster}")), Followers::new());
+    for run in backups {
+        if run.spec.continuous && run.is_open() {
+            let (_, written) = observe::job(context, &admin, &namespace, run).await?;
+            followers.extend((!written.keyspaces.is_empty()).then(|| (run.name_any(), written.keyspaces)));
+        }
+    }
+    let uids: BTreeMap<u32, &String> = tenants.tenants.iter().map(|one| (one.keyspace_id, &one.uid)).collect();
+    let mut all = BTreeMap::new();
+    for keyspace in &map.keyspaces {
+        let judged = tenant_backups::judge(keyspace, backups, &followers);
+        if let Some(window) = &judged.restorable {
+            context
+                .metrics
+                .keyspaces
+                .set_backed_up(&namespace, cluster, &keyspace.name, window.until.0.as_second());
+        }
+        all.extend(uids.get(&keyspace.id).map(|uid| ((*uid).clone(), judged)));
+    }
+    context.tenant_backups.set(&namespace, cluster, &raw.name_any(), all);
+    Ok(())
+}
+
 /// What the newest look at the storage has found of other writers: that of a continuous backup, else of the last full one.
 fn conflict<'a>(backups: impl Iterator<Item = &'a RaftBackup>) -> Option<&'a str> {
     let reports = backups.filter_map(|backup| Some((backup.spec.continuous, backup.status.as_ref()?)));
@@ -182,19 +265,27 @@ fn schedule(raw: &RaftBackupSchedule, layout: &Seen) -> Schedule {
     }
 }
 
-async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<Seen, Error> {
+/// The shard map without the keyspaces of restore tests, and the tenants.
+async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<(Seen, TenantList), Error> {
     let Some(cluster) = cluster else {
-        return Ok(Seen::NoLeader);
+        return Ok((Seen::NoLeader, TenantList::default()));
     };
     let name = cluster.name_any();
     let admin = context.admin(&format!("{}/{name}", namespace_of(cluster)));
     let objects = read(&context.client, cluster).await?;
     let leader = leader_url(&admin, cluster, &objects).await;
-    Ok(match shard_map(&admin, leader.as_deref()).await {
+    let (mut seen, tenants) = read_tenants(&admin, leader.as_deref()).await;
+    let tenants = tenants.unwrap_or_default();
+    if let Seen::Layout(map) = &mut seen {
+        for test in tenants.tenants.iter().filter(|tenant| tenant.temporary) {
+            map.keyspaces.retain(|keyspace| keyspace.name != test.name);
+        }
         // Before the first map.
-        Seen::Layout(map) if map.keyspaces.is_empty() => Seen::NoLeader,
-        seen @ (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed) => seen,
-    })
+        if map.keyspaces.is_empty() {
+            seen = Seen::NoLeader;
+        }
+    }
+    Ok((seen, tenants))
 }
 
 /// The cluster, which counts as not bootstrapped while what is to be saved is being restored.
@@ -283,6 +374,10 @@ fn seen<K: Run>(run: &K, raw: &RaftBackupSchedule, cluster_uid: Option<&str>) ->
         }),
         phase: match phase {
             Some(COMPLETE) => RunPhase::Complete,
+            // The saved tenants get their follower and their tests.
+            Some(FAILED) if run.wanted().work == Work::Backup && run.run_status().is_some_and(coverage::is_partial) => {
+                RunPhase::Complete
+            }
             Some(FAILED) => RunPhase::Failed {
                 message: trouble.unwrap_or_default(),
             },
@@ -415,7 +510,7 @@ fn status(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::{Value, json};
+    use serde_json::Value;
 
     fn test_every(all_keyspaces: bool, test: &Value, keyspaces: u32) -> Option<u64> {
         let spec = json!({

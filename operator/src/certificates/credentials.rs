@@ -5,20 +5,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use althing_crds::{CertificateSource, ShardLayout, ValidatedCluster, names};
+use althing_admin::KeyspaceStatus;
+use althing_crds::{CertificateSource, ValidatedCluster, names};
+use althing_plan::layout::ownership::LayoutClaim;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams};
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, ResourceExt};
 
-use super::inspect::{Bundle, Pair, bundle, signed, to_pem, validity};
+use super::inspect::{Bundle, Pair, bundle, common_name, signed, to_pem, validity};
 use super::secrets::{self, OWN, entry, pair};
 use super::{issue, now, provided};
 use crate::apply::namespace;
 use crate::build;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
-use crate::ownership::{Owner, owner};
+use crate::member_sets::digest;
+use crate::ownership::owner;
+use crate::tenant_mark::{Heritage, TenantMark};
 
 /// The entry with the CAs of the certificates that were issued since the last revocation.
 const ENTRY_ISSUERS: &str = "issuers.crt";
@@ -87,35 +91,74 @@ fn renewed(
     Ok((pair, issuers))
 }
 
-/// Brings the Secret up to date. `trusted` has the CAs of members, in PEM; `None` without TLS.
+/// Short names for the CAs of a bundle in PEM.
+pub(crate) fn authority_digests(pem: &str) -> Vec<String> {
+    bundle(pem.as_bytes()).keys().map(|id| digest(&id.0)).collect()
+}
+
+/// A keyspace's CAs but those that the operator has made, in PEM. Their Secret may be gone, so their subject tells them.
+pub(crate) fn without_issuers(keyspace: &KeyspaceStatus) -> String {
+    let mut authorities = bundle(keyspace.client_authorities.as_deref().unwrap_or_default().as_bytes());
+    authorities.retain(|_, one| common_name(&one.certificate) != Some(issue::issuer_name(&keyspace.name)));
+    String::from_utf8_lossy(&to_pem(&authorities)).into_owned()
+}
+
+/// Whom credentials are for.
+pub(crate) struct Grantee<'a> {
+    pub(crate) layout: &'a LayoutClaim,
+    pub(crate) mark: TenantMark,
+    pub(crate) keyspace: &'a KeyspaceStatus,
+    pub(crate) revoked_at: Option<&'a String>,
+}
+
+impl Grantee<'_> {
+    /// Whether the Secret's certificate is this tenant's. A restore into an empty keyspace changes the UID, and keeps the CAs.
+    fn inherits(&self, secret: &Secret) -> Result<bool, Error> {
+        match self.mark.heritage(&secret.metadata, self.layout) {
+            Heritage::Own => Ok(true),
+            Heritage::Predecessor => {
+                let trusted = bundle(
+                    self.keyspace
+                        .client_authorities
+                        .as_deref()
+                        .unwrap_or_default()
+                        .as_bytes(),
+                );
+                Ok(pair(secret, OWN).is_some_and(|pair| signed(&pair.chain(), &trusted).is_some()))
+            }
+            Heritage::OtherKeyspace => Err(Error::Stale(format!(
+                "Secret {} is another keyspace's",
+                secret.name_any()
+            ))),
+        }
+    }
+}
+
+/// Brings the Secret up to date. `trusted` has the CAs of members, in PEM; `None` without TLS. Returns `None` while a load may
+/// still bring back the Secret's tenant.
 pub(crate) async fn keep_credentials(
     context: &Context,
     cluster: &ValidatedCluster,
-    layout: &ShardLayout,
+    grantee: &Grantee<'_>,
     url: String,
     trusted: Option<String>,
-) -> Result<KeyspaceCredentials, Error> {
-    let name = names::keyspace_secret(&layout.name_any());
+) -> Result<Option<KeyspaceCredentials>, Error> {
+    let (layout, tenant) = (grantee.layout, &grantee.mark);
+    let name = names::keyspace_secret(&layout.layout);
     let found = provided::find(context, cluster, &name).await?;
-    let its_owner = found
-        .as_ref()
-        .map(|secret| owner(&secret.metadata, "", layout.uid().as_deref()));
-    if let Some(its_owner) = &its_owner {
-        its_owner.check(format!("Secret {name}"), &cluster.name)?;
+    let mut is_inherited = false;
+    if let Some(secret) = &found {
+        owner(&secret.metadata, &cluster.name, Some(&layout.uid)).check(format!("Secret {name}"), &cluster.name)?;
+        is_inherited = grantee.inherits(secret)?;
+        if !is_inherited && grantee.keyspace.loading {
+            return Ok(None);
+        }
     }
     let recorded = found
         .as_ref()
         .and_then(|secret| secret.annotations().get(ANNOTATION_REVOKED_AT));
-    let revoked_at = layout
-        .spec
-        .tls
-        .as_ref()
-        .and_then(|tls| tls.revoked_at.as_ref())
-        .or(recorded);
-    // An earlier layout of this name may have been another tenant's.
-    let present = found
-        .as_ref()
-        .filter(|_| its_owner == Some(Owner::Cluster) && revoked_at == recorded);
+    let revoked_at = grantee.revoked_at.or(recorded);
+    let present = found.as_ref().filter(|_| is_inherited && revoked_at == recorded);
     let mut entries = BTreeMap::from([(names::ENTRY_ENDPOINT.to_owned(), ByteString(url.into_bytes()))]);
     let (mut issuers, mut is_rotating) = (None, false);
     if let Some(trusted) = trusted {
@@ -130,7 +173,7 @@ pub(crate) async fn keep_credentials(
             is_rotating = authorities.len() > 1;
             rotation = present.map_or(rotation, |secret| Rotation::since(secret, &authorities));
         }
-        let made = renewed(cluster, &layout.spec.keyspace, present, rotation, now());
+        let made = renewed(cluster, &layout.keyspace, present, rotation, now());
         let (pair, bundle) = made.map_err(|error| Error::Certificate(error.to_string()))?;
         let files = [
             (names::ENTRY_AUTHORITIES, trusted.into_bytes()),
@@ -146,8 +189,11 @@ pub(crate) async fn keep_credentials(
     for file in OWN {
         data.entry(file.to_owned()).or_default();
     }
-    let is_current =
-        |secret: &&Secret| secret.data.as_ref() == Some(&data) && build::has_metadata(cluster, &secret.metadata);
+    let is_current = |secret: &&Secret| {
+        secret.data.as_ref() == Some(&data)
+            && build::has_metadata(cluster, &secret.metadata)
+            && tenant.is_on(&secret.metadata, cluster.uid.as_deref(), layout)
+    };
     let version = if let Some(current) = present.filter(is_current) {
         current.resource_version()
     } else {
@@ -157,7 +203,7 @@ pub(crate) async fn keep_credentials(
             data: Some(data),
             ..Secret::default()
         };
-        secret.metadata.owner_references = layout.owner_ref(&()).map(|owner| vec![owner]);
+        tenant.write(&mut secret.metadata, &cluster.name, layout);
         secret
             .annotations_mut()
             .extend(revoked_at.map(|at| (ANNOTATION_REVOKED_AT.to_owned(), at.clone())));
@@ -176,11 +222,11 @@ pub(crate) async fn keep_credentials(
             .map_err(Error::kube(format!("write Secret {name}")))?
             .resource_version()
     };
-    Ok(KeyspaceCredentials {
+    Ok(Some(KeyspaceCredentials {
         entries,
         issuers: issuers.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
         version: version.unwrap_or_default(),
-    })
+    }))
 }
 
 #[cfg(test)]

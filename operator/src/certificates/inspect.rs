@@ -98,6 +98,12 @@ pub(super) fn id(authority: &CertificateDer<'_>) -> AuthorityId {
     AuthorityId(data_encoding::HEXLOWER.encode(digest.as_ref()))
 }
 
+pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let name = certificate.subject().iter_common_name().next()?;
+    name.as_str().ok().map(str::to_owned)
+}
+
 /// When a certificate is valid; `None` if it cannot be read.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;

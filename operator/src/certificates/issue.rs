@@ -86,6 +86,11 @@ pub(super) fn keyspace_certificate(
     sign(cluster, &user, Vec::new(), usages, authority, now)
 }
 
+/// The common name of the CAs that [`revocable_certificate`] makes.
+pub(super) fn issuer_name(keyspace: &str) -> String {
+    format!("{keyspace} clients")
+}
+
 /// A certificate for the clients of a keyspace, and that of a CA which has signed nothing else, in PEM.
 pub(super) fn revocable_certificate(
     cluster: &ValidatedCluster,
@@ -94,7 +99,7 @@ pub(super) fn revocable_certificate(
 ) -> Result<(Pair, Vec<u8>), rcgen::Error> {
     let (issuer_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
     let mut issuer = authority_params(cluster);
-    issuer.distinguished_name = name(cluster, &format!("{keyspace} clients"));
+    issuer.distinguished_name = name(cluster, &issuer_name(keyspace));
     set_validity(&mut issuer, now.saturating_sub(AUTHORITY_CLOCK_ERROR), now + LIFE);
     let authority = issuer.self_signed(&issuer_key)?;
     let mut params = CertificateParams::default();
@@ -149,7 +154,8 @@ pub(super) fn in_domain(cluster: &ValidatedCluster, domain: Option<&str>) -> Val
     {
         let other = domain.filter(|domain| *domain != DEFAULT_DOMAIN);
         tls.hosts.extend(other.map(|domain| format!("{service}.{domain}")));
-        tls.hosts.push(keyspaces);
+        let full = format!("{keyspaces}.{}", domain.unwrap_or(DEFAULT_DOMAIN));
+        tls.hosts.extend([keyspaces, full]);
     }
     cluster
 }
@@ -224,6 +230,19 @@ mod tests {
     use serde_json::json;
 
     const NOW: Duration = Duration::from_secs(1_800_000_000);
+
+    #[test]
+    fn members_are_valid_for_the_full_names_of_their_tenants_services() {
+        let spec =
+            serde_json::json!({"members": 1, "version": "0.1.0", "storage": {"size": "1Gi"}, "tls": {"mode": "Auto"}});
+        for (domain, host) in [
+            (None, "*.shop.svc.cluster.local"),
+            (Some("example"), "*.shop.svc.example"),
+        ] {
+            let cluster = in_domain(&valid(spec.clone()), domain);
+            assert!(hosts(&cluster, Holder::Member(build::SHARED_CERTIFICATE)).contains(&host.to_owned()));
+        }
+    }
 
     #[test]
     fn a_member_is_known_by_its_names_and_a_client_is_no_member() {

@@ -23,7 +23,8 @@ use crate::health::RARELY;
 use crate::layout::{Checked, DeclaredLayout};
 use crate::member_sets::digest;
 use crate::outcome::Outcome;
-use crate::ownership::{Owner, owner};
+use crate::ownership::owner;
+use crate::tenant_mark::{Heritage, TenantMark};
 
 /// How many Secrets are read at the same time: a cluster has up to 1,000 keyspaces, and a lost member waits for the turn.
 const READS: usize = 16;
@@ -44,16 +45,49 @@ impl Files<'_> {
             return;
         }
         let claims: Vec<LayoutClaim> = layouts.values().map(|layout| layout.claim.clone()).collect();
-        let is_kept =
-            |claim: &&LayoutClaim| claim.keyspace != names::DEFAULT_KEYSPACE && !layouts[&claim.layout].has_service;
+        let is_kept = |claim: &&LayoutClaim| {
+            let layout = &layouts[&claim.layout];
+            claim.keyspace != names::DEFAULT_KEYSPACE && !layout.has_service && !layout.is_unbound()
+        };
         // A Secret is read again when what it follows has changed, and otherwise seldom.
         let clients = (
             to_pem(&self.clients.trusted),
             self.clients.pair.as_ref().map(|pair| &pair.certificate),
         );
         let followed = digest(&format!("{clients:?} {:?}", self.cluster.inherited_metadata));
-        let inputs = |claim: &LayoutClaim| format!("{followed} {claim:?}");
+        let marks = self
+            .context
+            .secrets
+            .of(namespace(self.cluster), &self.cluster.name)
+            .unwrap_or_default();
+        let cluster_uid = self.cluster.uid.clone();
         let key = format!("{}/{}", namespace(self.cluster), self.cluster.name);
+        let published = self
+            .context
+            .notes()
+            .get(&key)
+            .and_then(|notes| notes.ports.clone())
+            .unwrap_or_default();
+        // Clients are never told a port that another tenant has.
+        let port = |claim: &LayoutClaim| {
+            let declared = claim.port?;
+            if published
+                .get(&declared)
+                .is_none_or(|keyspace| *keyspace == claim.keyspace)
+            {
+                return Some(declared);
+            }
+            published
+                .iter()
+                .find_map(|(port, keyspace)| (*keyspace == claim.keyspace).then_some(*port))
+        };
+        let inputs = |claim: &LayoutClaim| {
+            let mark = marks.get(&names::keyspace_secret(&claim.layout));
+            format!(
+                "{followed} {claim:?} {cluster_uid:?} {:?} {mark:?}",
+                (&layouts[&claim.layout].tenant_uid, port(claim))
+            )
+        };
         let mut before = self.context.keyspace_secrets().remove(&key).unwrap_or_default();
         let (mut checked, mut due) = (BTreeMap::new(), Vec::<(&LayoutClaim, u16)>::new());
         for claim in owners(&claims).filter(is_kept) {
@@ -62,7 +96,7 @@ impl Files<'_> {
                 .filter(|known| known.get(&inputs(claim), RARELY).is_some())
             {
                 Some(known) => drop(checked.insert(claim.layout.clone(), known)),
-                None => due.extend(claim.port.map(|port| (claim, port))),
+                None => due.extend(port(claim).map(|port| (claim, port))),
             }
         }
         self.context.keyspace_secrets().insert(key.clone(), checked);
@@ -76,7 +110,7 @@ impl Files<'_> {
                 }
             };
             for ((claim, port), found) in some.iter().zip(found) {
-                let is_current = match self.keyspace_secret(claim, *port, found.as_ref()) {
+                let is_current = match self.keyspace_secret(&layouts[&claim.layout], *port, found.as_ref()) {
                     Ok(None) => found.is_some(),
                     Ok(Some(secret)) => outcome.enter(STEP, None, self.write(secret).await),
                     Err(error) => outcome.enter(STEP, None, Err(error)),
@@ -108,15 +142,29 @@ impl Files<'_> {
     }
 
     /// The Secret that a keyspace should have; `None` if it has it, or if there is nothing to sign with yet.
-    fn keyspace_secret(&self, claim: &LayoutClaim, port: u16, found: Option<&Secret>) -> Result<Option<Secret>, Error> {
-        let cluster = self.cluster;
+    fn keyspace_secret(
+        &self,
+        layout: &DeclaredLayout,
+        port: u16,
+        found: Option<&Secret>,
+    ) -> Result<Option<Secret>, Error> {
+        let (cluster, claim) = (self.cluster, &layout.claim);
         let owner = found.map(|secret| owner(&secret.metadata, &cluster.name, Some(claim.uid.as_str())));
         if let Some(owner) = &owner {
             let object = format!("Secret {}", names::keyspace_secret(&claim.layout));
             owner.check(object, &cluster.name)?;
         }
-        // An earlier layout of this name may have had another keyspace.
-        let present = found.filter(|_| owner == Some(Owner::Cluster)).map(KeyspaceFiles::read);
+        let mark = TenantMark {
+            keyspace: claim.keyspace.clone(),
+            uid: layout.tenant_uid.clone(),
+        };
+        let present = match found.map(|secret| mark.heritage(&secret.metadata, claim)) {
+            Some(Heritage::Own) => found.map(KeyspaceFiles::read),
+            Some(Heritage::Predecessor) if mark.uid.is_some() => None,
+            // The layout's own reconciliation finds its tenant, or says why not.
+            Some(Heritage::Predecessor | Heritage::OtherKeyspace) => return Ok(None),
+            None => None,
+        };
         let before = present.as_ref().and_then(|files| files.clients.pair.as_ref());
         let pair = match before.filter(|pair| self.is_like_clients(pair)) {
             Some(pair) => Some(pair.clone()),
@@ -132,9 +180,12 @@ impl Files<'_> {
                 pair,
             },
         };
-        let has_metadata = found.is_some_and(|secret| crate::build::has_metadata(cluster, &secret.metadata));
+        let has_metadata = found.is_some_and(|secret| {
+            crate::build::has_metadata(cluster, &secret.metadata)
+                && mark.is_on(&secret.metadata, cluster.uid.as_deref(), claim)
+        });
         let is_new = wanted.clients.pair.is_some() && (present.as_ref() != Some(&wanted) || !has_metadata);
-        Ok(is_new.then(|| wanted.secret(cluster, claim)))
+        Ok(is_new.then(|| wanted.secret(cluster, claim, &mark)))
     }
 
     fn judged(&self, pair: &Pair) -> Option<Signed> {

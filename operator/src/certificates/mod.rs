@@ -1,8 +1,8 @@
 //! Keeps the certificates of clusters with TLS: reads a cluster's Secrets, lets `althing_plan::certificates` decide, and
 //! writes. The kubelet carries new files to members, which take them without a restart.
 //!
-//! Contract: a turn may end between any two steps, and each step is safe to repeat. Secrets are read by name,
-//! because a watch would need the right to read all of them. Private keys are in no log, error or `Debug` output.
+//! Contract: a turn may end between any two steps, and each step is safe to repeat. Secrets are read by name.
+//! Private keys are in no log, error or `Debug` output.
 //!
 //! Not here: what members do with their files (`node/src/net/tls`).
 
@@ -39,7 +39,9 @@ use crate::observe::{Objects, has_tls};
 use crate::outcome::Outcome;
 use crate::ownership::{Owner, is_cluster, owner};
 
-pub(crate) use self::credentials::{KeyspaceCredentials, keep_credentials};
+pub(crate) use self::credentials::{
+    Grantee, KeyspaceCredentials, authority_digests, keep_credentials, without_issuers,
+};
 pub(crate) use self::issue::OPERATOR;
 pub(crate) use self::keyspaces::client_authorities;
 pub(crate) use self::standing::Standing;

@@ -10,18 +10,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use althing_crds::{Retention, ShardLayout, ValidatedCluster, names};
+use althing_crds::{Retention, ValidatedCluster, names};
 use althing_plan::certificates::Holder;
 use althing_plan::layout::ownership::LayoutClaim;
 use althing_plan::model::Ordinal;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use kube::{Resource, ResourceExt};
+use kube::ResourceExt;
 
 use super::inspect::{Bundle, Pair, bundle, to_pem};
 use super::issue::OPERATOR;
 use crate::build;
+use crate::tenant_mark::TenantMark;
 
 /// The entries of an authority that is to take the place of the present one.
 const NEXT: [&str; 2] = ["next.crt", "next.key"];
@@ -221,20 +221,11 @@ impl KeyspaceFiles {
         }
     }
 
-    /// The Secret, which is deleted with the layout.
-    pub(super) fn secret(&self, cluster: &ValidatedCluster, layout: &LayoutClaim) -> Secret {
+    pub(super) fn secret(&self, cluster: &ValidatedCluster, layout: &LayoutClaim, mark: &TenantMark) -> Secret {
         let endpoint = (names::ENTRY_ENDPOINT.to_owned(), self.endpoint.clone().into_bytes());
         let name = names::keyspace_secret(&layout.layout);
         let mut secret = secret(cluster, name, TLS, self.clients.entries().chain([endpoint]));
-        secret.metadata.owner_references = Some(vec![OwnerReference {
-            api_version: ShardLayout::api_version(&()).into_owned(),
-            kind: ShardLayout::kind(&()).into_owned(),
-            name: layout.layout.clone(),
-            uid: layout.uid.clone(),
-            // A layout that is declared anew takes the Secret over, as `ownership::owner` has it without a controller.
-            controller: None,
-            block_owner_deletion: None,
-        }]);
+        mark.write(&mut secret.metadata, &cluster.name, layout);
         secret
     }
 }

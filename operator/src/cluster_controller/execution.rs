@@ -5,6 +5,7 @@ use althing_plan::{holds_drains, min_available};
 use kube::ResourceExt;
 
 use super::planning::PlannedCluster;
+use super::retained;
 use crate::context::Context;
 use crate::execute::Executor;
 use crate::outcome::{Outcome, Refusal, TAKE_NAME};
@@ -32,6 +33,9 @@ pub(super) async fn execute(
         let version = version.filter(|version| !version.is_empty());
         upkeep::pods(context, cluster, world, version, outcome).await;
         placement::tell(context, cluster, world, &planned.plan.evacuate).await;
+        if let Some(tenants) = &planned.tenants {
+            retained::keep(context, cluster, tenants, world, outcome).await;
+        }
     } else if !planned.desired.deleting && holds_drains(&planned.desired, &world.observed) {
         // A pause must not let a drain delete data.
         let needed = min_available(&planned.desired, &world.observed, &planned.plan);

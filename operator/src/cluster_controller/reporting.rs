@@ -111,7 +111,18 @@ pub(super) fn status_report(
         valid_spec: serde_json::to_string(&raw.spec).ok(),
         rejected_image: planned.rejected_image.clone(),
         undeclared_keyspaces: match &planned.tenants {
-            Some(tenants) => undeclared(&world.keyspaces, &tenants.claims),
+            Some(tenants) => {
+                let mut found = undeclared(&world.keyspaces, &tenants.claims);
+                for test in world
+                    .tenants
+                    .iter()
+                    .flat_map(|all| &all.tenants)
+                    .filter(|one| one.temporary)
+                {
+                    found.retain(|keyspace| keyspace.name != test.name);
+                }
+                found
+            }
             None => raw
                 .status
                 .iter()
@@ -136,11 +147,10 @@ fn for_clients(serves: &BTreeMap<String, bool>, cluster: &str, planned: &Planned
     let cut_off = planned.tenants.as_ref().map(|all| all.without_endpoint(cluster, world));
     let cut_off = cut_off.unwrap_or_default();
     let is_reached = |keyspace: &String| has_endpoint && !cut_off.contains(keyspace);
-    let claims = planned.tenants.iter().flat_map(|all| &all.claims);
-    let closed = claims.filter(|claim| world.closed.contains(&claim.keyspace));
+    let unserved = planned.tenants.iter().flat_map(|all| all.unserved(world));
     let each = serves.iter();
     each.map(|(keyspace, serves)| (keyspace.clone(), *serves && is_reached(keyspace)))
-        .chain(closed.map(|claim| (claim.keyspace.clone(), false)))
+        .chain(unserved.map(|keyspace| (keyspace.clone(), false)))
         .collect()
 }
 

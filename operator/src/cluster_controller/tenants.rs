@@ -7,11 +7,13 @@ use althing_plan::layout::ownership::{LayoutClaim, owners};
 use althing_plan::model::Ordinal;
 use k8s_openapi::jiff::Timestamp;
 
+use super::ports;
 use crate::apply::namespace;
 use crate::context::Context;
 use crate::layout::{DeclaredLayout, KeyspaceService};
 use crate::member_sets::{MemberSet, label_changes};
 use crate::observe::ObservedCluster;
+use crate::tenant_mark::TenantMark;
 use crate::watch_store::Summaries;
 
 /// For so many seconds, the members of a new keyspace are awaited at short intervals.
@@ -20,16 +22,44 @@ const NEW_SECONDS: i64 = 600;
 pub(super) struct ClusterTenants {
     pub(super) layouts: Summaries<DeclaredLayout>,
     pub(super) claims: Vec<LayoutClaim>,
-    services: Summaries<KeyspaceService>,
+    pub(super) services: Summaries<KeyspaceService>,
+    pub(super) secrets: Summaries<TenantMark>,
+    /// The keyspaces on the cluster's Service, by port.
+    pub(super) ports: BTreeMap<u16, String>,
 }
 
 impl ClusterTenants {
-    pub(super) fn of(context: &Context, cluster: &ValidatedCluster) -> Option<Self> {
+    /// `published`: the last `ports`, if they are known.
+    pub(super) async fn of(
+        context: &Context,
+        cluster: &ValidatedCluster,
+        world: &ObservedCluster,
+        published: Option<BTreeMap<u16, String>>,
+    ) -> Option<Self> {
         let layouts = context.layouts.of(namespace(cluster), &cluster.name)?;
+        let published = match published {
+            Some(known) => known,
+            None => ports::read(context, cluster).await?,
+        };
         Some(Self {
             services: context.services.of(namespace(cluster), &cluster.name)?,
+            secrets: context
+                .secrets
+                .of(namespace(cluster), &cluster.name)
+                .unwrap_or_default(),
             claims: layouts.values().map(|layout| layout.claim.clone()).collect(),
+            ports: ports::wanted(&layouts, world.tenants.as_ref(), &published),
             layouts,
+        })
+    }
+
+    /// The declared keyspaces that are closed, cannot be created, or are not their layouts' tenants.
+    pub(super) fn unserved<'a>(&'a self, world: &'a ObservedCluster) -> impl Iterator<Item = &'a String> {
+        let present: BTreeSet<&String> = world.keyspaces.iter().map(|keyspace| &keyspace.name).collect();
+        self.layouts.values().filter_map(move |layout| {
+            let name = &layout.claim.keyspace;
+            let is_missing = layout.obstacle.is_some() && !present.contains(name);
+            (is_missing || layout.is_unbound() || world.closed.contains(name)).then_some(name)
         })
     }
 
@@ -64,7 +94,15 @@ impl ClusterTenants {
             .holders(cluster, world)
             .into_iter()
             .filter_map(|(_, members)| members);
-        let sets: BTreeSet<MemberSet> = selected.chain(next).collect();
+        // Also of the tenants whose layouts are gone.
+        let marks = self.services.values().filter_map(|service| service.mark.as_ref());
+        let served: BTreeSet<&String> = marks.map(|mark| &mark.keyspace).collect();
+        let retained = world
+            .keyspaces
+            .iter()
+            .filter(|keyspace| served.contains(&keyspace.name));
+        let retained = retained.filter_map(|keyspace| MemberSet::of(cluster, keyspace));
+        let sets: BTreeSet<MemberSet> = selected.chain(next).chain(retained).collect();
         let mut changes = label_changes(&sets, &world.pods);
         if world.keyspaces.is_empty() {
             // Without the shard map, it is not known which sets are next.

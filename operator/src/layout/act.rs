@@ -1,23 +1,18 @@
 //! Executes a layout's steps.
 
 use althing_admin::ProblemReason;
-use althing_crds::{ShardLayout, ValidatedLayout, names};
+use althing_crds::ValidatedLayout;
+use althing_crds::latest::ShardLayout;
 use althing_plan::Reason;
+use althing_plan::layout::tenant::TenantStep;
 use althing_plan::layout::{LayoutPlan, LayoutStep, Obstacle};
-use kube::api::{Patch, PatchParams};
-use kube::{Api, Resource, ResourceExt};
-use serde_json::json;
 
 use super::snapshot::ClusterSnapshot;
 use crate::admin::AdminError;
-use crate::apply::namespace_of;
 use crate::context::Context;
-use crate::error::{Error, is_not_found};
+use crate::error::Error;
 use crate::events;
-
-/// The field manager of the finalizer. It differs from the status' manager, because server-side apply removes what a
-/// manager no longer sends.
-const MANAGER: &str = "althing-operator-finalizer";
+use crate::finalizer::set_finalizer;
 
 /// Executes the steps in order. Returns an obstacle, not an error, if a member refuses a request for a reason that only
 /// a person or time can remove.
@@ -27,11 +22,12 @@ pub(super) async fn run(
     layout: &ValidatedLayout,
     world: &ClusterSnapshot,
     plan: &LayoutPlan,
+    tenant_step: Option<&TenantStep>,
 ) -> Result<Option<Obstacle>, Error> {
     for (step, reason) in &plan.steps {
         match step {
-            LayoutStep::AddFinalizer => finalizer(context, raw, true).await?,
-            LayoutStep::RemoveFinalizer => finalizer(context, raw, false).await?,
+            LayoutStep::AddFinalizer => set_finalizer(context, raw, true).await?,
+            LayoutStep::RemoveFinalizer => set_finalizer(context, raw, false).await?,
             LayoutStep::Put(request) => {
                 let answer = world
                     .admin
@@ -56,6 +52,30 @@ pub(super) async fn run(
         );
         let subject = format!("keyspace {}", layout.keyspace);
         events::layout(context, raw, step.word(), &subject, format!("{subject}: {reason}")).await;
+    }
+    if let Some(step) = tenant_step {
+        let answer = match step.grace_seconds {
+            Some(grace) => world.admin.delete_tenant(leader(world)?, &step.uid, grace).await,
+            None => world.admin.undelete_tenant(leader(world)?, &step.uid).await,
+        };
+        if let Some(refused) = answered(layout, answer)? {
+            return Ok(Some(refused));
+        }
+        let what = step.describe(&layout.keyspace);
+        tracing::info!(
+            layout = layout.name,
+            step = step.word(),
+            what,
+            "the step for the layout succeeded"
+        );
+        events::layout(
+            context,
+            raw,
+            step.word(),
+            &format!("keyspace {}", layout.keyspace),
+            what,
+        )
+        .await;
     }
     Ok(None)
 }
@@ -104,28 +124,5 @@ fn answered(layout: &ValidatedLayout, answer: Result<(), AdminError>) -> Result<
             doing: format!("change keyspace {} of {}", layout.keyspace, layout.cluster),
             source,
         }),
-    }
-}
-
-/// Adds or removes the operator's finalizer; others stay.
-async fn finalizer(context: &Context, raw: &ShardLayout, wanted: bool) -> Result<(), Error> {
-    let name = raw.name_any();
-    let namespace = namespace_of(raw);
-    let layouts: Api<ShardLayout> = Api::namespaced(context.client.clone(), &namespace);
-    let mut body = json!({
-        "apiVersion": ShardLayout::api_version(&()),
-        "kind": ShardLayout::kind(&()),
-        "metadata": {"name": name},
-    });
-    if wanted {
-        body["metadata"]["finalizers"] = json!([names::FINALIZER_KEYSPACE]);
-    }
-    let how = PatchParams::apply(MANAGER).force();
-    match layouts.patch(&name, &how, &Patch::Apply(&body)).await {
-        Ok(_) => Ok(()),
-        Err(error) if is_not_found(&error) => Ok(()),
-        Err(error) => Err(Error::kube(format!("change the finalizer of ShardLayout {name}"))(
-            error,
-        )),
     }
 }

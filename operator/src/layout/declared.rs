@@ -1,6 +1,7 @@
 //! What the operator keeps of every layout, from its watch.
 
 use althing_crds::names;
+use althing_plan::Reason;
 use althing_plan::layout::ownership::LayoutClaim;
 use kube::ResourceExt;
 use kube::api::DynamicObject;
@@ -13,6 +14,29 @@ use crate::watch_store::Summary;
 pub(crate) struct DeclaredLayout {
     pub(crate) claim: LayoutClaim,
     pub(crate) has_service: bool,
+    /// From its status.
+    pub(crate) tenant_uid: Option<String>,
+    /// The reason of its condition `Ready`, if that is one of [`UNBOUND`] or [`NOT_CREATED`].
+    pub(crate) obstacle: Option<Reason>,
+}
+
+/// The keyspace of its name, if there is one, is not its tenant's.
+const UNBOUND: [Reason; 3] = [Reason::TenantDeleted, Reason::TenantNotFound, Reason::TenantDiffers];
+/// If its keyspace is absent, it stays so.
+const NOT_CREATED: [Reason; 7] = [
+    Reason::Restoring,
+    Reason::RestoreFailed,
+    Reason::Refused,
+    Reason::ClientCARefused,
+    Reason::PortTaken,
+    Reason::NameTaken,
+    Reason::Invalid,
+];
+
+impl DeclaredLayout {
+    pub(crate) fn is_unbound(&self) -> bool {
+        self.obstacle.is_some_and(|reason| UNBOUND.contains(&reason))
+    }
 }
 
 impl Summary for DeclaredLayout {
@@ -28,10 +52,20 @@ impl Summary for DeclaredLayout {
             keyspace: spec["keyspace"].as_str().unwrap_or(names::DEFAULT_KEYSPACE).to_owned(),
             port: spec["port"].as_u64().and_then(|port| u16::try_from(port).ok()),
         };
-        let has_service = spec["service"].is_object();
-        Some((
-            spec["clusterRef"]["name"].as_str()?.to_owned(),
-            Self { claim, has_service },
-        ))
+        let status = &layout.data["status"];
+        let mut conditions = status["conditions"].as_array().into_iter().flatten();
+        let ready = conditions.find(|condition| condition["type"] == "Ready");
+        let summary = Self {
+            claim,
+            has_service: spec["service"].is_object(),
+            tenant_uid: status["tenantUID"].as_str().map(str::to_owned),
+            obstacle: ready.and_then(|ready| {
+                UNBOUND
+                    .into_iter()
+                    .chain(NOT_CREATED)
+                    .find(|reason| ready["reason"] == reason.word())
+            }),
+        };
+        Some((spec["clusterRef"]["name"].as_str()?.to_owned(), summary))
     }
 }

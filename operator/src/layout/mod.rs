@@ -9,6 +9,7 @@ mod cache;
 mod declared;
 mod delivery;
 mod publish;
+mod revocation;
 mod service;
 mod snapshot;
 mod status;
@@ -18,30 +19,34 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use althing_admin::KeyspaceStatus;
-use althing_crds::{InvalidResource, ShardLayout, TlsMode, ValidatedLayout, names};
+use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
+use althing_crds::{InvalidResource, TlsMode, ValidatedLayout, names};
 use althing_plan::layout::ownership::{LayoutClaim, taken};
+use althing_plan::layout::tenant::{Binding, TenantStep};
 use althing_plan::layout::{LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, assess, keyspaces, plan};
-use althing_plan::{ConditionKind, ConditionStatus, Reason, told_hours};
+use althing_plan::{ConditionKind, ConditionStatus, Reason};
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 
 pub(crate) use cache::{Checked, LayoutCache};
 pub(crate) use declared::DeclaredLayout;
-pub(crate) use service::KeyspaceService;
-pub(crate) use snapshot::{cluster_seen, shard_map};
+pub(crate) use service::{KeyspaceService, redirect_service};
+pub(crate) use snapshot::{cluster_seen, read_tenants};
 
 use self::cache::{LayoutRecord, SharedRecord};
 use self::snapshot::ClusterSnapshot;
 use self::status::{invalid, unobserved};
 use crate::apply::namespace_of;
-use crate::backup::initial::{hold_for_rollback, restore_layout};
+use crate::backup::initial::{hold_for_legacy_rollback, restore_layout};
 use crate::certificates::{self, KeyspaceCredentials};
 use crate::context::Context;
 use crate::error::Error;
 use crate::health::RARELY;
 use crate::installation::ELSEWHERE;
 use crate::member_sets::MemberSet;
+use crate::tenant_mark::TenantMark;
 use crate::turn;
 use crate::watch_store::Summaries;
 
@@ -99,8 +104,8 @@ struct LayoutTurn<'a> {
     layouts: Summaries<DeclaredLayout>,
     services: Summaries<KeyspaceService>,
     observed: LayoutObserved,
-    /// For the status.
-    passwords_version: Option<String>,
+    /// The last status, with what this reconciliation has to remember.
+    status: ShardLayoutStatus,
 }
 
 async fn run_stages(
@@ -123,6 +128,9 @@ async fn run_stages(
         return Ok(NextTurn::After(RARELY));
     };
     record.version = raw.resource_version();
+    if context.secret_watch.follow(&raw) {
+        (record.credentials, record.delivered, record.users) = (None, None, None);
+    }
 
     let (layout, mistake) = match validate(&raw, record) {
         Ok(layout) => (layout, None),
@@ -150,7 +158,8 @@ async fn run_stages(
     if (snapshot.unread && raw.status.is_some()) || record.stepped_at.is_some_and(|step| snapshot.began < step) {
         return Ok(NextTurn::Soon);
     }
-    let Some(mut turn) = LayoutTurn::new(context, raw, layout, snapshot) else {
+    let Some(mut turn) = LayoutTurn::new(context, raw, layout, snapshot).filter(|turn| !turn.binding().is_torn())
+    else {
         return Ok(NextTurn::Soon);
     };
 
@@ -217,8 +226,7 @@ impl<'a> LayoutTurn<'a> {
         }
         let competes =
             |other: &&LayoutClaim| other.keyspace == own.keyspace || (own.port.is_some() && other.port == own.port);
-        let status = raw.status.as_ref();
-        let mut conditions = status.iter().flat_map(|status| &status.conditions);
+        let status = raw.status.clone().unwrap_or_default();
         let observed = LayoutObserved {
             cluster: snapshot.cluster.as_ref().map(cluster_seen),
             claims: layouts
@@ -229,12 +237,12 @@ impl<'a> LayoutTurn<'a> {
                 .collect(),
             finalizer: raw.finalizers().iter().any(|name| name == names::FINALIZER_KEYSPACE),
             client_authorities: Ok(None),
-            told_hours: conditions.find_map(|condition| told_hours(&condition.message)),
+            told_hours: status.full_within_hours.map(i64::unsigned_abs),
             layout: snapshot.map_for(&layout.keyspace),
         };
         Some(Self {
             services: context.services.of(&namespace, &layout.cluster)?,
-            passwords_version: status.and_then(|status| status.passwords_version.clone()),
+            status,
             context,
             raw,
             layout,
@@ -251,6 +259,32 @@ impl<'a> LayoutTurn<'a> {
         map.keyspaces
             .iter()
             .find(|keyspace| keyspace.name == self.layout.keyspace)
+    }
+
+    fn binding(&self) -> Binding<'_> {
+        Binding::new(&self.raw, &self.observed, &self.snapshot.tenants)
+    }
+
+    /// The keyspace, if it is that of the layout's tenant.
+    fn own_keyspace(&self) -> Option<&KeyspaceStatus> {
+        self.binding().tenant().and(self.keyspace())
+    }
+
+    fn claim(&self) -> &LayoutClaim {
+        &self.layouts[&self.layout.name].claim
+    }
+
+    fn mark(&self) -> TenantMark {
+        TenantMark {
+            keyspace: self.layout.keyspace.clone(),
+            uid: self.binding().tenant().map(|tenant| tenant.uid.clone()),
+        }
+    }
+
+    /// Whether the shard map has the CAs that the keyspace shall have.
+    fn has_authorities(&self) -> bool {
+        self.keyspace()
+            .is_some_and(|keyspace| self.observed.client_authorities.as_ref() == Ok(&keyspace.client_authorities))
     }
 
     fn holders(&self) -> Option<MemberSet> {
@@ -280,18 +314,36 @@ impl<'a> LayoutTurn<'a> {
         is_cached: bool,
     ) -> Result<NextTurn, Error> {
         let context = self.context;
-        let mut credentials = None;
-        if self.is_in_charge() {
-            if self.raw.spec.service.is_some() {
+        self.notice_revocation().await?;
+        let unconfirmed = self.spread_revocation().await;
+        let (mut credentials, mut trespass, mut unreadable_ca) = (None, None, None);
+        let (is_in_charge, has_service) = (self.is_in_charge(), self.raw.spec.service.is_some());
+        if is_in_charge {
+            if has_service {
                 self.layout.port = self.layout.port.or_else(|| self.assign_port(shared));
-                credentials = Some(self.keep_credentials(record).await?);
-            } else {
+            }
+            trespass = self.trespass();
+        }
+        if is_in_charge && trespass.is_none() {
+            if has_service {
+                credentials = self.keep_credentials(record).await?;
+            } else if self.own_keyspace().is_some() {
                 self.delete_service().await?;
             }
-            self.observed.client_authorities = self.client_authorities(credentials.as_ref()).await?;
+            unreadable_ca = self.choose_authorities(credentials.as_ref()).await?;
         }
-        let planned = self.plan().await?;
-        if !planned.steps.is_empty() {
+        let (planned, tenant_step) = match trespass {
+            Some(_) => (
+                LayoutPlan {
+                    steps: Vec::new(),
+                    obstacle: trespass,
+                },
+                None,
+            ),
+            None => self.plan().await?,
+        };
+        let has_steps = !planned.steps.is_empty() || tenant_step.is_some();
+        if has_steps {
             // The layout may have been edited while it waited for its turn.
             let guarded = DeserializeGuard(Ok(self.raw.clone()));
             let is_outdated = is_cached
@@ -304,46 +356,94 @@ impl<'a> LayoutTurn<'a> {
                 return Ok(NextTurn::Soon);
             }
         }
-        let refused = act::run(context, &self.raw, &self.layout, &self.snapshot, &planned).await;
-        if planned.steps.iter().any(|(step, _)| act::changes_map(step)) {
+        let refused = act::run(
+            context,
+            &self.raw,
+            &self.layout,
+            &self.snapshot,
+            &planned,
+            tenant_step.as_ref(),
+        )
+        .await;
+        if tenant_step.is_some() || planned.steps.iter().any(|(step, _)| act::changes_map(step)) {
             record.stepped_at = Some(Instant::now());
         }
         let refused = refused?;
         let obstacle = planned.obstacle.as_ref();
-        if self.layout.deleting && obstacle.is_none_or(|obstacle| obstacle.reason != Reason::Paused) {
-            return Ok(ended(refused, &planned));
+        let is_held =
+            obstacle.is_some_and(|one| Reason::includes(&[Reason::Paused, Reason::UpgradePending], one.reason));
+        if self.layout.deleting && !is_held {
+            return Ok(ended(refused, has_steps || obstacle.is_some()));
         }
-        let missing = match &credentials {
+        let mut missing = match &credentials {
             Some(credentials) => self.publish(record, credentials).await,
             None => None,
         };
-        let assessment = self.judge(&planned, refused.as_ref(), missing.as_ref());
+        if is_in_charge {
+            let pending = (!self.has_authorities()).then(|| Obstacle {
+                reason: Reason::CertificatePending.word(),
+                message: "the members do not have the keyspace's new client CAs yet".to_owned(),
+                stuck: false,
+            });
+            missing = missing.or(self.retire_users(record).await).or(pending);
+        }
+        let assessment = self.judge(
+            &planned,
+            refused.as_ref().or(unreadable_ca.as_ref()),
+            unconfirmed.or(missing).as_ref(),
+        );
         status::write(context, &self.raw, record, Some(self), &assessment).await?;
-        let has_stepped = !planned.steps.is_empty() && refused.is_none();
-        Ok(if has_stepped {
+        let is_revoking = self.own_keyspace().is_some()
+            && self
+                .status
+                .revocation
+                .as_ref()
+                .is_some_and(|revocation| !revocation.applied);
+        Ok(if is_revoking || (has_steps && refused.is_none()) {
             NextTurn::Soon
         } else {
             next_turn(&assessment, &self.observed)
         })
     }
 
-    async fn plan(&self) -> Result<LayoutPlan, Error> {
-        let (context, raw, seen) = (self.context, &self.raw, &self.observed.layout);
+    async fn plan(&self) -> Result<(LayoutPlan, Option<TenantStep>), Error> {
+        let (context, raw, snapshot) = (self.context, &self.raw, &self.snapshot);
         let mut planned = plan(&self.layout, &self.observed);
-        if self.is_in_charge() && planned.obstacle.is_none() && self.keyspace().is_none_or(|keyspace| keyspace.loading)
-        {
-            let rollbacks = self
-                .snapshot
+        if self.is_in_charge() && planned.obstacle.is_none() && self.keyspace().is_none() {
+            let rollbacks = snapshot
                 .rollbacks(context, &namespace_of(raw), &self.layout.cluster)
                 .await?;
-            if hold_for_rollback(raw, rollbacks, self.keyspace().is_some(), &mut planned) {
-                return Ok(planned);
-            }
+            hold_for_legacy_rollback(raw, rollbacks, &mut planned);
         }
-        Ok(restore_layout(context, raw, self.snapshot.cluster.as_ref(), seen, planned).await)
+        let planned = restore_layout(context, raw, snapshot.cluster.as_ref(), &self.observed.layout, planned).await;
+        Ok(self.binding().plan(planned, Timestamp::now()))
     }
 
-    /// The CAs of the keyspace's own clients, for the planner. No watch reports changes of a declared one.
+    /// Gives the planner the CAs of the keyspace's own clients. If the declared ones cannot be read, those in the shard map stand in
+    /// for them, so that a revocation goes on; the obstacle says so.
+    async fn choose_authorities(
+        &mut self,
+        credentials: Option<&KeyspaceCredentials>,
+    ) -> Result<Option<Obstacle>, Error> {
+        let issuers = credentials.and_then(|credentials| credentials.issuers.as_deref());
+        let (authorities, unreadable) = match (
+            self.client_authorities(credentials).await?,
+            self.own_keyspace().zip(issuers),
+        ) {
+            (Err(message), Some((keyspace, issuers))) => (
+                Ok(Some(certificates::without_issuers(keyspace) + issuers)),
+                Some(message),
+            ),
+            (found, Some(_) | None) => (found, None),
+        };
+        self.observed.client_authorities = authorities;
+        Ok(unreadable.map(|message| Obstacle {
+            reason: Reason::ClientCARefused.word(),
+            message,
+            stuck: true,
+        }))
+    }
+
     async fn client_authorities(
         &self,
         credentials: Option<&KeyspaceCredentials>,
@@ -365,8 +465,8 @@ impl<'a> LayoutTurn<'a> {
     }
 }
 
-/// Unless a pause holds it, a layout that is being deleted gets no status: it is gone, or waits until its keyspace is.
-fn ended(refused: Option<Obstacle>, planned: &LayoutPlan) -> NextTurn {
+/// Unless a pause or an upgrade holds it, a layout that is being deleted gets no status: it is gone, or waits until its keyspace is.
+fn ended(refused: Option<Obstacle>, is_busy: bool) -> NextTurn {
     match refused {
         Some(refused) => {
             tracing::warn!(
@@ -377,7 +477,7 @@ fn ended(refused: Option<Obstacle>, planned: &LayoutPlan) -> NextTurn {
             NextTurn::Regular
         }
         // Another finalizer may still hold the layout.
-        None if planned.steps.is_empty() && planned.obstacle.is_none() => NextTurn::After(RARELY),
+        None if !is_busy => NextTurn::After(RARELY),
         None => NextTurn::Soon,
     }
 }
@@ -397,12 +497,13 @@ fn next_turn(assessment: &LayoutAssessment, observed: &LayoutObserved) -> NextTu
 
 /// The address of the keyspace for clients; `None` for a keyspace without Service and port that is not the default one. Clients
 /// reach that by a host name, and the operator does not know its DNS records.
-fn endpoint(raw: &ShardLayout, layout: &ValidatedLayout) -> Option<String> {
+fn endpoint(raw: &ShardLayout, keyspace: &KeyspaceStatus) -> Option<String> {
     let (service, port) = if raw.spec.service.is_some() {
-        (names::keyspace_service(&layout.name), names::CLIENT_PORT)
+        (names::keyspace_service(&raw.name_any()), names::CLIENT_PORT)
     } else {
-        let default = (layout.keyspace == names::DEFAULT_KEYSPACE).then_some(names::CLIENT_PORT);
-        (layout.cluster.clone(), layout.port.or(default)?)
+        let default = (keyspace.name == names::DEFAULT_KEYSPACE).then_some(names::CLIENT_PORT);
+        // The declared port may still be another tenant's.
+        (raw.spec.cluster_ref.name.clone(), keyspace.port.or(default)?)
     };
     Some(format!("{}:{port}", names::client_host(&service, &namespace_of(raw))))
 }

@@ -11,12 +11,12 @@ use super::cache::{Checked, LayoutRecord};
 use super::users::{self, KeyspaceUsers};
 use super::{LayoutTurn, delivery, endpoint};
 use crate::apply::namespace_of;
-use crate::certificates::{self, KeyspaceCredentials};
+use crate::certificates::{self, Grantee, KeyspaceCredentials};
 use crate::error::Error;
 use crate::health::RARELY;
 use crate::member_sets::digest;
 
-/// No watch reports a new password.
+/// No watch reports what root does to the users.
 const USERS_MAX_AGE: Duration = Duration::from_secs(60);
 
 fn obstacle(reason: Reason, outcome: Result<Result<(), String>, Error>) -> Option<Obstacle> {
@@ -36,8 +36,20 @@ fn obstacle(reason: Reason, outcome: Result<Result<(), String>, Error>) -> Optio
 }
 
 impl LayoutTurn<'_> {
-    /// Keeps the layout's Secret. It comes before the plan, which gives members the CA of its certificate.
-    pub(super) async fn keep_credentials(&self, record: &mut LayoutRecord) -> Result<KeyspaceCredentials, Error> {
+    /// Keeps the tenant's Secret, once it exists. It comes before the plan, which gives members the CA of its certificate.
+    pub(super) async fn keep_credentials(
+        &self,
+        record: &mut LayoutRecord,
+    ) -> Result<Option<KeyspaceCredentials>, Error> {
+        let Some(keyspace) = self.own_keyspace() else {
+            return Ok(None);
+        };
+        let grantee = Grantee {
+            layout: self.claim(),
+            mark: self.mark(),
+            keyspace,
+            revoked_at: self.raw.spec.tls.as_ref().and_then(|tls| tls.revoked_at.as_ref()),
+        };
         let pending = || Error::Stale("the cluster has no valid spec or no certificates yet".to_owned());
         let cluster = self.snapshot.valid.as_ref().ok_or_else(pending)?;
         let trusted = match &cluster.tls {
@@ -50,17 +62,19 @@ impl LayoutTurn<'_> {
             None => None,
         };
         let scheme = if trusted.is_some() { "https" } else { "http" };
-        let url = format!("{scheme}://{}", endpoint(&self.raw, &self.layout).unwrap_or_default());
+        let url = format!("{scheme}://{}", endpoint(&self.raw, keyspace).unwrap_or_default());
         let inputs = digest(&format!(
             "{:?} {trusted:?} {:?} {:?}",
-            self.raw.metadata.uid, self.raw.spec.tls, cluster.inherited_metadata
+            (&self.raw.metadata.uid, &cluster.uid, &grantee.mark),
+            self.raw.spec.tls,
+            cluster.inherited_metadata
         ));
         if let Some(known) = record.credentials.as_ref().and_then(|known| known.get(&inputs, RARELY)) {
-            return Ok(known.clone());
+            return Ok(Some(known.clone()));
         }
         record.credentials = None;
-        let kept = certificates::keep_credentials(self.context, cluster, &self.raw, url, trusted).await?;
-        record.credentials = Some(Checked::new(inputs, kept.clone()));
+        let kept = certificates::keep_credentials(self.context, cluster, &grantee, url, trusted).await?;
+        record.credentials = kept.clone().map(|kept| Checked::new(inputs, kept));
         Ok(kept)
     }
 
@@ -73,10 +87,7 @@ impl LayoutTurn<'_> {
         let keyspace = self
             .keyspace()
             .filter(|keyspace| keyspace.state == KeyspaceState::Active && !keyspace.loading)?;
-        let (id, is_trusted) = (
-            keyspace.id,
-            self.observed.client_authorities.as_ref() == Ok(&keyspace.client_authorities),
-        );
+        let id = keyspace.id;
         let users = match self.raw.spec.auth.clone() {
             Some(auth) => obstacle(Reason::UsersRefused, self.keep_users(record, &auth, id).await),
             None => None,
@@ -95,16 +106,32 @@ impl LayoutTurn<'_> {
             Err(error @ Error::NameTaken { .. }) => obstacle(Reason::NameTaken, Err(error)),
             Err(error) => obstacle(Reason::StepFailed, Err(error)),
         };
-        let delivery = if is_trusted || self.raw.spec.deliver_to.is_empty() {
+        // A new certificate is delivered when the members accept it.
+        let delivery = if self.has_authorities() {
             self.deliver(record, credentials).await
         } else {
-            Some(Obstacle {
-                reason: Reason::CertificatePending.word(),
-                message: "the new client certificate is delivered when the members accept it".to_owned(),
-                stuck: false,
-            })
+            None
         };
         users.or(service).or(delivery)
+    }
+
+    /// Deletes the users of a `spec.auth` that was removed. Authentication stays on, or they would need no password.
+    pub(super) async fn retire_users(&mut self, record: &mut LayoutRecord) -> Option<Obstacle> {
+        if self.raw.spec.auth.is_some() || self.status.users.is_empty() || self.own_keyspace()?.loading {
+            return None;
+        }
+        record.users = None;
+        let users = KeyspaceUsers {
+            admin: &self.snapshot.admin,
+            member: self.snapshot.listeners.leader.as_ref()?,
+            keyspace: &self.layout.keyspace,
+        };
+        let deleted = users.delete(&self.status.users).await;
+        if deleted.is_ok() {
+            self.status.users.clear();
+            self.status.passwords_version = None;
+        }
+        obstacle(Reason::UsersRefused, deleted.map(Ok))
     }
 
     async fn keep_users(
@@ -131,7 +158,8 @@ impl LayoutTurn<'_> {
             .as_ref()
             .and_then(|known| known.get(&inputs, USERS_MAX_AGE))
         {
-            self.passwords_version = Some(version.clone());
+            self.status.passwords_version = Some(version.clone());
+            self.status.users = auth.users.iter().map(|user| user.name.clone()).collect();
             return Ok(Ok(()));
         }
         let passwords = match users::passwords(self.context, &namespace_of(&self.raw), auth).await? {
@@ -139,16 +167,25 @@ impl LayoutTurn<'_> {
             Err(message) => return Ok(Err(message)),
         };
         let version = digest(&format!("{keyspace} {}", passwords.versions));
+        // Also if only some of the requests succeed.
+        let declared: Vec<String> = auth.users.iter().map(|user| user.name.clone()).collect();
+        self.status.users.retain(|name| !declared.contains(name));
+        self.status.users.extend(declared.iter().cloned());
         let users = KeyspaceUsers {
             admin: &snapshot.admin,
             member,
             keyspace: &self.layout.keyspace,
         };
         users
-            .keep(auth, &passwords, self.passwords_version.as_ref() != Some(&version))
+            .keep(
+                auth,
+                &passwords,
+                self.status.passwords_version.as_ref() != Some(&version),
+            )
             .await?;
+        self.status.users = declared;
         record.users = Some(Checked::new(inputs, version.clone()));
-        self.passwords_version = Some(version);
+        self.status.passwords_version = Some(version);
         Ok(Ok(()))
     }
 

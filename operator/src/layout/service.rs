@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
-use althing_crds::{ShardLayout, ValidatedCluster, names};
+use althing_crds::{ValidatedCluster, names};
+use althing_plan::Reason;
+use althing_plan::layout::Obstacle;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{Patch, PatchParams};
 use kube::runtime::watcher::Event;
-use kube::{Api, Resource, ResourceExt};
+use kube::{Api, ResourceExt};
+use serde_json::json;
 
 use super::LayoutTurn;
 use super::cache::SharedRecord;
@@ -18,6 +21,7 @@ use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_not_found};
 use crate::member_sets::{LABEL_VALUE, MemberSet, digest};
 use crate::ownership::owner;
+use crate::tenant_mark::{Heritage, TenantMark};
 use crate::watch_store::Summary;
 
 /// The annotation with the members that it leads to.
@@ -29,8 +33,10 @@ const ANNOTATION_DIGEST: &str = "althing.dev/digest";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct KeyspaceService {
     pub(crate) members: Option<MemberSet>,
-    owner: Option<String>,
-    target_port: Option<u16>,
+    pub(crate) mark: Option<TenantMark>,
+    /// UIDs.
+    owners: BTreeSet<String>,
+    pub(crate) target_port: Option<u16>,
     selector: Option<BTreeMap<String, String>>,
     digest: Option<String>,
 }
@@ -49,9 +55,12 @@ impl Summary for KeyspaceService {
                 IntOrString::String(_) => None,
             });
         let annotation = |key: &str| service.annotations().get(key);
+        let owners = service.owner_references().iter();
+        let owners = owners.filter(|owner| owner.api_version.split('/').next() == Some(names::GROUP));
         let summary = Self {
             members: annotation(ANNOTATION_MEMBERS).and_then(|text| MemberSet::parse(text)),
-            owner: service.owner_references().first().map(|owner| owner.uid.clone()),
+            mark: TenantMark::read(&service.metadata),
+            owners: owners.map(|owner| owner.uid.clone()).collect(),
             target_port: target,
             selector: spec.selector.clone(),
             digest: annotation(ANNOTATION_DIGEST).cloned(),
@@ -62,7 +71,52 @@ impl Summary for KeyspaceService {
 
 impl LayoutTurn<'_> {
     fn present_service(&self) -> Option<&KeyspaceService> {
-        self.services.get(&names::keyspace_service(&self.layout.name))
+        let service = self.services.get(&names::keyspace_service(&self.layout.name))?;
+        let is_own = match &service.mark {
+            Some(mark) => mark.keyspace == self.layout.keyspace,
+            None => service.owners.contains(&self.claim().uid),
+        };
+        is_own.then_some(service)
+    }
+
+    /// Why the layout would take an address or a Secret from another tenant's clients.
+    pub(super) fn trespass(&self) -> Option<Obstacle> {
+        let port = self.layout.port?;
+        let is_other = |mark: &&TenantMark| mark.keyspace != self.layout.keyspace;
+        let name = names::keyspace_service(&self.layout.name);
+        let secrets = self
+            .context
+            .secrets
+            .of(&namespace_of(&self.raw), &self.layout.cluster)
+            .unwrap_or_default();
+        let mut marks = self
+            .services
+            .get(&name)
+            .and_then(|service| service.mark.as_ref())
+            .into_iter()
+            .chain(secrets.get(&name));
+        if let Some(mark) = marks.find(is_other) {
+            return Some(Obstacle {
+                reason: Reason::NameTaken.word(),
+                message: format!(
+                    "the clients of keyspace {} use {name} until their tenant is purged; give this ShardLayout another name",
+                    mark.keyspace
+                ),
+                stuck: mark.tenant(&self.snapshot.tenants).is_some(),
+            });
+        }
+        // Members refuse a port that a tenant has.
+        if self.snapshot.ports.contains(&port) {
+            return None;
+        }
+        let (name, _) = self.services.iter().find(|(_, service)| {
+            service.target_port == Some(port) && service.mark.iter().any(|mark| is_other(&mark))
+        })?;
+        Some(Obstacle {
+            reason: Reason::PortTaken.word(),
+            message: format!("Service {name} still leads to port {port}; if that lasts, write another spec.port"),
+            stuck: false,
+        })
     }
 
     /// A port for a keyspace that declares none: the one that it has, or one to which no Service leads.
@@ -87,7 +141,7 @@ impl LayoutTurn<'_> {
 
     /// Points the Service at the keyspace's members, once their pods have their label. Returns whether there is a Service.
     pub(super) async fn keep_service(&self, may_create: bool) -> Result<bool, Error> {
-        let present = self.present_service().filter(|service| service.owner == self.raw.uid());
+        let present = self.present_service();
         let Some(cluster) = self.snapshot.valid.as_ref().filter(|_| may_create || present.is_some()) else {
             return Ok(present.is_some());
         };
@@ -99,7 +153,7 @@ impl LayoutTurn<'_> {
         let (Some(members), Some(port)) = (members, self.keyspace().and_then(|keyspace| keyspace.port)) else {
             return Ok(present.is_some());
         };
-        let mut wanted = service(cluster, &self.raw, &members, port);
+        let mut wanted = self.service(cluster, &members, port);
         if KeyspaceService::of(&wanted).as_ref().map(|(_, wanted)| wanted) == present {
             return Ok(true);
         }
@@ -107,7 +161,11 @@ impl LayoutTurn<'_> {
         let services: Api<Service> = Api::namespaced(context.client.clone(), &namespace_of(&self.raw));
         let found = services.get_metadata_opt(&name).await;
         if let Some(found) = found.map_err(Error::kube(format!("read Service {name}")))? {
-            owner(&found.metadata, "", self.raw.uid().as_deref()).check(format!("Service {name}"), &cluster.name)?;
+            owner(&found.metadata, &cluster.name, self.raw.uid().as_deref())
+                .check(format!("Service {name}"), &cluster.name)?;
+            if self.mark().heritage(&found.metadata, self.claim()) == Heritage::OtherKeyspace {
+                return Err(Error::Stale(format!("Service {name} is another keyspace's")));
+            }
             wanted.metadata.uid = found.metadata.uid;
         }
         let how = PatchParams {
@@ -122,10 +180,7 @@ impl LayoutTurn<'_> {
 
     /// Deletes the Service of a layout that declares none any more.
     pub(super) async fn delete_service(&self) -> Result<(), Error> {
-        if self
-            .present_service()
-            .is_none_or(|service| service.owner != self.raw.uid())
-        {
+        if self.present_service().is_none() {
             return Ok(());
         }
         let (context, name): (&Context, _) = (self.context, names::keyspace_service(&self.layout.name));
@@ -135,27 +190,57 @@ impl LayoutTurn<'_> {
             Ok(_) | Err(_) => Ok(()),
         }
     }
+
+    fn service(&self, cluster: &ValidatedCluster, members: &MemberSet, port: u16) -> Service {
+        let (name, template) = (
+            names::keyspace_service(&self.layout.name),
+            self.raw.spec.service.clone(),
+        );
+        let mut service = build::client_service(cluster, name, &template.unwrap_or_default());
+        self.mark().write(&mut service.metadata, &cluster.name, self.claim());
+        let spec = service.spec.get_or_insert_default();
+        spec.selector
+            .get_or_insert_default()
+            .insert(members.label(), LABEL_VALUE.to_owned());
+        for client in spec.ports.iter_mut().flatten() {
+            client.target_port = Some(IntOrString::Int(i32::from(port)));
+        }
+        let digest = digest(&json!(service).to_string());
+        service.annotations_mut().extend([
+            (ANNOTATION_MEMBERS.to_owned(), members.text()),
+            (ANNOTATION_DIGEST.to_owned(), digest),
+        ]);
+        service
+    }
 }
 
-fn service(cluster: &ValidatedCluster, layout: &ShardLayout, members: &MemberSet, port: u16) -> Service {
-    let (name, template) = (names::keyspace_service(&layout.name_any()), layout.spec.service.clone());
-    let mut service = build::client_service(cluster, name, &template.unwrap_or_default());
-    // No controller, as for its Secret: a layout that is declared anew takes it over.
-    service.metadata.owner_references = layout.owner_ref(&()).map(|owner| vec![owner]);
-    service
-        .labels_mut()
-        .insert(names::LABEL_KEYSPACE_OF.to_owned(), cluster.name.clone());
-    let spec = service.spec.get_or_insert_default();
-    spec.selector
-        .get_or_insert_default()
-        .insert(members.label(), LABEL_VALUE.to_owned());
-    for client in spec.ports.iter_mut().flatten() {
+/// Points a Service at other members or another port, and leaves the rest as its layout had declared it.
+pub(crate) async fn redirect_service(
+    context: &Context,
+    namespace: &str,
+    name: &str,
+    members: &MemberSet,
+    port: u16,
+) -> Result<(), Error> {
+    let services: Api<Service> = Api::namespaced(context.client.clone(), namespace);
+    let failed = || Error::kube(format!("redirect Service {name}"));
+    let Some(found) = services.get_opt(name).await.map_err(failed())? else {
+        return Ok(());
+    };
+    let before = KeyspaceService::of(&found).and_then(|(_, before)| before.members);
+    let mut selector = BTreeMap::from_iter(before.map(|before| (before.label(), None)));
+    selector.insert(members.label(), Some(LABEL_VALUE));
+    let mut ports = found.spec.and_then(|spec| spec.ports).unwrap_or_default();
+    for client in &mut ports {
         client.target_port = Some(IntOrString::Int(i32::from(port)));
     }
-    let digest = digest(&serde_json::json!(service).to_string());
-    service.annotations_mut().extend([
-        (ANNOTATION_MEMBERS.to_owned(), members.text()),
-        (ANNOTATION_DIGEST.to_owned(), digest),
-    ]);
-    service
+    let patch = json!({
+        "metadata": {"resourceVersion": found.metadata.resource_version, "annotations": {ANNOTATION_MEMBERS: members.text()}},
+        "spec": {"selector": selector, "ports": ports},
+    });
+    services
+        .patch(name, &PatchParams::default(), &Patch::Merge(&patch))
+        .await
+        .map(drop)
+        .map_err(failed())
 }

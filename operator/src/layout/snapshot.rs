@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use althing_admin::conditions::Conditions;
+use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
 use althing_crds::{RaftCluster, RaftRestore, ValidatedCluster, names};
 use althing_plan::layout::{ClusterSeen, Seen};
@@ -41,12 +42,14 @@ pub(super) struct ClusterSnapshot {
     /// Whether members need a certificate of the operator that it has not read since it started.
     pub(super) unread: bool,
     map: Seen,
+    /// Empty without the map.
+    pub(super) tenants: TenantList,
     /// As the leader lists them.
     pub(super) conditions: Conditions,
     /// Places in the map: of keyspaces by name, and of members by id.
     keyspaces: BTreeMap<String, usize>,
     members: BTreeMap<String, usize>,
-    /// The ports of all keyspaces.
+    /// The ports of all keyspaces, and of deleted tenants.
     pub(super) ports: BTreeSet<u16>,
     rollbacks: OnceCell<Vec<RaftRestore>>,
 }
@@ -109,7 +112,8 @@ impl ClusterSnapshot {
             Some(cluster) => listeners(&admin, cluster, &objects).await,
             None => Listeners::default(),
         };
-        let map = shard_map(&admin, listeners.leader.as_deref()).await;
+        let (map, tenants) = read_tenants(&admin, listeners.leader.as_deref()).await;
+        let tenants = tenants.unwrap_or_default();
         let conditions = match (&map, &listeners.leader) {
             (Seen::Layout(map), Some(url)) => admin.keyspace_conditions(url, map).await,
             (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed, Some(_) | None) => Conditions::default(),
@@ -119,6 +123,7 @@ impl ClusterSnapshot {
             keyspaces.extend(map.keyspaces.iter().map(|keyspace| keyspace.name.clone()).zip(0..));
             members.extend(map.members.iter().map(|member| member.id.clone()).zip(0..));
             ports.extend(map.keyspaces.iter().filter_map(|keyspace| keyspace.port));
+            ports.extend(tenants.tenants.iter().filter_map(|tenant| tenant.port));
         }
         Ok(Self {
             began,
@@ -131,6 +136,7 @@ impl ClusterSnapshot {
             admin,
             unread,
             map,
+            tenants,
             conditions,
             keyspaces,
             members,
@@ -201,8 +207,20 @@ pub(crate) fn cluster_seen(cluster: &RaftCluster) -> ClusterSeen {
     }
 }
 
+/// Reads the shard map and then the tenants from the leader: both, or neither.
+pub(crate) async fn read_tenants(admin: &AdminClient, leader: Option<&str>) -> (Seen, Option<TenantList>) {
+    let seen = shard_map(admin, leader).await;
+    let (Seen::Layout(map), Some(url)) = (&seen, leader) else {
+        return (seen, None);
+    };
+    match admin.tenants(url, map).await {
+        Some(tenants) => (seen, Some(tenants)),
+        None => (Seen::NoLeader, None),
+    }
+}
+
 /// Reads the shard map from the leader.
-pub(crate) async fn shard_map(admin: &AdminClient, leader: Option<&str>) -> Seen {
+async fn shard_map(admin: &AdminClient, leader: Option<&str>) -> Seen {
     let Some(url) = leader else {
         return Seen::NoLeader;
     };

@@ -203,6 +203,15 @@ impl KeyspaceUsers<'_> {
         })
     }
 
+    /// Deletes those of these users that exist.
+    pub(super) async fn delete(&self, names: &[String]) -> Result<(), Error> {
+        let present: AuthResponse = self.call("user/list", &json!({})).await?;
+        for name in names.iter().filter(|name| present.users.contains(*name)) {
+            self.call::<Value>("user/delete", &json!({"name": name})).await?;
+        }
+        Ok(())
+    }
+
     /// `sets_passwords`: also of the users that exist. That ends their logins.
     pub(super) async fn keep(
         &self,

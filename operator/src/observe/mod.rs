@@ -9,14 +9,15 @@ mod pods;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use althing_admin::tenants::TenantList;
 use althing_crds::{KeyspaceSummary, RaftCluster, ValidatedCluster, names};
 use althing_plan::model::{Observed, Ordinal, Slot, Trial, Volume, Workload};
-use althing_plan::{ClusterState, EnlargedVolumes, told_hours};
+use althing_plan::{ClusterState, EnlargedVolumes};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
 pub(crate) use claims::{reached, requested};
-pub(crate) use nodes::{Listeners, MemberAnswers, ask};
+pub(crate) use nodes::{Listeners, MemberAnswers, ask, meta_index};
 pub(crate) use objects::{Objects, Taken, read};
 
 use crate::admin::AdminClient;
@@ -35,10 +36,10 @@ pub(crate) struct ObservedCluster {
     pub(crate) claims: BTreeMap<Ordinal, PersistentVolumeClaim>,
     /// Members whose names another owner has.
     pub(crate) taken: BTreeMap<Ordinal, Taken>,
-    /// The keyspaces that members serve at ports of their own, by port; none if the leader does not say.
-    pub(crate) ports: BTreeMap<u16, String>,
     /// The keyspaces of the shard map; none if the leader does not say.
     pub(crate) keyspaces: Vec<KeyspaceSummary>,
+    /// `None` if the leader does not say.
+    pub(crate) tenants: Option<TenantList>,
     /// The format that each member writes.
     pub(crate) volume_formats: BTreeMap<Ordinal, u32>,
     /// Whether each keyspace serves; `None` if the leader does not say.
@@ -151,8 +152,6 @@ pub(crate) fn observe(
         .filter(|(_, claim)| claims::made_by_another(claim, cluster.uid.as_deref()))
         .map(|(ordinal, _)| *ordinal)
         .collect();
-    let mut conditions = status.conditions.iter();
-    let told_hours = conditions.find_map(|condition| told_hours(&condition.message));
     let recorded = status.trial;
     let recorded = recorded.filter(|trial| trial.generation == cluster.generation.unwrap_or_default());
     let trial = recorded.and_then(|trial| {
@@ -172,7 +171,7 @@ pub(crate) fn observe(
         groups: answers.groups,
         places: answers.places,
         writes_refused: answers.writes_refused,
-        told_hours,
+        told_hours: None,
     });
     observed.namespace.clone_from(&cluster.namespace);
     observed.silent_groups = answers.silent_groups;
@@ -200,7 +199,7 @@ pub(crate) fn observe(
         pods,
         claims,
         taken,
-        ports: answers.ports,
+        tenants: answers.tenants,
         keyspaces: answers.keyspaces,
         volume_formats: answers.volume_formats,
         available: answers.available,

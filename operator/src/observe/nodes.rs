@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::NodeStatus;
 use althing_admin::conditions::{Conditions, MemberCondition};
+use althing_admin::tenants::TenantList;
 use althing_crds::{KeyspaceSummary, RaftCluster, names};
 use althing_plan::backup::run::is_loading;
 use althing_plan::layout::{keyspace_availability, keyspaces};
@@ -25,8 +26,8 @@ pub(crate) struct MemberAnswers {
     pub(super) writes_refused: Option<String>,
     /// Whether the keyspace `default` is being loaded; `None` if the leader does not say.
     pub(crate) loading: Option<bool>,
-    /// The keyspaces that have ports, by port.
-    pub(super) ports: BTreeMap<u16, String>,
+    /// Without the version and the orders, on which no plan of the cluster depends.
+    pub(super) tenants: Option<TenantList>,
     pub(super) silent_groups: BTreeMap<u64, Group>,
     pub(super) keyspaces: Vec<KeyspaceSummary>,
     pub(super) volume_formats: BTreeMap<Ordinal, u32>,
@@ -150,8 +151,19 @@ pub(crate) struct Listeners {
     pub(crate) ports: BTreeMap<String, BTreeSet<u16>>,
     /// The members that are ready, and that clients reach.
     pub(crate) endpoints: BTreeSet<Ordinal>,
+    /// The admin URL of each running member, and its [`meta_index`] if it responds.
+    pub(crate) running: BTreeMap<Ordinal, (String, Option<u64>)>,
     /// See [`doubt`].
     pub(crate) doubt: Option<String>,
+}
+
+/// How much of the meta group's log a member has applied.
+pub(crate) fn meta_index(status: &NodeStatus) -> u64 {
+    status
+        .shards
+        .iter()
+        .find(|group| group.id == view::META)
+        .map_or(0, |meta| meta.applied_index)
 }
 
 pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, objects: &Objects) -> Listeners {
@@ -162,6 +174,10 @@ pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, object
     let statuses = without_strangers(cluster, statuses);
     Listeners {
         doubt,
+        running: urls
+            .iter()
+            .map(|(ordinal, url)| (*ordinal, (url.clone(), statuses.get(ordinal).map(meta_index))))
+            .collect(),
         leader: leader(&statuses).and_then(|(ordinal, _)| urls.get(&ordinal).cloned()),
         endpoints: statuses
             .iter()
@@ -214,10 +230,13 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
         },
         (Some(_) | None, Some(_) | None) => None,
     };
-    let listed = match (&layout, leader.and_then(|(ordinal, _)| url_of(ordinal))) {
-        (Some(layout), Some(url)) => admin.keyspace_conditions(url, layout).await,
-        (Some(_) | None, Some(_) | None) => Conditions::default(),
+    let (listed, mut tenants) = match (&layout, leader.and_then(|(ordinal, _)| url_of(ordinal))) {
+        (Some(layout), Some(url)) => futures::join!(admin.keyspace_conditions(url, layout), admin.tenants(url, layout)),
+        (Some(_) | None, Some(_) | None) => (Conditions::default(), None),
     };
+    if let Some(tenants) = &mut tenants {
+        (tenants.version, tenants.orders) = (0, Vec::new());
+    }
     MemberAnswers {
         conditions,
         closed: layout
@@ -251,11 +270,7 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
         loading: layout
             .as_ref()
             .map(|layout| is_loading(&layout.keyspaces, names::DEFAULT_KEYSPACE)),
-        ports: layout
-            .iter()
-            .flat_map(|layout| &layout.keyspaces)
-            .filter_map(|keyspace| Some((keyspace.port?, keyspace.name.clone())))
-            .collect(),
+        tenants,
         reports,
         consensus,
     }

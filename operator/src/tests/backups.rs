@@ -285,20 +285,18 @@ pub(super) async fn reconcile_restore(harness: &mut Harness, name: &str, times: 
     }
 }
 
-/// A cluster, and a test `try` whose Job has made its keyspace.
+/// A cluster, and a test `try` whose Job runs.
 async fn tested(net: u8) -> Harness {
     let mut harness = settled(net).await;
     let test = json!({"test": true, "keyspace": "restore-test-daily"});
     declare(&harness, "raftrestores", "RaftRestore", "try", test);
-    reconcile_restore(&mut harness, "try", 2).await;
+    reconcile_restore(&mut harness, "try", 3).await;
     assert_eq!(finalizers(&harness, "try"), json!(["althing.dev/keyspace"]));
-    // As the program would.
-    harness.declare("restored", 0, json!({"keyspace": "restore-test-daily"}));
-    harness.settle_layout("restored").await;
+    assert!(harness.group().layout.keyspaces["restore-test-daily"].temporary);
     harness
 }
 
-fn finalizers(harness: &Harness, restore: &str) -> Value {
+pub(super) fn finalizers(harness: &Harness, restore: &str) -> Value {
     harness.object("raftrestores", restore)["metadata"]["finalizers"].clone()
 }
 
@@ -333,7 +331,7 @@ async fn a_test_that_is_deleted_takes_its_job_and_its_keyspace_along_before_the_
     assert_eq!(keyspaces(&harness), ["default"]);
     assert_eq!(finalizers(&harness, "try"), json!([]));
 
-    reconcile_restore(&mut harness, "try-again", 2).await;
+    reconcile_restore(&mut harness, "try-again", 3).await;
     assert_eq!(harness.names("jobs"), ["try-again-restore"]);
 }
 
@@ -348,7 +346,7 @@ async fn a_test_waits_until_the_members_have_room_for_a_copy() {
     assert!(degraded(&harness, "raftrestores", "try").contains("NoRoom"));
     assert_eq!(harness.names("jobs"), Vec::<String>::new());
     harness.members.0.lock().expect("not poisoned").free_bytes = 10_000;
-    reconcile_restore(&mut harness, "try", 2).await;
+    reconcile_restore(&mut harness, "try", 3).await;
     assert_eq!(harness.names("jobs"), ["try-restore"]);
 }
 
@@ -375,4 +373,27 @@ async fn a_schedule_makes_a_full_backup_and_then_follows_and_tests_it() {
     let status = harness.object("raftbackupschedules", "daily")["status"].clone();
     assert!(status["lastBackupAt"].is_string(), "{status}");
     assert_eq!(status["conditions"][0]["reason"], "BackedUp");
+}
+
+#[tokio::test]
+async fn a_test_never_drops_a_tenant_that_has_its_name() {
+    for (net, are_old) in [(191, false), (192, true)] {
+        let mut harness = settled(net).await;
+        harness.group().rows.are_old = are_old;
+        harness.declare("real", 0, json!({"keyspace": "restore-test-daily"}));
+        harness.settle_layout("real").await;
+        if !are_old {
+            harness.remove("shardlayouts", "real");
+        }
+        declare(
+            &harness,
+            "raftrestores",
+            "RaftRestore",
+            "try",
+            json!({"test": true, "keyspace": "restore-test-daily"}),
+        );
+        reconcile_restore(&mut harness, "try", 4).await;
+        assert_eq!(phase(&harness, "raftrestores", "try"), "Failed");
+        assert_eq!(keyspaces(&harness), ["default", "restore-test-daily"]);
+    }
 }

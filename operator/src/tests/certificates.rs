@@ -124,7 +124,7 @@ async fn the_clients_of_a_keyspace_have_its_address_and_a_certificate_that_names
     assert_eq!(harness.names("secrets"), expected);
     let secret = harness.object("secrets", "blue-keyspace");
     let owners = secret["metadata"]["ownerReferences"].as_array().expect("owners");
-    assert_eq!((owners.len(), &owners[0]["uid"]), (1, &json!("u-blue")));
+    assert_eq!((owners.len(), &owners[0]["uid"]), (2, &json!("u-blue")));
     let first = entries(&secret);
     assert_eq!(first["endpoint"], b"https://orders.shop.svc:2479");
     assert!(names(&first, "root@tenant"));

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use althing_crds::{RaftBackupSchedule, RaftCluster, RaftRecovery, ShardLayout};
+use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftBackupSchedule, RaftCluster, RaftRecovery};
 use clap::Parser;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
@@ -125,6 +126,15 @@ impl Harness {
             context.layout_cache.expire_snapshots();
             list(&context.layouts, "shardlayouts", &objects);
             list(&context.services, "services", &objects);
+            list(&context.secrets, "secrets", &objects);
+            for (key, object) in objects.iter().chain(&self.watched) {
+                if key.0 == "secrets" && objects.get(key) != self.watched.get(key) {
+                    let mut secret: kube::core::PartialObjectMeta<_> =
+                        serde_json::from_value(object.clone()).expect("a Secret");
+                    secret.metadata.namespace = Some(key.1.clone());
+                    context.secret_watch.apply(None, &Event::Apply(secret));
+                }
+            }
         }
         if objects != self.watched {
             self.watched = objects;
@@ -151,6 +161,35 @@ impl Harness {
     pub(super) fn remove(&self, resource: &str, name: &str) {
         let key = (resource.to_owned(), "shop".to_owned(), name.to_owned());
         self.server.0.lock().expect("not poisoned").objects.remove(&key);
+    }
+
+    /// As Velero does: with another UID, and without status and owners.
+    pub(super) fn recreate(&self, resource: &str, name: &str) {
+        self.edit(resource, name, |object| {
+            object.as_object_mut().expect("an object").remove("status");
+            let metadata = object["metadata"].as_object_mut().expect("metadata");
+            metadata.remove("ownerReferences");
+            metadata["uid"] = json!(format!("{}-again", metadata["uid"].as_str().expect("a uid")));
+        });
+    }
+
+    /// Deletes the Services and Secrets whose owners are all gone.
+    pub(super) fn collect_garbage(&self) {
+        let objects = &mut self.server.0.lock().expect("not poisoned").objects;
+        let uids: Vec<Value> = objects
+            .values()
+            .map(|object| object["metadata"]["uid"].clone())
+            .collect();
+        objects.retain(|key, object| {
+            let owners = object["metadata"]["ownerReferences"]
+                .as_array()
+                .filter(|_| key.0 == "services" || key.0 == "secrets");
+            owners.is_none_or(|owners| owners.iter().any(|owner| uids.contains(&owner["uid"])))
+        });
+    }
+
+    pub(super) fn group(&self) -> std::sync::MutexGuard<'_, super::members::Group> {
+        self.members.0.lock().expect("not poisoned")
     }
 
     /// Lets an hour pass in which the clusters' certificates were awaited.

@@ -273,11 +273,12 @@ async fn a_layout_without_cluster_or_leader_says_so() {
 }
 
 #[tokio::test]
-async fn a_port_does_not_lead_to_the_data_that_a_deleted_layout_has_left_there() {
-    let mut harness = Harness::new(29, spec(1)).await;
+async fn a_retained_tenant_keeps_its_port_and_no_other_is_told_that_address() {
+    let mut harness = Harness::new(29, super::tenants::with_tls(1)).await;
     harness.settle().await;
     harness.declare("left", 0, json!({"keyspace": "left", "port": 2479}));
     harness.settle_layout("left").await;
+    harness.reconcile_times(1).await;
     harness.delete("shardlayouts", "left");
     harness.reconcile_layout("left").await.expect("a reconciliation");
     harness.declare("green", 0, json!({"keyspace": "green", "port": 2479}));
@@ -290,5 +291,19 @@ async fn a_port_does_not_lead_to_the_data_that_a_deleted_layout_has_left_there()
         harness.reconcile(false).await.expect("a reconciliation");
     }
     let ports = harness.object("services", "orders")["spec"]["ports"].clone();
-    assert_eq!(ports.as_array().map(Vec::len), Some(1), "{ports}");
+    assert_eq!(ports[1]["name"], "keyspace-left", "{ports}");
+    assert!(harness.object("secrets", "green-keyspace").is_null());
+
+    for port in [2579, 2479] {
+        harness.edit("shardlayouts", "green", |raw| raw["spec"]["port"] = json!(port));
+        super::tenants::rounds(&mut harness, 3).await;
+        assert_eq!(
+            harness.object("shardlayouts", "green")["status"]["endpoint"],
+            "orders.shop.svc:2579"
+        );
+        assert_eq!(
+            harness.object("secrets", "green-keyspace")["data"]["endpoint"],
+            data_encoding::BASE64.encode(b"https://orders.shop.svc:2579")
+        );
+    }
 }

@@ -17,6 +17,7 @@ use axum::{Json, Router};
 use tokio::net::TcpListener;
 
 use super::shards::{self, Layout};
+use super::tenant_rows::{self, TenantRows};
 use super::tls::{Files, Port};
 
 #[derive(Debug, Default)]
@@ -46,6 +47,7 @@ pub(super) struct Group {
     pub(super) names: BTreeMap<String, (String, String)>,
     pub(super) index: u64,
     pub(super) layout: Layout,
+    pub(super) rows: TenantRows,
     pub(super) leader: Option<String>,
     pub(super) bootstraps: u32,
 }
@@ -98,6 +100,7 @@ impl Members {
                 .route("/v1/members/{id}/promote", post(promote))
                 .route("/v1/shards/{id}/transfer-leader", post(transfer))
                 .merge(shards::routes())
+                .merge(tenant_rows::routes())
                 .with_state(here);
             tokio::spawn(async move { axum::serve(port, router).await });
         }
@@ -170,6 +173,9 @@ async fn status(State(here): State<Here>) -> Answer {
     let votes = group.voters.contains(&id);
     let leader = group.leader.clone();
     let mut shards = vec![group.group_status(&id, 0, ShardKind::Meta, &group.voters, &group.learners, leader)];
+    if group.rows.cut_off == Some(here.ordinal) {
+        shards[0].applied_index = 0;
+    }
     shards.extend(group.shard_statuses(&id));
     let name = format!("orders-{}", here.ordinal);
     let ports = group

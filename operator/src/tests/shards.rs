@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::retention::RetentionStatus;
+use althing_admin::tenants::KeyspaceQuery;
 use althing_admin::{
     KeyspaceRequest, KeyspaceState, KeyspaceStatus, LabelsRequest, LayoutMember, LayoutStatus, MemberState,
     OperationKind, OperationStatus, Partitioning, PeerProgress, ProblemReason, RevisionSource, ShardInfo, ShardKind,
     ShardStatus,
 };
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::{get, post, put};
@@ -26,6 +27,10 @@ pub(super) struct Shard {
 /// A keyspace as requested, and its shards.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Keyspace {
+    pub(super) id: u32,
+    /// If it is not that of its id.
+    pub(super) uid: Option<String>,
+    pub(super) temporary: bool,
     pub(super) request: KeyspaceRequest,
     pub(super) shards: Vec<Shard>,
 }
@@ -33,7 +38,7 @@ pub(super) struct Keyspace {
 /// The state of the meta group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
-    version: u64,
+    pub(super) version: u64,
     pub(super) keyspaces: BTreeMap<String, Keyspace>,
     pub(super) draining: BTreeSet<String>,
     pub(super) labels: BTreeMap<String, BTreeMap<String, String>>,
@@ -57,8 +62,10 @@ impl Layout {
         self.keyspaces.insert(
             "default".into(),
             Keyspace {
+                id: 1,
                 request,
                 shards: vec![shard],
+                ..Keyspace::default()
             },
         );
     }
@@ -217,7 +224,7 @@ impl Group {
         }
     }
 
-    fn keyspace(&self, name: &str, keyspace: &Keyspace) -> KeyspaceStatus {
+    pub(super) fn keyspace(&self, name: &str, keyspace: &Keyspace) -> KeyspaceStatus {
         let last = keyspace.shards.len();
         let shards = keyspace.shards.iter().enumerate().map(|(at, shard)| ShardInfo {
             id: shard.id,
@@ -240,7 +247,7 @@ impl Group {
             operation: None,
         });
         KeyspaceStatus {
-            id: 1,
+            id: keyspace.id,
             name: name.to_owned(),
             state: if keyspace.shards.is_empty() {
                 KeyspaceState::Creating
@@ -327,18 +334,37 @@ async fn layout(State(here): State<Here>) -> Answer {
     .into_response())
 }
 
-async fn ask(State(here): State<Here>, Path(name): Path<String>, Json(request): Json<KeyspaceRequest>) -> Answer {
+async fn ask(
+    State(here): State<Here>,
+    Path(name): Path<String>,
+    Query(query): Query<KeyspaceQuery>,
+    Json(request): Json<KeyspaceRequest>,
+) -> Answer {
     let mut group = here.members.0.lock().expect("no panic while it is held");
     let group = group.at_leader(here.ordinal, None)?;
     if request.quota_bytes == Some(13) {
         return Err(refuse(StatusCode::BAD_REQUEST, ProblemReason::Invalid));
     }
-    let mut others = group.layout.keyspaces.iter().filter(|(other, _)| **other != name);
+    let mut others = group
+        .layout
+        .keyspaces
+        .iter()
+        .chain(&group.rows.deleted)
+        .filter(|(other, _)| **other != name);
     if request.port.is_some() && others.any(|(_, other)| other.request.port == request.port) {
         return Err(refuse(StatusCode::BAD_REQUEST, ProblemReason::Invalid));
     }
     group.layout.puts += 1;
-    group.layout.keyspaces.entry(name).or_default().request = request;
+    assert!(
+        !group.rows.deleted.contains_key(&name),
+        "a deleted tenant keeps its name"
+    );
+    let new = Keyspace {
+        id: 1 + group.layout.puts,
+        temporary: query.temporary,
+        ..Keyspace::default()
+    };
+    group.layout.keyspaces.entry(name).or_insert(new).request = request;
     done()
 }
 

@@ -1,29 +1,28 @@
 //! Layouts with a Service: ports, members, credentials, rollbacks, and what many of them cost.
 
-use althing_crds::RaftRestore;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, spec};
 
-fn with_tls(members: u32) -> Value {
+pub(super) fn with_tls(members: u32) -> Value {
     let mut spec = spec(members);
     spec["tls"] = json!({"mode": "Auto"});
     spec
 }
 
-async fn rounds(harness: &mut Harness, count: usize) {
+pub(super) async fn rounds(harness: &mut Harness, count: usize) {
     for _ in 0..count {
         harness.reconcile_all().await;
     }
 }
 
-fn assert_ready(harness: &Harness, layout: &str) {
+pub(super) fn assert_ready(harness: &Harness, layout: &str) {
     let status = &harness.object("shardlayouts", layout)["status"];
     assert_eq!(harness.layout_condition(layout, "Ready").1, "AsDeclared", "{status:#}");
 }
 
 /// The pods that a Service selects.
-fn selected(harness: &Harness, service: &str) -> Vec<String> {
+pub(super) fn selected(harness: &Harness, service: &str) -> Vec<String> {
     let selector = harness.object("services", service)["spec"]["selector"].clone();
     let matches = |pod: &String| {
         let labels = &harness.object("pods", pod)["metadata"]["labels"];
@@ -36,11 +35,11 @@ fn selected(harness: &Harness, service: &str) -> Vec<String> {
     harness.names("pods").into_iter().filter(matches).collect()
 }
 
-fn target_port(harness: &Harness, service: &str) -> Value {
+pub(super) fn target_port(harness: &Harness, service: &str) -> Value {
     harness.object("services", service)["spec"]["ports"][0]["targetPort"].clone()
 }
 
-fn authorities(harness: &Harness, keyspace: &str) -> Option<String> {
+pub(super) fn authorities(harness: &Harness, keyspace: &str) -> Option<String> {
     let group = harness.members.0.lock().expect("not poisoned");
     group.layout.keyspaces[keyspace].request.client_authorities.clone()
 }
@@ -172,7 +171,7 @@ async fn credentials_go_only_where_both_sides_consent_and_are_revoked_for_one_te
 }
 
 #[tokio::test]
-async fn a_keyspace_that_a_rollback_has_dropped_comes_back_closed_at_its_port() {
+async fn a_keyspace_that_an_earlier_operators_rollback_has_dropped_comes_back_closed_at_its_port() {
     let mut harness = Harness::new(204, spec(1)).await;
     harness.settle().await;
     harness.declare("blue", 0, json!({"keyspace": "blue", "service": {}}));
@@ -185,16 +184,9 @@ async fn a_keyspace_that_a_rollback_has_dropped_comes_back_closed_at_its_port() 
     let restore =
         json!({"apiVersion": "althing.dev/v1alpha1", "kind": "RaftRestore", "metadata": metadata, "spec": spec});
     harness.foreign("raftrestores", restore);
-    harness
-        .reconcile_run::<RaftRestore>("raftrestores", "undo")
-        .await
-        .expect("a reconciliation");
-    let arguments =
-        harness.object("jobs", "undo-restore")["spec"]["template"]["spec"]["containers"][0]["args"].to_string();
-    assert!(
-        arguments.contains("--replace=blue-before") && arguments.contains("--endpoint="),
-        "{arguments}"
-    );
+    harness.edit("raftrestores", "undo", |raw| {
+        raw["status"] = json!({"phase": "Running"})
+    });
     rounds(&mut harness, 1).await;
     assert_ready(&harness, "blue");
 
@@ -212,7 +204,7 @@ async fn a_keyspace_that_a_rollback_has_dropped_comes_back_closed_at_its_port() 
     rounds(&mut harness, 3).await;
     assert_eq!(
         harness.layout_condition("blue", "Ready"),
-        ("False".into(), "Restoring".into())
+        ("False".into(), "Loading".into())
     );
     let blue = harness.members.0.lock().expect("not poisoned").layout.keyspaces["blue"]
         .request

@@ -1,0 +1,140 @@
+//! Records rollbacks in the database, which alone remembers that one is spent when its object is recreated.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use althing_admin::tenants::{Order, OrderState};
+use althing_crds::{KeyspaceReplacement, RaftCluster};
+use althing_plan::backup::rollback::Rollback;
+use althing_plan::backup::run::{COMPLETE, RunPlan};
+use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt};
+use serde_json::json;
+
+use super::Run;
+use super::observe::ObservedRun;
+use crate::admin::AdminClient;
+use crate::apply::namespace_of;
+use crate::context::Context;
+use crate::error::Error;
+use crate::installation::is_anothers;
+use crate::layout::read_tenants;
+use crate::observe::{leader_url, read, recorded_id};
+
+/// On an ended rollback that no database can record yet, with its `saveAs`. Velero keeps it.
+const ANNOTATION_SPENT: &str = "althing.dev/spent-order";
+
+/// For each ended rollback, by `namespace/name`: its UID, and the id of the cluster that has its record.
+#[derive(Default)]
+pub(crate) struct RecordedOrders(Mutex<BTreeMap<String, String>>);
+
+impl RecordedOrders {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn entry<K: Run>(run: &K, cluster_id: Option<&str>) -> (String, String) {
+        (
+            format!("{}/{}", namespace_of(run), run.name_any()),
+            format!("{:?} {cluster_id:?}", run.uid()),
+        )
+    }
+
+    /// Whether this is a rollback that the cluster may not know of.
+    pub(crate) fn lacks<K: Run>(&self, run: &K, cluster: &RaftCluster) -> bool {
+        let (key, value) = Self::entry(run, recorded_id(cluster));
+        run.replacement().is_some() && self.all().get(&key) != Some(&value)
+    }
+
+    pub(crate) fn forget(&self, namespace: &str, name: &str) {
+        self.all().remove(&format!("{namespace}/{name}"));
+    }
+}
+
+async fn record<K: Run>(
+    admin: &AdminClient,
+    leader: &str,
+    raw: &K,
+    id: &str,
+    state: OrderState,
+) -> Result<Order, Error> {
+    let mut order = Order::default();
+    (order.keyspace, order.id) = (raw.wanted().keyspace, id.to_owned());
+    (order.holder, order.state) = (raw.uid().unwrap_or_default(), state);
+    admin.record_order(leader, &order).await.map_err(|source| Error::Node {
+        doing: format!("record order {id} for keyspace {}", order.keyspace),
+        source,
+    })
+}
+
+/// Plans a rollback, after it has recorded what the planner asks for.
+pub(super) async fn plan<K: Run>(
+    raw: &K,
+    replace: &KeyspaceReplacement,
+    world: &ObservedRun,
+) -> Result<RunPlan, Error> {
+    let mut rollback = Rollback::new(replace.clone(), raw.uid().unwrap_or_default());
+    rollback.tenants.clone_from(&world.tenants);
+    rollback.predates_restore = world.predates_restore;
+    rollback.is_marked_spent = raw.annotations().get(ANNOTATION_SPENT) == Some(&replace.save_as);
+    let mut planned = rollback.plan(&raw.wanted(), &world.observed);
+    if let (Some(state), Some(leader), Some(tenants)) = (planned.record, &world.leader, &mut rollback.tenants) {
+        tenants.orders = vec![record(&world.admin, leader, raw, &replace.save_as, state).await?];
+        planned = rollback.plan(&raw.wanted(), &world.observed);
+    }
+    match planned.record {
+        Some(_) => Err(Error::Stale(format!("order {} is not recorded yet", replace.save_as))),
+        None => Ok(planned.run),
+    }
+}
+
+/// Records a rollback that ended under an earlier operator, or after the backup that its cluster was restored from. Returns whether
+/// nothing is left to record.
+pub(super) async fn record_ended<K: Run>(context: &Context, raw: &K) -> Result<bool, Error> {
+    let Some(id) = raw
+        .replacement()
+        .filter(|_| raw.has_ended())
+        .map(|replace| &replace.save_as)
+    else {
+        return Ok(true);
+    };
+    let (namespace, name) = (namespace_of(raw), raw.wanted().cluster);
+    let clusters: Api<RaftCluster> = Api::namespaced(context.client.clone(), &namespace);
+    let cluster = clusters
+        .get_opt(&name)
+        .await
+        .map_err(Error::kube(format!("read RaftCluster {name}")))?;
+    if let Some(cluster) = &cluster {
+        if is_anothers(context, cluster) || !context.recorded_orders.lacks(raw, cluster) {
+            return Ok(true);
+        }
+        let admin = context.admin(&format!("{namespace}/{name}"));
+        let leader = leader_url(&admin, cluster, &read(&context.client, cluster).await?).await;
+        let (_, tenants) = read_tenants(&admin, leader.as_deref()).await;
+        if let Some((leader, tenants)) = leader.zip(tenants.filter(|tenants| tenants.is_upgraded)) {
+            let is_done = raw.run_status().and_then(|status| status.phase.as_deref()) == Some(COMPLETE);
+            record(
+                &admin,
+                &leader,
+                raw,
+                id,
+                if is_done { OrderState::Done } else { OrderState::Failed },
+            )
+            .await?;
+            context
+                .recorded_orders
+                .all()
+                .extend([RecordedOrders::entry(raw, Some(&tenants.cluster))]);
+            return Ok(true);
+        }
+    }
+    if raw.annotations().get(ANNOTATION_SPENT) != Some(id) {
+        let patch = json!({"metadata": {"uid": raw.uid(), "annotations": {ANNOTATION_SPENT: id}}});
+        let objects: Api<K> = Api::namespaced(context.client.clone(), &namespace);
+        let marked = objects
+            .patch(&raw.name_any(), &PatchParams::default(), &Patch::Merge(&patch))
+            .await;
+        marked.map_err(Error::kube(format!("mark order {id} as spent")))?;
+    }
+    Ok(cluster.is_none())
+}

@@ -1,0 +1,85 @@
+//! Carries the removal of a client CA to members that are cut off from the meta group. They forget it at a restart, so the status
+//! keeps it, and each reconciliation tells those that still lag.
+
+use althing_crds::latest::Revocation;
+use althing_plan::Reason;
+use althing_plan::layout::Obstacle;
+use althing_plan::model::Ordinal;
+use futures::future::join_all;
+
+use super::LayoutTurn;
+use crate::certificates::authority_digests;
+use crate::error::Error;
+use crate::observe::{meta_index, recorded_id};
+
+impl LayoutTurn<'_> {
+    /// Notes a revocation if the shard map lacks a CA of the status.
+    pub(super) async fn notice_revocation(&mut self) -> Result<(), Error> {
+        let (Some(keyspace), Some(leader)) = (self.own_keyspace(), &self.snapshot.listeners.leader) else {
+            return Ok(());
+        };
+        let present = authority_digests(keyspace.client_authorities.as_deref().unwrap_or_default());
+        if self.status.client_cas.iter().any(|before| !present.contains(before)) {
+            // Read after the map, so its index includes that.
+            let status = self.snapshot.admin.status(leader).await.map_err(|source| Error::Node {
+                doing: format!("revoke a CA of keyspace {}", self.layout.keyspace),
+                source,
+            })?;
+            let mut revocation = Revocation::default();
+            revocation.cluster_id.clone_from(&self.snapshot.tenants.cluster);
+            revocation.map_version = self.snapshot.tenants.version.cast_signed();
+            revocation.meta_index = meta_index(&status).cast_signed();
+            self.status.revocation = Some(revocation);
+        }
+        self.status.client_cas = present;
+        Ok(())
+    }
+
+    /// Returns an obstacle while a running holder has neither applied the last revocation nor acknowledged it.
+    pub(super) async fn spread_revocation(&mut self) -> Option<Obstacle> {
+        let (holders, snapshot, layout) = (self.holders(), &self.snapshot, &self.layout);
+        let cluster = recorded_id(snapshot.cluster.as_ref()?)?;
+        self.status
+            .revocation
+            .take_if(|revocation| revocation.cluster_id != cluster);
+        let revocation = self.status.revocation.as_mut()?;
+        let (version, index) = (
+            revocation.map_version.unsigned_abs(),
+            revocation.meta_index.unsigned_abs(),
+        );
+        let running = &snapshot.listeners.running;
+        let mut requests = Vec::new();
+        for (ordinal, (url, applied)) in running {
+            // One that is silent would cost each layout a timeout.
+            if applied.is_some_and(|applied| applied < index) {
+                requests.push(async move {
+                    snapshot
+                        .admin
+                        .revoke(url, &layout.keyspace, version)
+                        .await
+                        .ok()
+                        .map(|()| *ordinal)
+                });
+            }
+        }
+        let told: Vec<Ordinal> = join_all(requests).await.into_iter().flatten().collect();
+        let lags = |holder: &Ordinal| match running.get(holder).and_then(|(_, applied)| *applied) {
+            Some(applied) => applied < index,
+            None => !revocation.applied,
+        };
+        let lagging: Vec<Ordinal> = holders?.ordinals().filter(lags).collect();
+        revocation.applied = lagging.is_empty();
+        let unsure = lagging
+            .iter()
+            .find(|holder| running.contains_key(holder) && !told.contains(holder))?;
+        Some(Obstacle {
+            reason: Reason::RevocationPending.word(),
+            message: format!(
+                "{} has not confirmed the revocation, and may still accept the former certificates: see RaftCluster {}",
+                unsure.member(&layout.cluster),
+                layout.cluster
+            ),
+            stuck: false,
+        })
+    }
+}

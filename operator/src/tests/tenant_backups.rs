@@ -1,0 +1,106 @@
+//! One schedule for many tenants.
+
+use althing_crds::RaftBackup;
+use axum::routing::get;
+use axum::{Json, Router};
+use serde_json::{Value, json};
+
+use super::backups::{declare, degraded, end, settled};
+use super::harness::Harness;
+use super::members::Members;
+
+/// A schedule whose first backup has saved all but `green`. Returns the name of its continuous backup.
+async fn partly_saved(harness: &mut Harness) -> String {
+    for name in ["blue", "green"] {
+        harness.declare(name, 0, json!({"keyspace": name}));
+        harness.settle_layout(name).await;
+    }
+    declare(
+        harness,
+        "raftbackupschedules",
+        "RaftBackupSchedule",
+        "daily",
+        json!({"allKeyspaces": true, "continuous": true}),
+    );
+    harness.reconcile_schedule("daily").await.unwrap();
+    let full = harness.names("raftbackups").remove(0);
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    let report = json!({"keyspaceIds": [1, 2], "from": 60, "until": 60, "failure": "green is down"});
+    end(harness, &format!("{full}-backup"), "Failed", &report.to_string());
+    harness.reconcile_run::<RaftBackup>("raftbackups", &full).await.unwrap();
+    harness.reconcile_schedule("daily").await.unwrap();
+    let follower = harness
+        .names("raftbackups")
+        .into_iter()
+        .find(|name| *name != full)
+        .expect("the saved tenants are followed");
+    harness
+        .reconcile_run::<RaftBackup>("raftbackups", &follower)
+        .await
+        .unwrap();
+    harness.reconcile_schedule("daily").await.unwrap();
+    follower
+}
+
+async fn backups(harness: &mut Harness) -> [Value; 2] {
+    harness.reconcile_schedule("daily").await.unwrap();
+    harness.reconcile_all().await;
+    ["blue", "green"].map(|name| harness.object("shardlayouts", name)["status"]["backup"].clone())
+}
+
+#[tokio::test]
+async fn one_tenants_failure_neither_marks_the_others_nor_stops_their_window() {
+    let mut harness = settled(189).await;
+    let job = partly_saved(&mut harness).await + "-backup";
+    let healthy = |until: &str| json!({"restorable": {"from": "1970-01-01T00:01:00Z", "until": until}});
+    let [blue, green] = backups(&mut harness).await;
+    assert_eq!(blue, healthy("1970-01-01T00:01:00Z"));
+    assert!(green["failure"].is_string() && green["restorable"].is_null(), "{green}");
+    assert!(degraded(&harness, "raftbackupschedules", "daily").contains("green is down"));
+
+    let address = Members::address(189, 9);
+    let progress = json!({"failure": "no leader", "until": 600, "keyspaces": {"2": {"until": 600}, "3": {"failure": "no leader"}}});
+    let listener = tokio::net::TcpListener::bind((address.as_str(), 2382)).await.unwrap();
+    let routes = Router::new().route("/", get(move || std::future::ready(Json(progress.clone()))));
+    tokio::spawn(axum::serve(listener, routes).into_future());
+    let metadata = json!({"name": "follower", "labels": {"batch.kubernetes.io/job-name": job}});
+    harness.foreign(
+        "pods",
+        json!({"metadata": metadata, "status": {"phase": "Running", "podIP": address}}),
+    );
+    harness.edit("jobs", &job, |job| job["status"] = json!({"ready": 1}));
+    assert_eq!(
+        backups(&mut harness).await,
+        [healthy("1970-01-01T00:10:00Z"), json!({"failure": "no leader"})]
+    );
+}
+
+#[tokio::test]
+async fn a_recreated_schedule_adopts_its_continuous_backup_and_that_replaces_its_job() {
+    let mut harness = settled(190).await;
+    let follower = partly_saved(&mut harness).await;
+    let job = format!("{follower}-backup");
+    let chain = [
+        ("raftbackupschedules", "daily"),
+        ("raftbackups", &follower),
+        ("jobs", &job),
+    ];
+    for (resource, name) in chain {
+        harness.recreate(resource, name);
+    }
+    harness.reconcile_schedule("daily").await.unwrap();
+    harness
+        .reconcile_run::<RaftBackup>("raftbackups", &follower)
+        .await
+        .unwrap_err();
+    harness
+        .reconcile_run::<RaftBackup>("raftbackups", &follower)
+        .await
+        .unwrap();
+    for pair in chain
+        .map(|(resource, name)| harness.object(resource, name)["metadata"].clone())
+        .windows(2)
+    {
+        assert_eq!(pair[1]["ownerReferences"][0]["uid"], pair[0]["uid"]);
+    }
+}
