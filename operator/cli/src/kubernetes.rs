@@ -2,7 +2,8 @@
 
 use std::fmt::Debug;
 
-use althing_crds::{RaftCluster, ShardLayout, names};
+use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, names};
 use k8s_openapi::api::core::v1::{Event, Pod, Secret, Service};
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};

@@ -3,7 +3,8 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
-use althing_crds::{RaftCluster, ShardLayout};
+use althing_crds::RaftCluster;
+use althing_crds::latest::ShardLayout;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 

@@ -545,3 +545,57 @@ fn keyspaces_of_several_shards_come_grow_and_go_while_members_do() {
     harness.until("the keyspace is gone", |_| keyspaces(&harness).len() == 1);
     harness.comes_to_print(&["status", "t"], "Keyspace default is ready");
 }
+
+#[test]
+#[cfg(feature = "kubernetes")]
+fn a_deleted_tenant_comes_back_by_its_uid_until_it_is_purged() {
+    let mut harness = Harness::new();
+    harness.up(20_379, Some(&yaml(1)));
+    harness.ready_with(1);
+    let path = harness.dir.path().join("blue.yaml");
+    let (file, get) = (path.to_str().unwrap(), ["get", "shardlayouts", "blue", "-o", "json"]);
+    let write = |more: &str| {
+        let head = "apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {name: blue}";
+        std::fs::write(
+            file,
+            format!("{head}\nspec: {{clusterRef: {{name: t}}, keyspace: blue, deletionPolicy: Delete, {more}}}"),
+        )
+        .unwrap();
+    };
+    let apply = |more: &str, expected: &str| {
+        write(&format!("deletionGraceSeconds: 600, {more}"));
+        harness.ok(&["apply", "-f", file]);
+        harness.comes_to_print(&get, expected);
+    };
+    let delete_and_apply = || {
+        harness.ok(&["delete", "shardlayout", "blue"]);
+        harness.until("the layout is gone", |_| !harness.run(&get).status.success());
+        apply("", "TenantDeleted");
+    };
+    for (field, value) in [("deletionGraceSeconds", "-1"), ("tenantUID", "blue")] {
+        write(&format!("{field}: {value}"));
+        harness.refuses(&["apply", "-f", file], field);
+    }
+
+    apply("", "keyspace blue serves");
+    harness.ok(&["kv", "--keyspace", "blue", "put", "owner", "first"]);
+    let layout: Value = serde_json::from_str(&harness.ok(&get)).unwrap();
+    let uid = layout["status"]["tenantUID"].as_str().unwrap();
+    harness.refuses(&["purge", "t", uid], "is not deleted");
+    delete_and_apply();
+    assert!(
+        harness
+            .ok(&["tenants", "t"])
+            .lines()
+            .any(|line| line.contains(uid) && line.contains("Deleted"))
+    );
+    apply(&format!("tenantUID: {uid}"), "keyspace blue serves");
+    let read = ["kv", "--keyspace", "blue", "get", "owner"];
+    assert_eq!(harness.ok(&read), "first\n");
+
+    delete_and_apply();
+    harness.ok(&["purge", "t", uid, "--namespace", "default"]);
+    harness.comes_to_print(&get, "keyspace blue serves");
+    harness.refuses(&read, "there is no key");
+    harness.refuses(&["purge", "t", uid], "has no tenant");
+}

@@ -16,6 +16,10 @@ pub(crate) enum DayTwo {
     DrainCheck(DrainCheck),
     /// Show each member's CPU, memory, disk, shards and requests
     Top(Top),
+    /// List a cluster's tenants with their UIDs, also deleted ones that can be brought back
+    Tenants(Tenants),
+    /// Destroy a deleted tenant's keys before its grace period ends; cannot be undone
+    Purge(Purge),
     /// Split busy shards at the keys that the status of their ShardLayout suggests
     Split(Split),
     /// Collect objects, events, logs and metrics in one archive, without Secrets
@@ -30,6 +34,8 @@ impl DayTwo {
         match self {
             DayTwo::TransferLeader(args) => Some(&args.cluster),
             DayTwo::Top(args) => Some(&args.cluster),
+            DayTwo::Tenants(args) => Some(&args.cluster),
+            DayTwo::Purge(args) => Some(&args.cluster),
             DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => None,
         }
     }
@@ -86,6 +92,25 @@ pub(crate) struct Top {
     /// Refresh until Ctrl-C
     #[arg(long, short)]
     pub(crate) watch: bool,
+}
+
+/// Flags of `tenants`.
+#[derive(Args, Debug)]
+pub(crate) struct Tenants {
+    /// The name of the cluster
+    pub(crate) cluster: String,
+    /// Output format
+    #[arg(long, short, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
+/// Flags of `purge`.
+#[derive(Args, Debug)]
+pub(crate) struct Purge {
+    /// The name of the cluster
+    pub(crate) cluster: String,
+    /// The UID of the deleted tenant, as `tenants` lists it
+    pub(crate) uid: String,
 }
 
 /// Flags of `split`.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use althing_admin::disruption::{self, DisruptionReport};
 use althing_admin::history::{History, HistoryQuery};
+use althing_admin::tenants::{self, DeletionRequest, TenantList};
 use althing_admin::{NodeStatus, Problem, ShardList, TransferLeaderRequest, paths};
 use althing_crds::{RaftCluster, names};
 use axum::body::{Bytes, to_bytes};
@@ -333,6 +334,18 @@ impl Member {
         let shards: ShardList = parsed(&self.call(Method::POST, &path, request).await?)?;
         let moved = shards.shards.into_iter().find(|status| status.id == shard);
         Ok(moved.and_then(|status| status.leader))
+    }
+
+    pub(super) async fn tenants(&self) -> Result<TenantList, String> {
+        parsed(&self.read(tenants::LIST_PATH).await?)
+    }
+
+    /// Deletes a tenant without a grace period.
+    pub(super) async fn purge(&self, uid: &str) -> Result<(), String> {
+        let request = serde_json::to_vec(&DeletionRequest::default()).map_err(|error| error.to_string())?;
+        self.call(Method::PUT, &tenants::DELETION_PATH.replace("{uid}", uid), request)
+            .await
+            .map(drop)
     }
 
     async fn call(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, String> {

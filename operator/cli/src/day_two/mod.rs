@@ -10,6 +10,7 @@ mod drain_notes;
 mod members;
 mod recover;
 mod split;
+mod tenants;
 mod top;
 mod transfer;
 mod volume_affinity;
@@ -38,6 +39,14 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
             let read = async || Ok(kubernetes.cluster(&args.cluster).await?.0);
             top::run(&args, Where::Kubernetes(kubernetes), read).await
         }
+        DayTwo::Tenants(args) => {
+            let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
+            tenants::list(&args, Where::Kubernetes(kubernetes), &cluster).await
+        }
+        DayTwo::Purge(args) => {
+            let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
+            tenants::purge(&args, Where::Kubernetes(kubernetes), &cluster).await
+        }
         DayTwo::DrainCheck(args) => drain::run(&args, kubernetes).await,
         DayTwo::Split(args) => split::run(&args, kubernetes).await,
         DayTwo::SupportBundle(args) => bundle::run(&args, kubernetes).await,
@@ -50,6 +59,8 @@ pub(crate) async fn run_here(command: DayTwo, read: impl AsyncFn() -> Result<Raf
     match command {
         DayTwo::TransferLeader(args) => transfer::run(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::Top(args) => top::run(&args, Where::ThisMachine, read).await,
+        DayTwo::Tenants(args) => tenants::list(&args, Where::ThisMachine, &read().await?).await,
+        DayTwo::Purge(args) => tenants::purge(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => {
             Err(only_in_kubernetes())
         }

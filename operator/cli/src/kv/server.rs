@@ -1,6 +1,7 @@
 //! Finds out which members serve the wanted keys. Pure.
 
-use althing_crds::{RaftCluster, ShardLayout};
+use althing_crds::RaftCluster;
+use althing_crds::latest::ShardLayout;
 use kube::ResourceExt;
 
 use crate::args::{Credentials, Kv};
@@ -85,7 +86,8 @@ impl Server {
 
 #[cfg(test)]
 mod tests {
-    use althing_crds::{MemberStatus, RaftClusterStatus, ShardLayoutStatus};
+    use althing_crds::ShardLayoutStatus;
+    use althing_crds::{MemberStatus, RaftClusterStatus};
 
     use super::*;
     use crate::args::KeyOutput;
@@ -120,11 +122,14 @@ mod tests {
             members: vec![member(0, false), member(1, true), member(2, true)],
             ..RaftClusterStatus::default()
         });
-        layouts[1].status = Some(ShardLayoutStatus {
-            revisions: events.then(|| "Dense".to_owned()),
-            endpoint: events.then(|| "127.0.0.1:2479".to_owned()),
-            ..ShardLayoutStatus::default()
-        });
+        layouts[1].status = Some(
+            ShardLayoutStatus {
+                revisions: events.then(|| "Dense".to_owned()),
+                endpoint: events.then(|| "127.0.0.1:2479".to_owned()),
+                ..ShardLayoutStatus::default()
+            }
+            .into(),
+        );
         (clusters, layouts)
     }
 

@@ -1,6 +1,7 @@
 //! Translates the planner's steps into actions on one machine. Pure.
 
 use althing_admin::{AddLearnerRequest, BootstrapRequest, ConfigGuard, KeyspaceRequest, TransferLeaderRequest};
+use althing_plan::layout::tenant::TenantStep;
 use althing_plan::model::{Consensus, MemberId, Observed, Ordinal, Step};
 
 use super::ports::Ports;
@@ -51,6 +52,8 @@ pub(crate) enum Ask {
     PutKeyspace(String, Box<KeyspaceRequest>),
     /// Delete a keyspace.
     DropKeyspace(String),
+    /// Delete a tenant, or bring it back.
+    Tenant(TenantStep),
 }
 
 /// Translates a step. An error says that the plan relied on something that has changed; the next round observes it

@@ -5,7 +5,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use althing_admin::client::{AdminClient, AdminError};
-use althing_admin::conditions::{Conditions, legacy};
+use althing_admin::conditions::{Conditions, MemberCondition, legacy};
+use althing_admin::tenants::{self, TenantList};
 use althing_admin::{LayoutStatus, MemberList, NodeStatus};
 
 use super::action::Ask;
@@ -51,6 +52,30 @@ impl Asker {
         listed.unwrap_or_else(|_| legacy::of_keyspaces(&layout.keyspaces))
     }
 
+    /// Reads a member's own conditions; `None` if it is too old for that, or silent.
+    pub(crate) async fn member_conditions(&self, admin_url: &str, within: Duration) -> Option<Vec<MemberCondition>> {
+        let client = self.client(admin_url).ok()?;
+        Some(
+            tokio::time::timeout(within, client.conditions())
+                .await
+                .ok()?
+                .ok()?
+                .member,
+        )
+    }
+
+    /// Reads the tenants from the leader whose shard map this is.
+    pub(crate) async fn tenants(&self, admin_url: &str, layout: &LayoutStatus) -> Option<TenantList> {
+        let client = self.client(admin_url).ok()?;
+        match client.tenants().await {
+            Err(error) if error.unknown_path() => {
+                let cluster = client.status().await.ok()?.cluster_id?;
+                Some(tenants::legacy::of_keyspaces(&cluster, &layout.keyspaces))
+            }
+            listed => listed.ok(),
+        }
+    }
+
     /// Requests a change. Each request names the expected state, so a lost answer does no harm.
     pub(crate) async fn ask(&self, admin_url: &str, ask: Ask) -> Result<(), AdminError> {
         let client = self.client(admin_url)?;
@@ -64,6 +89,10 @@ impl Asker {
             Ask::Undrain(id) => client.undrain(&id).await.map(drop),
             Ask::PutKeyspace(name, request) => client.put_keyspace(&name, &request).await.map(drop),
             Ask::DropKeyspace(name) => client.drop_keyspace(&name).await.map(drop),
+            Ask::Tenant(step) => match step.grace_seconds {
+                Some(grace) => client.delete_tenant(&step.uid, grace).await.map(drop),
+                None => client.undelete_tenant(&step.uid).await.map(drop),
+            },
         }
     }
 }

@@ -5,7 +5,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use althing_crds::{DeletionPolicy, RaftCluster, ShardLayout};
+use althing_crds::latest::ShardLayout;
+use althing_crds::{DeletionPolicy, RaftCluster};
 use axum::extract::{DefaultBodyLimit, Path as UrlPath, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};

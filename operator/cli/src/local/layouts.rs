@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use althing_admin::client::AdminError;
 use althing_admin::conditions::Conditions;
+use althing_admin::tenants::TenantList;
 use althing_admin::{Problem, ProblemReason};
-use althing_crds::{
-    DeletionPolicy, KeyspaceSummary, ShardLayout, ShardLayoutStatus, ValidatedCluster, ValidatedLayout, names,
-};
+use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
+use althing_crds::{DeletionPolicy, KeyspaceSummary, ValidatedCluster, ValidatedLayout, names};
 use althing_plan::Reason;
 use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::ownership::LayoutClaim;
+use althing_plan::layout::tenant::Binding;
 use althing_plan::layout::{
     ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess_layout, changes, keyspaces, plan, undeclared,
 };
 use althing_plan::model::{Observed, Wait};
-use althing_plan::{status, told_hours};
+use althing_plan::status;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::Resource;
 
@@ -66,6 +67,8 @@ struct Round<'a> {
     /// The admin URL of the leader.
     leader: Option<String>,
     layout: Seen,
+    /// Empty without the map.
+    tenants: TenantList,
     conditions: Conditions,
     /// Client ports of the members.
     ports: Vec<u16>,
@@ -103,7 +106,7 @@ pub(super) async fn look(
         }
     }
     let listening: Option<Vec<Vec<u16>>> = listening.into_iter().collect();
-    let layout = ask(shared, leader.as_deref()).await;
+    let (layout, tenants) = ask(shared, leader.as_deref()).await;
     let conditions = match (&layout, &leader) {
         (Seen::Layout(layout), Some(url)) => shared.asker.keyspace_conditions(url, layout).await,
         (Seen::Layout(_) | Seen::NoLeader | Seen::NotServed, Some(_) | None) => Conditions::default(),
@@ -111,6 +114,7 @@ pub(super) async fn look(
     let mut round = Round {
         listening: listening.map(|ports| ports.concat()),
         layout,
+        tenants,
         conditions,
         shared,
         key,
@@ -141,14 +145,18 @@ pub(super) async fn look(
     Ok(look)
 }
 
-async fn ask(shared: &Shared, leader: Option<&str>) -> Seen {
-    match leader {
-        Some(url) => match shared.asker.layout(url).await {
-            Ok(layout) => Seen::Layout(layout),
-            Err(error) if error.unknown_path() => Seen::NotServed,
-            Err(_) => Seen::NoLeader,
+async fn ask(shared: &Shared, leader: Option<&str>) -> (Seen, TenantList) {
+    let without = |seen| (seen, TenantList::default());
+    let Some(url) = leader else {
+        return without(Seen::NoLeader);
+    };
+    match shared.asker.layout(url).await {
+        Ok(layout) => match shared.asker.tenants(url, &layout).await {
+            Some(tenants) => (Seen::Layout(layout), tenants),
+            None => without(Seen::NoLeader),
         },
-        None => Seen::NoLeader,
+        Err(error) if error.unknown_path() => without(Seen::NotServed),
+        Err(_) => without(Seen::NoLeader),
     }
 }
 
@@ -180,13 +188,16 @@ impl Round<'_> {
             finalizer: layout.deletion_policy == DeletionPolicy::Delete,
             // Members speak plain text here.
             client_authorities: Ok(None),
-            told_hours: before
-                .conditions
-                .iter()
-                .find_map(|condition| told_hours(&condition.message)),
+            told_hours: before.full_within_hours.map(i64::unsigned_abs),
             layout: self.layout.clone(),
         };
-        let planned = plan(&layout, &observed);
+        let binding = Binding::new(raw, &observed, &self.tenants);
+        if binding.is_torn() {
+            look.busy = true;
+            look.statuses.insert(name.to_owned(), before.clone());
+            return Ok(());
+        }
+        let (planned, tenant_step) = binding.plan(plan(&layout, &observed), self.now.0);
         let mut refused = None;
         for (step, reason) in &planned.steps {
             match self.step(name, &layout, step).await {
@@ -197,8 +208,17 @@ impl Round<'_> {
                 Err(obstacle) => refused = Some(obstacle),
             }
         }
-        if !planned.steps.is_empty() {
-            self.layout = ask(self.shared, self.leader.as_deref()).await;
+        if let Some(step) = &tenant_step {
+            match self.request(Ask::Tenant(step.clone())).await {
+                Ok(()) => look.lines.push((
+                    Tone::Plain,
+                    format!("{}: {}", self.key.name, step.describe(&layout.keyspace)),
+                )),
+                Err(obstacle) => refused = Some(obstacle),
+            }
+        }
+        if !planned.steps.is_empty() || tenant_step.is_some() {
+            (self.layout, self.tenants) = ask(self.shared, self.leader.as_deref()).await;
             look.busy = true;
         }
         if layout.deleting {
@@ -236,7 +256,9 @@ impl Round<'_> {
         };
         history.soften_layout(&mut assessment.conditions);
         let endpoint = endpoint(&layout, &self.ports);
-        let status = status::layout(before, &assessment, Some(endpoint), raw.metadata.generation, self.now);
+        let mut status = before.clone();
+        status.base = status::layout(before, &assessment, Some(endpoint), raw.metadata.generation, self.now);
+        Binding::new(raw, &observed, &self.tenants).describe(&mut status);
         self.tell(name, &layout, before, &status, look);
         look.statuses.insert(name.to_owned(), status);
         Ok(())
@@ -253,6 +275,10 @@ impl Round<'_> {
             LayoutStep::Put(request) => Ask::PutKeyspace(layout.keyspace.clone(), request.clone()),
             LayoutStep::Drop => Ask::DropKeyspace(layout.keyspace.clone()),
         };
+        self.request(ask).await
+    }
+
+    async fn request(&self, ask: Ask) -> Result<(), Obstacle> {
         let Some(leader) = &self.leader else {
             return Err(failed("there is no leader to ask".to_owned()));
         };

@@ -10,7 +10,7 @@ use althing_admin::NodeStatus;
 use althing_crds::{RaftClusterStatus, Retention, ValidatedCluster};
 use althing_plan::grace::ConditionHistory;
 use althing_plan::model::{Desired, Observed, Ordinal, Plan, Slot, Volume, Workload};
-use althing_plan::{assess, explain, plan, view};
+use althing_plan::{ClusterPlan, ClusterState, assess_cluster, explain, plan_cluster, view};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -219,7 +219,7 @@ impl Worker {
         self.tick(&cluster)?;
         let observed = self.observe().await?;
         let desired = Desired::new(&cluster, workload_hash(&cluster, &self.shared.program));
-        let planned = plan(&desired, &observed);
+        let planned = plan_cluster(&desired, &observed);
         let outcome = self.carry_out(&desired, &observed, &planned).await;
         self.tick(&cluster)?;
         let now = Time(Timestamp::now());
@@ -235,7 +235,7 @@ impl Worker {
         Ok(Turn::Again(pause(busy, self.unchanged)))
     }
 
-    async fn observe(&self) -> Result<Observed, Error> {
+    async fn observe(&self) -> Result<ClusterState, Error> {
         let layout = self.shared.hub.layout();
         let mut slots = BTreeMap::new();
         let mut probes = Vec::new();
@@ -295,7 +295,7 @@ impl Worker {
             }
             None => (None, None),
         };
-        Ok(Observed {
+        let mut state = ClusterState::from(Observed {
             cluster_id: self.memory.status.cluster_id.clone(),
             bootstrapped: self.memory.status.bootstrapped,
             trial: None,
@@ -307,7 +307,14 @@ impl Worker {
             groups: view::groups(all()),
             writes_refused: layout.as_ref().and_then(view::writes_refused),
             places: layout.as_ref().map(view::places),
-        })
+        });
+        for (ordinal, status) in &statuses {
+            if !status.not_ready_reason.is_empty() {
+                let listed = asker.member_conditions(&status.admin_url, PROBE).await;
+                state.conditions.extend(listed.map(|listed| (*ordinal, listed)));
+            }
+        }
+        Ok(state)
     }
 
     async fn carry_out(&mut self, desired: &Desired, observed: &Observed, planned: &Plan) -> Result<(), Error> {
@@ -380,12 +387,12 @@ impl Worker {
         &mut self,
         declared: &Declared,
         desired: &Desired,
-        observed: &Observed,
-        planned: &Plan,
+        observed: &ClusterState,
+        planned: &ClusterPlan,
         look: Look,
         now: &Time,
     ) -> Result<(), Error> {
-        let mut assessment = assess(desired, observed, planned);
+        let mut assessment = assess_cluster(desired, observed, planned).assessment;
         let generation = declared.cluster.metadata.generation;
         let history = ConditionHistory {
             conditions: &self.before.status.conditions,
@@ -400,7 +407,7 @@ impl Worker {
         let observed = Observed {
             cluster_id: self.memory.status.cluster_id.clone(),
             bootstrapped: self.memory.status.bootstrapped,
-            ..observed.clone()
+            ..observed.observed.clone()
         };
         let mut cluster_status = status::cluster(
             &desired.name,

@@ -1,6 +1,7 @@
 //! Renders lists of objects as tables, JSON or YAML.
 
-use althing_crds::{RaftCluster, ShardLayout};
+use althing_crds::RaftCluster;
+use althing_crds::latest::ShardLayout;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};

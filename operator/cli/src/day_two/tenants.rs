@@ -1,0 +1,80 @@
+//! `althing tenants` and `althing purge`. They ask the members, because a deleted tenant has no layout.
+
+use althing_admin::tenants::{TenantList, TenantPhase, state_id};
+use althing_crds::RaftCluster;
+use althing_plan::view::leader;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::json;
+
+use super::args::{Purge, Tenants};
+use super::members::{Member, Members, Purpose, Where};
+use crate::args::Output;
+use crate::error::Error;
+use crate::show::{paint, print, print_lines};
+use crate::view::objects::rendered;
+use crate::view::paint::plain;
+
+/// The meta group's leader, and its list.
+async fn read<'a>(members: &'a Members, cluster: &str) -> Result<(&'a Member, TenantList), Error> {
+    let statuses = members.statuses().await;
+    let name = leader(statuses.iter().map(|(_, status)| status)).map(|status| &status.name);
+    let Some(member) = members.reached.iter().find(|member| Some(&member.name) == name) else {
+        return Err(Error::DayTwo(format!(
+            "no member that answers leads the cluster\n  `althing why {cluster}` says why"
+        )));
+    };
+    let listed = member.tenants().await.map_err(|why| {
+        Error::DayTwo(format!(
+            "{} lists no tenants: {why}\n  members of 0.1.0 know none; `althing status {cluster}` shows the members",
+            member.name
+        ))
+    })?;
+    Ok((member, listed))
+}
+
+pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster) -> Result<(), Error> {
+    let members = Members::find(place, cluster, Purpose::Read).await?;
+    let (_, listed) = read(&members, &args.cluster).await?;
+    let rows = listed.tenants.iter().map(|tenant| {
+        let purge_at = tenant
+            .purge_at
+            .and_then(|at| Timestamp::from_second(at.cast_signed()).ok());
+        vec![
+            plain(&tenant.name),
+            plain(&tenant.uid),
+            plain(format!("{:?}", tenant.phase)),
+            plain(state_id(&listed.cluster, tenant.keyspace_id)),
+            plain(tenant.port.map(|port| port.to_string()).unwrap_or_default()),
+            plain(purge_at.map(|at| at.to_string()).unwrap_or_default()),
+        ]
+    });
+    print(&match args.output {
+        Output::Json | Output::Yaml => rendered(args.output, &json!(listed)).map_err(Error::DayTwo)?,
+        Output::Table | Output::Wide => paint().table(
+            &["KEYSPACE", "UID", "PHASE", "STATE", "PORT", "PURGE-AT"],
+            rows.collect(),
+        ),
+    })
+}
+
+pub(super) async fn purge(args: &Purge, place: Where<'_>, cluster: &RaftCluster) -> Result<(), Error> {
+    let members = Members::find(place, cluster, Purpose::Change).await?;
+    let Purge { cluster, uid } = args;
+    let (leader, listed) = read(&members, cluster).await?;
+    let Some(tenant) = listed.tenants.iter().find(|tenant| tenant.uid == *uid) else {
+        return Err(Error::DayTwo(format!(
+            "{cluster} has no tenant {uid}\n  `althing tenants {cluster}` lists the UIDs"
+        )));
+    };
+    let name = &tenant.name;
+    if tenant.phase == TenantPhase::Deleted {
+        leader.purge(uid).await.map_err(Error::DayTwo)?;
+    } else if tenant.phase != TenantPhase::Dropping {
+        return Err(Error::DayTwo(format!(
+            "tenant {uid} (keyspace {name}) is not deleted\n  first delete its ShardLayout, with deletionPolicy Delete"
+        )));
+    }
+    print_lines(&[format!(
+        "tenant {uid} (keyspace {name}) is being purged; its backups stay"
+    )])
+}
