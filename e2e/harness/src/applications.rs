@@ -86,6 +86,11 @@ pub fn build(filter: &str) -> Result<Vec<Application>> {
 }
 
 impl Application {
+    /// The folder that its script `build` has filled.
+    pub fn built(&self) -> &Path {
+        &self.built
+    }
+
     /// Runs it with this program as `etcd`. It prints what works.
     ///
     /// # Errors

@@ -420,11 +420,20 @@ pub fn build_node(profile: &str) -> Result<PathBuf> {
 /// # Errors
 /// The build fails.
 pub fn build_cli() -> Result<PathBuf> {
+    beside_node("althing")
+}
+
+/// As [`build_cli`], for the operator.
+pub fn build_operator() -> Result<PathBuf> {
+    beside_node("althing-operator")
+}
+
+fn beside_node(name: &str) -> Result<PathBuf> {
     let node = std::env::var_os("ALTHING_NODE_BINARY").map(PathBuf::from);
-    let beside = node.map(|node| node.with_file_name("althing"));
+    let beside = node.map(|node| node.with_file_name(name));
     match beside.filter(|program| program.exists()) {
         Some(program) => Ok(program),
-        None => build_own("althing", OWN_PROFILE),
+        None => build_own(name, OWN_PROFILE),
     }
 }
 

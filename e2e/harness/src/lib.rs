@@ -54,6 +54,7 @@ pub mod progress;
 pub mod prometheus;
 #[cfg(feature = "observability")]
 pub mod promql;
+pub mod releases;
 pub mod scrape;
 mod script_cluster;
 #[cfg(feature = "workload")]

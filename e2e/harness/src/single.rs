@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ pub struct Member {
     /// Used by our members only.
     admin: SocketAddr,
     folder: PathBuf,
+    command: Command,
     process: Background,
 }
 
@@ -86,6 +88,7 @@ impl Member {
             client: addresses.client,
             admin: addresses.admin,
             folder,
+            command,
             process,
         };
         let runtime = runtime()?;
@@ -94,6 +97,13 @@ impl Member {
             .process
             .wait_until(READY_LIMIT, || runtime.block_on(Self::read(&url)))?;
         Ok(member)
+    }
+
+    /// Kills it, and starts it on the same data. It does not serve at once.
+    pub fn restart(&mut self) -> Result<()> {
+        self.process.kill()?;
+        self.process = Background::start(&mut self.command, &self.folder.join("log"))?;
+        Ok(())
     }
 
     /// Its address for clients, without a scheme.

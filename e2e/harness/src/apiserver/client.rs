@@ -231,7 +231,7 @@ impl Events {
     }
 
     /// Waits for the next event. The caller says what is read of it.
-    pub(crate) async fn next_as<T: DeserializeOwned>(&mut self) -> Answer<T> {
+    pub async fn next_as<T: DeserializeOwned>(&mut self) -> Answer<T> {
         loop {
             if let Some(event) = take_event(&mut self.received)? {
                 return Ok(event);

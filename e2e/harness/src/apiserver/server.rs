@@ -100,7 +100,7 @@ impl Server {
     }
 
     /// As [`Self::start`], at this address: a server that follows another one is found by the same clients.
-    pub(crate) fn start_at(address: SocketAddr, files: &Files, store: &[String], runtime: &Runtime) -> Result<Self> {
+    pub fn start_at(address: SocketAddr, files: &Files, store: &[String], runtime: &Runtime) -> Result<Self> {
         let client = Client::new(address, &files.path("ca.crt"))
             .map_err(|why| Error::refused(format!("no client for kube-apiserver: {why}"), "run it again"))?;
         let mut command = bound();

@@ -48,6 +48,10 @@ pub(super) const CHECKS: &[Check] = &[
         "one-chaos-run",
         Suite::Ignored("binary_id(althing-e2e::chaos) & test(/^shards_that_are_cut_and_joined/)"),
     ),
+    Check::tests(
+        "tenant-sequences",
+        Suite::Ignored("binary_id(althing-e2e::tenants) - LONG"),
+    ),
     Check::tests_with("story", Suite::Ignored(e2e::STORY), story),
 ];
 

@@ -21,6 +21,8 @@ pub(crate) enum Part {
     Release,
     /// Rolling upgrades from released commits, and large clusters of processes
     Upgrades,
+    /// The model test of tenants: 100 sequences of deletions, rollbacks and faults
+    Tenants,
     /// etcd's clients, flags and data directories, and kube-apiserver's tests of its storage
     Etcd,
     /// Applications that keep their state in etcd
@@ -56,6 +58,7 @@ impl Part {
             Self::Kubernetes => KUBERNETES,
             Self::Release => RELEASE,
             Self::Upgrades => UPGRADES,
+            Self::Tenants => TENANTS,
             Self::Etcd => ETCD,
             Self::Applications => APPLICATIONS,
             Self::Search => SEARCH,
@@ -89,18 +92,27 @@ const UPGRADES: &[Check] = &[Check::tests(
     Suite::Ignored("package(althing-compat) & LONG"),
 )];
 
+const TENANTS: &[Check] = &[Check::tests(
+    "tenant-search",
+    Suite::Ignored("binary_id(althing-e2e::tenants) & LONG"),
+)];
+
 const ETCD: &[Check] = &[
     Check::tests(
         "clients",
-        Suite::Ignored("binary_id(althing-e2e::clients) - test(/^sql::/)"),
+        Suite::Ignored("binary_id(althing-e2e::clients) - test(/^(sql::|rollback::patroni_)/)"),
     ),
     Check::tests("drop-in", Suite::Ignored("binary_id(althing-e2e::drop_in)")),
     Check::task("apiserver-tests", |_| Ok(apiserver::check()?)),
 ];
 
-const APPLICATIONS: &[Check] = &[Check::task("applications", |_| {
-    Ok(applications::run_with(&node()?, "")?)
-})];
+const APPLICATIONS: &[Check] = &[
+    Check::task("applications", |_| Ok(applications::run_with(&node()?, "")?)),
+    Check::tests(
+        "patroni-rollback",
+        Suite::Ignored("binary_id(althing-e2e::clients) & test(/^rollback::patroni_/)"),
+    ),
+];
 
 const SEARCH: &[Check] = &[
     Check::tests("full-search", product::TESTS),

@@ -1,0 +1,240 @@
+//! A Kubernetes that costs little: a real API server, and one thread in place of the kubelet and the controllers.
+
+mod admin;
+pub(crate) mod api;
+mod controllers;
+mod kubelet;
+mod network;
+pub(crate) mod platform;
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use althing_harness::background::Background;
+use althing_harness::http;
+use althing_harness::process::ProcessId;
+use serde_json::Value;
+
+use self::api::{Api, is_ready, name};
+pub(crate) use self::controllers::is_owned_by;
+use self::network::Network;
+use self::platform::{Platform, Release};
+
+pub(crate) const CLUSTER_NAME: &str = "db";
+pub(crate) const BACKUP_CLAIM: &str = "backups";
+pub(crate) const OPERATOR: &str = "operator";
+const ADMIN_PORT: u16 = 2381;
+const OPERATOR_PORT: u16 = 8080;
+const TICK: Duration = Duration::from_millis(80);
+
+/// `None` for the pod of a Job.
+fn ordinal(pod: &Value) -> Option<usize> {
+    name(pod).strip_prefix(CLUSTER_NAME)?.strip_prefix('-')?.parse().ok()
+}
+
+pub(crate) fn member_name(ordinal: usize) -> String {
+    format!("{CLUSTER_NAME}-{ordinal}")
+}
+
+/// A namespace with an operator, and room for one cluster.
+pub(crate) struct Site {
+    pub(crate) platform: Arc<Platform>,
+    pub(crate) api: Api,
+    pub(crate) network: Network,
+    /// Outlives the site.
+    pub(crate) backups: PathBuf,
+    folder: PathBuf,
+    /// The operator that is to run.
+    installed: Mutex<Option<Release>>,
+    /// The last process of each pod.
+    processes: Mutex<BTreeMap<String, ProcessId>>,
+    tls: OnceLock<Arc<rustls::ClientConfig>>,
+}
+
+impl Site {
+    pub(crate) fn host(&self, service: &str) -> String {
+        format!("{service}.{}.svc", self.api.namespace)
+    }
+
+    fn operator_address(&self) -> SocketAddr {
+        (self.network.gateway(), OPERATOR_PORT).into()
+    }
+
+    /// The cluster's Service leads to a member that is ready when the command starts.
+    fn command(&self, member: Option<usize>, folder: &Path) -> Command {
+        let line = |ordinal, service: &str| format!("{} {}\n", self.network.address(ordinal), self.host(service));
+        let peer = |ordinal| line(ordinal, &format!("{}.{CLUSTER_NAME}-peers", member_name(ordinal)));
+        let mut hosts: String = self.network.ordinals().map(peer).collect();
+        hosts.extend(
+            self.endpoints(CLUSTER_NAME)
+                .into_iter()
+                .map(|ordinal| line(ordinal, CLUSTER_NAME)),
+        );
+        fs::write(folder.join("hosts"), hosts).unwrap();
+        self.network.command(member, &folder.join("hosts"))
+    }
+
+    fn start(&self, pod: &str, command: &mut Command) -> Background {
+        let process = Background::start(command.env("NO_COLOR", "1"), &self.folder.join(format!("{pod}.log"))).unwrap();
+        self.processes
+            .lock()
+            .unwrap()
+            .extend(ProcessId::of(process.id()).map(|id| (pod.to_owned(), id)));
+        process
+    }
+
+    fn process(&self, pod: &str) -> Option<ProcessId> {
+        self.processes
+            .lock()
+            .unwrap()
+            .get(pod)
+            .copied()
+            .filter(|id| id.is_alive())
+    }
+
+    /// Returns whether it ran.
+    pub(crate) fn kill(&self, pod: &str) -> bool {
+        self.process(pod).inspect(|id| id.kill().unwrap()).is_some()
+    }
+
+    /// All other sequences lose it too.
+    pub(crate) fn kill_api_server(&self) {
+        self.platform.is_kill_due.store(true, Ordering::Relaxed);
+    }
+
+    /// Kills the operator, and has this one started.
+    pub(crate) fn install(&self, release: Option<&Release>) {
+        let mut installed = self.installed.lock().unwrap();
+        *installed = release.cloned();
+        self.kill(OPERATOR);
+    }
+
+    /// The pod of a Job whose process runs.
+    pub(crate) fn running_job(&self) -> Option<String> {
+        let pods = self.api.list("Pod");
+        let running = pods
+            .iter()
+            .find(|pod| ordinal(pod).is_none() && self.process(name(pod)).is_some());
+        running.map(|pod| name(pod).to_owned())
+    }
+
+    /// The ready members that a Service selects.
+    pub(crate) fn endpoints(&self, service: &str) -> Vec<usize> {
+        let Some(service) = self.api.get("Service", service) else {
+            return Vec::new();
+        };
+        let Some(selector) = service["spec"]["selector"].as_object() else {
+            return Vec::new();
+        };
+        let mut pods = self.api.list("Pod");
+        pods.retain(|pod| {
+            is_ready(pod)
+                && selector
+                    .iter()
+                    .all(|(key, value)| pod["metadata"]["labels"][key] == *value)
+        });
+        pods.iter().filter_map(|pod| ordinal(pod)).collect()
+    }
+
+    pub(crate) fn admin(&self, member: usize, path: &str) -> Result<String, String> {
+        let secret = self.api.get("Secret", &format!("{CLUSTER_NAME}-members"));
+        let tls = secret.map(|secret| self.tls.get_or_init(|| admin::tls_settings(&secret)).clone());
+        let address = (self.network.address(member), ADMIN_PORT).into();
+        admin::get(address, self.host(CLUSTER_NAME), tls, path).map_err(|error| error.to_string())
+    }
+
+    /// Whether the expression of the alert `AlthingKeyspaceDown` holds.
+    pub(crate) fn alerts(&self, keyspace: &str) -> bool {
+        let metrics = http::call("GET", self.operator_address(), "/metrics", "").unwrap_or_default();
+        let mut series = metrics
+            .lines()
+            .filter(|line| line.starts_with("althing_keyspace_available{"));
+        series.any(|line| line.contains(&format!("keyspace=\"{keyspace}\"")) && line.ends_with(" 0"))
+    }
+
+    /// Writes the objects, but for Secrets, and the members' views beside the logs.
+    pub(crate) fn dump(&self) {
+        let all = self.api.all();
+        let objects: Vec<&Value> = all
+            .iter()
+            .map(|one| &**one)
+            .filter(|one| one["kind"] != "Secret")
+            .collect();
+        fs::write(
+            self.folder.join("objects.json"),
+            serde_json::to_vec_pretty(&objects).unwrap(),
+        )
+        .unwrap();
+        for member in self.network.ordinals() {
+            let views = ["/v1/tenants", "/v1/layout", "/v1/status"]
+                .map(|path| self.admin(member, path).unwrap_or_else(|why| why));
+            fs::write(
+                self.folder.join(format!("{}.views", member_name(member))),
+                views.join("\n"),
+            )
+            .unwrap();
+        }
+    }
+}
+
+/// A site whose pods run. All its processes are killed on drop.
+pub(crate) struct Bed {
+    pub(crate) site: Arc<Site>,
+    running: Option<(Sender<()>, JoinHandle<()>)>,
+}
+
+impl Bed {
+    pub(crate) fn start(platform: &Arc<Platform>, parent: &Path, namespace: String, members: usize) -> Self {
+        let folder = parent.join(&namespace);
+        fs::create_dir_all(&folder).unwrap();
+        let site = Arc::new(Site {
+            platform: platform.clone(),
+            api: Api::create_namespace(platform.client.clone(), platform.runtime.clone(), namespace),
+            network: Network::new(members, &folder),
+            backups: parent.join(BACKUP_CLAIM),
+            folder,
+            installed: Mutex::default(),
+            processes: Mutex::default(),
+            tls: OnceLock::new(),
+        });
+        let (stop, stopped) = mpsc::channel();
+        let own = site.clone();
+        let thread = thread::spawn(move || {
+            let (mut kubelet, mut jobs) = (kubelet::Kubelet::default(), controllers::Jobs::default());
+            while stopped.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+                controllers::bind_claims(&own.api);
+                controllers::collect_garbage(&own.api);
+                jobs.reconcile(&own.api);
+                kubelet.reconcile(&own);
+            }
+        });
+        Self {
+            site,
+            running: Some((stop, thread)),
+        }
+    }
+
+    /// Fails if a process has crashed.
+    pub(crate) fn check(&mut self) {
+        if let Some((_, thread)) = self.running.take_if(|(_, thread)| thread.is_finished()) {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        }
+    }
+}
+
+impl Drop for Bed {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.running.take() {
+            drop(stop);
+            drop(thread.join());
+        }
+    }
+}
