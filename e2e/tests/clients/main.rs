@@ -4,6 +4,7 @@
 mod control_plane;
 mod differential;
 mod etcdctl;
+mod rollback;
 mod snapshot;
 mod sql;
 mod tutorial;
