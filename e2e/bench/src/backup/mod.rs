@@ -6,6 +6,7 @@
 mod cli;
 mod compare;
 pub mod report;
+pub mod rollback;
 
 use std::future::pending;
 use std::path::{Path, PathBuf};

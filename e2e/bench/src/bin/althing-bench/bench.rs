@@ -5,6 +5,7 @@ mod idle;
 mod instructions;
 mod matrix;
 mod profile;
+mod rollback;
 mod scale;
 mod shards;
 mod streams;
@@ -69,6 +70,8 @@ pub(crate) enum Task {
     Operator(streams::Operator),
     /// Back up a keyspace while clients write to it, restore it into a new cluster, and compare all keys.
     Backup(streams::Backup),
+    /// Roll a small and a large tenant back under writes, and compare their longest pauses.
+    Rollback(rollback::Args),
     /// Scan millions of keys with `althing-sql` while clients write, and count what a filter reads.
     Sql(streams::Sql),
     /// Get members into trouble of eleven kinds, and count how often `althing why` names the right cause.
@@ -79,7 +82,7 @@ pub(crate) enum Task {
 
 impl Task {
     /// Whether this binary sends requests that it times. The others start a program for that, which is built as it needs
-    /// to be.
+    /// to be, or time only pauses that are far longer than a request.
     pub(crate) fn measures_here(&self) -> bool {
         match self {
             Self::Idle(_) | Self::Profile(_) | Self::Shards(_) => true,
@@ -95,6 +98,7 @@ impl Task {
             | Self::Apiserver(_)
             | Self::Operator(_)
             | Self::Backup(_)
+            | Self::Rollback(_)
             | Self::Sql(_)
             | Self::Why(_)
             | Self::Forecast(_) => false,
@@ -182,6 +186,7 @@ pub(crate) fn run(task: Task) -> Result<()> {
         Task::Apiserver(args) => streams::apiserver(args),
         Task::Operator(args) => streams::operator(args),
         Task::Backup(args) => streams::backup(args),
+        Task::Rollback(args) => rollback::run(args),
         Task::Sql(args) => streams::sql(args),
         Task::Why(args) => streams::why(args),
         Task::Forecast(args) => streams::forecast(args),
