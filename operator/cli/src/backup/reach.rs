@@ -265,3 +265,50 @@ impl Reach {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    const AUTHORITY: &str = "-----BEGIN CERTIFICATE-----
+MIIBLjCB4aADAgECAhQOjkcnpOdNd3Jhz/PdSKAaOqM0AzAFBgMrZXAwDDEKMAgG
+A1UEAwwBYTAgFw0yNzAxMDEyMzI4NTJaGA8yMTI2MTIwODIzMjg1MlowDDEKMAgG
+A1UEAwwBYTAqMAUGAytlcAMhAMsYVKHZNYAJ/SQHX1F1Vec2+7XDYKGgjAwAWQOM
+lB1so1MwUTAdBgNVHQ4EFgQUrVzye+aucYBPXKhKaU/CD3orsuYwHwYDVR0jBBgw
+FoAUrVzye+aucYBPXKhKaU/CD3orsuYwDwYDVR0TAQH/BAUwAwEB/zAFBgMrZXAD
+QQClzaJAGn/ZaoEAIhhqmHcePsrwX47knmp/p3pDV8NL+kkqj15WA2uMQ7CTdRqd
+5tE7AGBpfLMknMVJMCK4Yc0E
+-----END CERTIFICATE-----
+";
+
+    #[tokio::test]
+    async fn a_follower_notices_renewed_certificates_once_they_are_written_whole() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (next, is_renewed) in [
+            (AUTHORITY, false),
+            ("", false),
+            (&AUTHORITY[..80], false),
+            (&AUTHORITY.repeat(2), true),
+        ] {
+            std::fs::write(&file, AUTHORITY).unwrap();
+            let reach = Reach {
+                as_admin: false,
+                clients: Vec::new(),
+                admins: Vec::new(),
+                keyspace: String::new(),
+                host: None,
+                user: None,
+                certificates: Certificates::read([&Some(file.path().to_owned()), &None, &None], None).unwrap(),
+            };
+            let renewal = reach.renewal();
+            std::fs::write(&file, next).unwrap();
+            assert_eq!(renewal.now_or_never().is_some(), is_renewed, "{next}");
+            assert_eq!(
+                reach.certificates.current().authorities != AUTHORITY.as_bytes(),
+                is_renewed
+            );
+        }
+    }
+}

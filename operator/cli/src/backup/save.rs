@@ -45,6 +45,8 @@ const HOUR_SECONDS: u64 = 60 * 60;
 const KEY_POLL: Duration = Duration::from_secs(2);
 /// Time between two looks of a follower at a keyspace's oldest backup, which other programs may delete.
 const OLDEST_POLL: Duration = Duration::from_secs(600);
+/// For how long a follower that has failed looks whether its keyspace was replaced.
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(5);
 /// What a person has to know of a backup that lacks the users.
 const WITHOUT_USERS: &str =
     "its users are not saved: that takes a user with the role root (--user), and a cluster of Althing";
@@ -119,7 +121,10 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Failure> 
                     continue;
                 }
                 ended = save_all::follow(&run, &reach, &status), if args.all_keyspaces => ended,
-                ended = run.follow(&reach, &name, &status), if !args.all_keyspaces => ended,
+                ended = run.follow(&reach, &name, &status), if !args.all_keyspaces => {
+                    ended?;
+                    continue;
+                }
                 ended = announce_regularly(&storage, &status, &writer) => ended,
                 ended = checkpoint_regularly(&storage, &status, scope, Duration::from_secs(args.every)) => ended,
                 // What was not written yet is read again by the next run.
@@ -237,7 +242,7 @@ impl BackupRun<'_> {
         })
     }
 
-    /// Saves the changes of one keyspace until that fails.
+    /// Saves the changes of one keyspace until that fails, or a rollback or the next tenant of its name replaces it.
     pub(super) async fn follow(&self, reach: &Reach, name: &str, status: &FollowerStatus) -> Result<(), Error> {
         let args = self.args;
         let Connected {
@@ -279,10 +284,17 @@ impl BackupRun<'_> {
             }
         };
         let backups = self.backups(&source, &folder, &report);
-        tokio::select! {
-            ended = backups.follow_with(rhythm, &warn, &saved) => Ok(ended?),
+        let ended = tokio::select! {
+            ended = backups.follow_with(rhythm, &warn, &saved) => ended,
             never = watch_oldest => never,
+        };
+        let present = async { reach.source().await.ok()?.head().await.ok() };
+        let present = tokio::time::timeout(SUCCESSOR_WAIT, present).await.ok().flatten();
+        if present.is_some_and(|present| present.cluster == head.cluster && present.keyspace_id != head.keyspace_id) {
+            status.state().retain(|other| other != id);
+            return Ok(());
         }
+        Ok(ended?)
     }
 
     /// Saves one keyspace once.

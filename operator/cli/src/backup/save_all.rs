@@ -214,6 +214,7 @@ async fn follow_keyspace(run: &BackupRun<'_>, reach: Reach, id: u32, status: &Fo
             }
         };
         let error: Error = tokio::select! {
+            // A keyspace that has replaced this one gets its own follower.
             Err(error) = run.follow(&reach, name, status) => error,
             never = clear_failure => never,
         };
