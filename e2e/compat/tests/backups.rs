@@ -44,7 +44,7 @@ pub(crate) fn cli(build: &Build, action: &str, location: &Path, cluster: &Cluste
     cli
 }
 
-fn manifests(path: &Path) -> Vec<Value> {
+pub(crate) fn manifests(path: &Path) -> Vec<Value> {
     if path.ends_with("manifest.json") {
         return vec![serde_json::from_slice(&fs::read(path).unwrap()).unwrap()];
     }
@@ -105,7 +105,7 @@ impl Drop for ContinuousBackup {
     }
 }
 
-fn wait_for_backup(location: &Path, revision: i64) {
+pub(crate) fn wait_for_backup(location: &Path, revision: i64) {
     wait_until(&format!("revision {revision} is backed up"), TIMEOUT, || {
         let manifests = manifests(location);
         let mut marks = manifests

@@ -1,14 +1,14 @@
 //! The binaries and sources of the checkout, or of a released commit.
 
 use std::env;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
 use althing_harness::command::{cargo, run, run_inherited};
-use althing_harness::paths::{cache, checkout, target};
-use tempfile::TempDir;
+use althing_harness::paths::{checkout, target};
+use althing_harness::releases::{self, ReleaseBuild};
 
 pub(crate) const NODE: &str = "althing-node";
 pub(crate) const CLI: &str = "althing";
@@ -26,7 +26,7 @@ impl Build {
             Self::Current => current_binary(name),
             Self::Release(commit) => match env::var_os("ALTHING_RELEASE_BINARIES") {
                 Some(directory) => PathBuf::from(directory).join(commit).join(name),
-                None => cached_binary(commit, name),
+                None => releases::binary(commit, name).unwrap(),
             },
         };
         assert!(
@@ -43,7 +43,7 @@ impl Build {
         match self {
             Self::Current => run(cargo().args(doctests).current_dir(checkout()).env("RUSTDOC", program)).map(drop),
             Self::Release(commit) => {
-                let build = ReleaseBuild::new(commit);
+                let build = ReleaseBuild::new(commit).unwrap();
                 run_inherited(build.cargo(&doctests).env("RUSTDOC", program))
             }
         }
@@ -91,63 +91,4 @@ fn current_binary(name: &str) -> PathBuf {
         .unwrap();
     });
     target().join("debug").join(name)
-}
-
-fn releases() -> PathBuf {
-    cache().unwrap().join("releases")
-}
-
-/// The sources of a commit, and the lock of the target directory that all releases share.
-struct ReleaseBuild {
-    sources: TempDir,
-    _lock: File,
-}
-
-impl ReleaseBuild {
-    fn new(commit: &str) -> Self {
-        fs::create_dir_all(releases().join(commit)).unwrap();
-        let lock = File::create(releases().join("lock")).unwrap();
-        lock.lock().unwrap();
-        let sources = tempfile::tempdir_in(releases()).unwrap();
-        let archive = sources.path().join("sources.tar");
-        run(git().args(["archive", commit, "--output"]).arg(&archive))
-            .expect("a release is built from the history; a shallow clone needs `git fetch --unshallow`");
-        // In the shared target directory, Cargo would take sources with their commit's time for built.
-        run(Command::new("tar")
-            .current_dir(&sources)
-            .args(["--touch", "-xf"])
-            .arg(&archive))
-        .unwrap();
-        Self { sources, _lock: lock }
-    }
-
-    fn cargo(&self, arguments: &[&str]) -> Command {
-        let mut build = cargo();
-        build.current_dir(&self.sources).args(arguments);
-        for setting in [
-            "opt-level=0",
-            "package.\"*\".opt-level=0",
-            "debug=false",
-            "incremental=false",
-        ] {
-            build.args(["--config", &format!("profile.dev.{setting}")]);
-        }
-        build
-            .env_remove("RUSTC_WORKSPACE_WRAPPER")
-            .env("CARGO_TARGET_DIR", releases().join("target"));
-        build
-    }
-}
-
-fn cached_binary(commit: &str, name: &str) -> PathBuf {
-    let binary = releases().join(commit).join(name);
-    if !binary.exists() {
-        let build = ReleaseBuild::new(commit);
-        // Another test may have built it while this one waited for the lock.
-        if !binary.exists() {
-            run_inherited(&mut build.cargo(&["build", "--locked", "--bin", name])).unwrap();
-            fs::rename(releases().join("target/debug").join(name), &binary).unwrap();
-        }
-    }
-    binary
 }

@@ -8,6 +8,8 @@ mod cluster;
 mod interfaces;
 mod keyspace;
 mod large_clusters;
+mod loads;
+mod proxy;
 mod records;
 mod tenant_states;
 mod upgrades;

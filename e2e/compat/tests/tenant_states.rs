@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::backups::cli;
+use crate::backups::{cli, manifests};
 use crate::build::Build;
 use crate::cluster::{Cluster, DEFAULT, FIRST_MEMBER, TIMEOUT};
 use crate::volumes::{assert_not_rebuilt, cut_log};
@@ -104,7 +104,7 @@ async fn a_rollback_to_a_backup_with_shorter_revisions_does_not_go_back() {
         let (early, client) = (backups.path().join(EARLY_BACKUPS), cluster.client(0, ROLLED_BACK));
         let mut newest = record.revision;
         for save_as in ["second", "third"] {
-            let rollback = format!("restore --keyspace={ROLLED_BACK} --replace={save_as}");
+            let rollback = format!("restore --keyspace={ROLLED_BACK} --name={ROLLED_BACK} --replace={save_as}");
             althing(&Build::Current, &cluster, &early, &rollback);
             let revisions = client.write_round(3).await;
             assert!(revisions[0] > newest, "{revisions:?} after {newest}");
@@ -113,12 +113,44 @@ async fn a_rollback_to_a_backup_with_shorter_revisions_does_not_go_back() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_adopts_a_released_folder_only_if_it_was_saved_last_there() {
+    for file in records::all(VOLUME) {
+        let (cluster, record) = open(&file);
+        let (backups, _) = archive::unpack::<TenantRecord>(&file.with_file_name(BACKUPS));
+        let released = manifests(backups.path());
+        for (location, keyspace, is_adopted) in [
+            (EARLY_BACKUPS, ROLLED_BACK, false),
+            (CLUSTER_BACKUPS, ROLLED_BACK, true),
+            (CLUSTER_BACKUPS, FROZEN, true),
+        ] {
+            let location = backups.path().join(location);
+            let flags = [format!("--keyspace={keyspace}"), format!("--replace=old-{keyspace}")];
+            let rolled_back = run(cli(&Build::Current, "restore", &location, &cluster).args(flags));
+            assert_eq!(rolled_back.is_ok(), is_adopted, "{rolled_back:?}");
+            let report = althing(
+                &Build::Current,
+                &cluster,
+                &location,
+                &format!("backup --keyspace={keyspace} --output=json"),
+            );
+            assert_eq!(
+                serde_json::from_str::<Value>(&report).unwrap()["folder"] == keyspace,
+                is_adopted
+            );
+        }
+        assert_eq!(keys(&cluster).await, record.keys);
+        let present = manifests(backups.path());
+        assert!(released.iter().all(|manifest| present.contains(manifest)));
+    }
+}
+
 /// The first run has saved and dropped the keyspace. Its layout may have brought it back, empty.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_rollback_that_is_repeated_under_another_name_does_not_go_back() {
-    for (file, is_created_again) in records::all(VOLUME)
+    for (file, is_closed) in records::all(VOLUME)
         .iter()
-        .flat_map(|file| [(file, false), (file, true)])
+        .flat_map(|file| [None, Some(false), Some(true)].map(|is_closed| (file, is_closed)))
     {
         let (cluster, record) = open(file);
         let (backups, _) = archive::unpack::<TenantRecord>(&file.with_file_name(BACKUPS));
@@ -134,10 +166,12 @@ async fn an_interrupted_rollback_that_is_repeated_under_another_name_does_not_go
         run("backup --name=interrupted");
         cluster.call_leader("DELETE", &format!("/v1/keyspaces/{ROLLED_BACK}"), &Value::Null);
         cluster.wait_for_layout(1);
-        if is_created_again {
-            cluster.put_keyspace(ROLLED_BACK, &json!({"shards": 1}));
+        if let Some(is_closed) = is_closed {
+            cluster.put_keyspace(ROLLED_BACK, &json!({"shards": 1, "loading": is_closed}));
         }
-        run("restore --replace=second");
+        // Nothing tells a keyspace that was created again from the next tenant of its name.
+        let named = is_closed.map(|_| format!(" --name={ROLLED_BACK}")).unwrap_or_default();
+        run(&format!("restore --replace=second{named}"));
         let revision = cluster.client(0, ROLLED_BACK).put("a/next", "").await.unwrap();
         assert!(revision > record.revision, "{revision}");
     }

@@ -1,0 +1,418 @@
+//! Restores, rollbacks and imports that are stopped, repeated or refused, and names that are used again.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use althing_harness::command::{run, wait_until};
+use serde_json::{Value, json};
+
+use crate::backups::wait_for_backup;
+use crate::build::{Build, CLI};
+use crate::cluster::{Cluster, DEFAULT, TIMEOUT, list};
+use crate::keyspace::{KeyspaceClient, SPLIT_KEY};
+use crate::proxy::{Fault, Proxy};
+use crate::users::ROOT;
+
+const BACK_UP: &str = "backup all --all-keyspaces";
+const ROLL_BACK: &str = "restore all --keyspace=blue --replace=before";
+
+/// Runs the CLI against a cluster.
+#[derive(Clone, Copy)]
+struct Cli<'a> {
+    directory: &'a Path,
+    endpoint: SocketAddr,
+    admin: SocketAddr,
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+impl<'a> Cli<'a> {
+    fn of(cluster: &'a Cluster) -> Self {
+        Self {
+            directory: cluster.directory(),
+            endpoint: cluster.client_address(0),
+            admin: cluster.admin_address(0),
+        }
+    }
+
+    fn through(self, proxy: &Proxy) -> Self {
+        Self {
+            admin: proxy.address,
+            ..self
+        }
+    }
+
+    fn command(self, line: &str) -> Command {
+        let mut command = Command::new(Build::Current.binary(CLI));
+        command
+            .env_clear()
+            .env("HOME", self.directory)
+            .env("ALTHING_REPORT", "report")
+            .current_dir(self.directory);
+        command.args(format!("{line} --endpoint={} --admin=http://{}", self.endpoint, self.admin).split(' '));
+        command
+    }
+
+    fn report(self) -> Value {
+        serde_json::from_slice(&fs::read(self.directory.join("report")).unwrap()).unwrap()
+    }
+
+    /// Returns what it has said on standard error.
+    #[track_caller]
+    fn succeeds(self, line: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    }
+
+    #[track_caller]
+    fn fails(self, line: &str, cause: &str) -> Value {
+        run(&mut self.command(line)).unwrap_err();
+        let report = self.report();
+        assert!(report["failure"].as_str().unwrap().contains(cause), "{line}: {report}");
+        report
+    }
+
+    #[track_caller]
+    fn is_refused(self, line: &str, cause: &str) {
+        assert_eq!(self.fails(line, cause)["final"], true);
+    }
+
+    fn stop_at(self, line: &str, step: &'static str, signal: &str) {
+        let proxy = Proxy::new(self.admin, Fault::Hold(step));
+        let mut running = Running(self.through(&proxy).command(line).spawn().unwrap());
+        let _request = proxy.held();
+        run(Command::new("sh").args(["-c", &format!("kill -{signal} {}", running.0.id())])).unwrap();
+        assert!(!running.0.wait().unwrap().success());
+    }
+
+    /// Returns when all keys are loaded.
+    fn follow(self, line: &str) -> Running {
+        let mut running = Running(
+            self.command(line)
+                .arg("--follow")
+                .stdin(Stdio::piped())
+                .stderr(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        );
+        let mut lines = BufReader::new(running.0.stderr.as_mut().unwrap()).lines();
+        assert!(
+            lines.any(|line| line.unwrap().contains("press Enter")),
+            "{}",
+            self.report()
+        );
+        running
+    }
+}
+
+fn blue(cluster: &Cluster) -> Value {
+    let tenants = cluster.call_leader("GET", "/v1/tenants", &Value::Null);
+    list(&tenants["tenants"])
+        .iter()
+        .find(|tenant| tenant["name"] == "blue")
+        .cloned()
+        .unwrap_or_default()
+}
+
+/// Creates the tenant `blue`, with this key.
+async fn create_blue(cluster: &Cluster, key: &str) -> KeyspaceClient {
+    cluster.put_keyspace("blue", &json!({"shards": 1}));
+    let client = cluster.client(0, "blue");
+    client.put(key, "").await.unwrap();
+    client
+}
+
+async fn names(client: &KeyspaceClient) -> String {
+    let lines = client.keys(0).await.unwrap();
+    Vec::from_iter(lines.iter().map(|line| line.split_once(": ").unwrap().0)).join(" ")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_that_is_stopped_changes_nothing_and_its_order_is_carried_out_once() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
+    cli.succeeds(BACK_UP);
+    let (before, line) = (blue(&cluster), format!("{ROLL_BACK} --holder=job"));
+    cli.is_refused(
+        &format!("{ROLL_BACK} --state=00000000000000c1-99"),
+        "replaces the state",
+    );
+    cli.is_refused(&format!("{ROLL_BACK} --revision=99"), "no backup has");
+    for (step, signal) in [("/rows", "INT"), ("/end", "TERM"), ("/freeze", "TERM")] {
+        cli.stop_at(&line, step, signal);
+        client.put("mistake", step).await.unwrap();
+        assert_eq!(blue(&cluster), before);
+    }
+    cli.stop_at(&line, "/freeze", "KILL");
+    cli.is_refused(ROLL_BACK, "earlier rollback");
+    cli.stop_at(&line, "/swap", "KILL");
+    cluster.wait_for_layout(1);
+    client.put("later", "").await.unwrap();
+    fs::remove_dir_all(cluster.directory().join("all/before")).unwrap();
+    cli.succeeds(&line);
+    assert_eq!(names(&client).await, "good later");
+    assert_eq!(blue(&cluster)["uid"], before["uid"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_tenant_of_a_name_has_its_own_backups_uid_and_orders_also_in_a_restored_cluster() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let cli = Cli::of(&cluster);
+    create_blue(&cluster, "first").await;
+    cli.succeeds(BACK_UP);
+    let first = blue(&cluster)["uid"].as_str().unwrap().to_owned();
+    cluster.call_leader("DELETE", "/v1/keyspaces/blue", &Value::Null);
+    wait_until("blue is gone", TIMEOUT, || {
+        blue(&cluster).is_null().then_some(()).ok_or(String::new())
+    })
+    .unwrap();
+    let client = create_blue(&cluster, "second").await;
+    cli.is_refused(ROLL_BACK, &first);
+    cli.succeeds(BACK_UP);
+    cli.succeeds(ROLL_BACK);
+    assert_eq!(names(&client).await, "second");
+    cluster.call_leader(
+        "PUT",
+        "/v1/orders",
+        &json!({"keyspace": "blue", "id": "open", "holder": "job", "state": "Open"}),
+    );
+    cli.succeeds(BACK_UP);
+
+    let restored = Cluster::bootstrap_as(&Build::Current, &[], "00000000000000c2");
+    let cli = Cli {
+        directory: cluster.directory(),
+        ..Cli::of(&restored)
+    };
+    cli.is_refused("restore all --keyspace=blue", "several tenants");
+    cli.succeeds("restore all --all-keyspaces");
+    let client = restored.client(0, "blue");
+    assert_eq!(names(&client).await, "second");
+    cli.is_refused(
+        "restore all --keyspace=blue --replace=open --holder=job",
+        "earlier rollback",
+    );
+    cli.succeeds(&format!("restore all --keyspace=blue --replace=other --tenant={first}"));
+    assert_eq!(names(&client).await, "first");
+    assert_eq!(blue(&restored)["uid"], blue(&cluster)["uid"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_lists_every_keyspace_as_being_created_costs_no_backup() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
+    let proxies = [Fault::JustStarted, Fault::JustStartedRelease].map(|fault| Proxy::new(cli.admin, fault));
+    for proxy in &proxies {
+        cli.through(proxy).succeeds(BACK_UP);
+        assert_eq!(list(&cli.report()["keyspaceIds"]).len(), 2);
+        assert!(
+            run(cli.command(BACK_UP).arg("--check"))
+                .unwrap()
+                .contains("blue can be restored")
+        );
+    }
+    client.put("unsaved", "").await.unwrap();
+    cli.through(&proxies[0]).succeeds(ROLL_BACK);
+    assert_eq!(names(&client).await, "good");
+    cli.succeeds("restore all --name=before --keyspace=copy");
+    assert_eq!(names(&cluster.client(0, "copy")).await, "good unsaved");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_restore_resumes_only_its_own_stage_and_one_tenant_fails_alone() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
+    client.write_lease(1).await;
+    cli.succeeds(BACK_UP);
+    for (copy, signal, resumes) in [("kept", "INT", true), ("cancelled", "TERM", false)] {
+        let line = format!("restore all --name=blue --keyspace={copy}");
+        cli.stop_at(&line, "/rows", signal);
+        assert_eq!(cli.succeeds(&line).contains("goes on with"), resumes);
+        assert_eq!(cluster.client(0, copy).contents().await, client.contents().await);
+    }
+    cli.is_refused("restore all --keyspace=blue", "key");
+
+    fs::write(cluster.directory().join("all/kept"), "no folder").unwrap();
+    let report = cli.fails(BACK_UP, "keyspace kept");
+    assert!(
+        list(&report["keyspaceIds"]).len() == 3 && report["until"].is_u64(),
+        "{report}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_needs_room_for_neither_history_nor_ended_leases_and_refuses_what_does_not_fit() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, source) = (Cli::of(&cluster), cluster.client(0, DEFAULT));
+    let import = format!("import {}", cli.endpoint);
+    for (keyspace, port) in [("blue", 4_001), ("small", 4_002)] {
+        cluster.put_keyspace(keyspace, &json!({"shards": 1, "quotaBytes": 1 << 20, "port": port}));
+    }
+    Cli {
+        endpoint: (cli.endpoint.ip(), 4_001).into(),
+        ..cli
+    }
+    .is_refused(&import, "--keyspace blue");
+    cli.succeeds(BACK_UP);
+    source.write_lease(1).await;
+    source.write_lease(2).await;
+    let mut running = cli.follow(&format!("{import} --keyspace=blue"));
+    source.assert_revoke_deletes_keys(1).await;
+    let value = "v".repeat(50_000);
+    for _ in 0..60 {
+        source.put("hot", &value).await.unwrap();
+    }
+    running.0.stdin.as_ref().unwrap().write_all(b"\n").unwrap();
+    assert!(running.0.wait().unwrap().success(), "{}", cli.report());
+    assert_eq!(cli.report()["compared"], 3);
+    let client = cluster.client(0, "blue");
+    assert_eq!(client.contents().await, source.contents().await);
+    assert_eq!(
+        client.put("next", "").await.unwrap(),
+        source.put("next", "").await.unwrap()
+    );
+    cli.succeeds(BACK_UP);
+
+    for key in 0..30 {
+        source.put(&format!("large/{key}"), &value).await.unwrap();
+    }
+    cli.is_refused(&format!("{import} --keyspace=small"), "quota");
+    cluster.client(0, "small").put("own", "").await.unwrap();
+    assert_eq!(names(&cluster.client(0, "small")).await, "own");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_does_not_resume_from_another_source_with_the_same_cluster_id() {
+    let [cluster, one, other] = [(); 3].map(|()| Cluster::bootstrap(&Build::Current));
+    one.client(0, DEFAULT).put("one", "").await.unwrap();
+    other.client(0, DEFAULT).put("other", "").await.unwrap();
+    let cli = Cli::of(&cluster);
+    for keyspace in [DEFAULT, "blue"] {
+        let import = |source: &Cluster| format!("import {} --keyspace={keyspace}", source.client_address(0));
+        drop(cli.follow(&import(&one)));
+        cli.fails(&import(&other), "another etcd");
+        cli.succeeds(&import(&one));
+        assert_eq!(names(&cluster.client(0, keyspace)).await, "one");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_of_two_shards_is_rolled_back_outside_its_limits() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let cli = Cli::of(&cluster);
+    cluster.split("blue", &[SPLIT_KEY]);
+    let client = cluster.client(0, "blue");
+    for lease in 1..=100 {
+        client.write_lease(lease).await;
+    }
+    let contents = client.contents().await;
+    // Each lease costs a call, and a throttled call is given up after a minute.
+    let layout =
+        json!({"shards": 2, "partitioning": {"range": {"splitKeys": [SPLIT_KEY]}}, "limits": {"requestsPerSecond": 1}});
+    cluster.put_keyspace("blue", &layout);
+    cli.succeeds("backup all --keyspace=blue");
+    cli.succeeds(ROLL_BACK);
+    cluster.split("blue", &[SPLIT_KEY]);
+    assert_eq!(client.contents().await, contents);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_keeps_the_users_of_its_target_and_a_rollback_takes_those_of_its_backup() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let cli = Cli::of(&cluster);
+    cluster.client(0, DEFAULT).put("good", "").await.unwrap();
+    cli.succeeds(BACK_UP);
+    cluster.put_keyspace("blue", &json!({"shards": 1}));
+    let client = cluster.client(0, "blue");
+    client.write_users().await;
+    client.enable_auth().await;
+    let users = client.login(ROOT).await.users().await;
+    cli.succeeds("restore all --name=default --keyspace=blue");
+    client.put("anonymous", "").await.unwrap_err();
+    cli.succeeds(&format!("{ROLL_BACK} --name=default --user={ROOT}:{ROOT}"));
+    assert_eq!(names(&client).await, "good");
+    cli.succeeds("restore all --name=before --keyspace=copy");
+    assert_eq!(cluster.client(0, "copy").login(ROOT).await.users().await, users);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forced_rollback_replaces_a_tenant_whose_only_replica_is_lost() {
+    let mut cluster = Cluster::bootstrap(&Build::Current);
+    (0..2).for_each(|_| cluster.add_voter(&Build::Current));
+    cluster.wait_for_layout(3);
+    cluster.put_keyspace("blue", &json!({"shards": 1, "replicas": 1}));
+    cluster.client(0, "blue").put("good", "").await.unwrap();
+    Cli::of(&cluster).succeeds(BACK_UP);
+    let layout = cluster.get(0, "/v1/layout");
+    let keyspace = list(&layout["keyspaces"])
+        .iter()
+        .find(|keyspace| keyspace["name"] == "blue");
+    let holder = &keyspace.unwrap()["shards"][0]["voters"][0];
+    let lost = (0..3)
+        .find(|member| cluster.get(*member, "/v1/status")["memberId"] == *holder)
+        .unwrap();
+    cluster.kill(lost);
+    let alive = (lost + 1) % 3;
+    let cli = Cli {
+        endpoint: cluster.client_address(alive),
+        ..Cli::of(&cluster)
+    };
+    let admins = format!(
+        "--admin=http://{},http://{}",
+        cluster.admin_address(1),
+        cluster.admin_address(2)
+    );
+    assert!(
+        cli.succeeds(&format!("{ROLL_BACK} --force {admins}"))
+            .contains("are not saved")
+    );
+    assert_eq!(names(&cluster.client(alive, "blue")).await, "good");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_goes_on_after_a_rollback() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
+    let _follower = Running(
+        cli.command("backup all --keyspace=blue --follow --every=1")
+            .spawn()
+            .unwrap(),
+    );
+    let folder = cluster.directory().join("all/blue");
+    wait_for_backup(&folder, client.put("before", "").await.unwrap());
+    cli.succeeds(ROLL_BACK);
+    wait_for_backup(&folder, client.put("after", "").await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds a release"]
+async fn long_released_members_are_backed_up_and_loaded_in_place() {
+    let release = Build::Release("d7ef0d03".to_owned());
+    let (old, new) = (
+        Cluster::bootstrap(&release),
+        Cluster::bootstrap_as(&release, &[], "00000000000000c2"),
+    );
+    let client = create_blue(&old, "good").await;
+    Cli::of(&old).succeeds(BACK_UP);
+    client.write_round(1).await;
+    client.write_lease(1).await;
+    Cli::of(&old).succeeds(&format!("{BACK_UP} --changes"));
+    let cli = Cli {
+        directory: old.directory(),
+        ..Cli::of(&new)
+    };
+    cli.succeeds("restore all --all-keyspaces");
+    cli.succeeds(BACK_UP);
+    cli.succeeds("restore all --name=blue --keyspace=copy");
+    assert_eq!(new.client(0, "copy").contents().await, client.contents().await);
+}
