@@ -1,7 +1,8 @@
 //! Whether this node serves clients. `client::readiness` finds it out; the client port and the admin API show it.
 
 use althing_shard::map::KeyspaceId;
-use std::collections::BTreeSet;
+use althing_shard::meta::KEYSPACES_MAX;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 
@@ -29,6 +30,10 @@ pub(crate) struct Health {
     readiness: RwLock<Readiness>,
     /// Keyspaces with a replica here that does not serve.
     impaired: RwLock<BTreeSet<KeyspaceId>>,
+    /// Keyspaces that requests find here.
+    endpoints: RwLock<BTreeSet<KeyspaceId>>,
+    /// By keyspace: the version of the shard map with a revocation that this member has been told of, and lacks.
+    awaited_versions: RwLock<BTreeMap<String, u64>>,
     changes: AtomicU64,
     has_been_ready: AtomicBool,
     draining: AtomicBool,
@@ -51,6 +56,36 @@ impl Health {
                 .read()
                 .unwrap_or_else(PoisonError::into_inner)
                 .contains(&keyspace)
+    }
+
+    pub(crate) fn has_endpoint(&self, keyspace: KeyspaceId) -> bool {
+        self.endpoints
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&keyspace)
+    }
+
+    pub(crate) fn set_endpoints(&self, keyspaces: BTreeSet<KeyspaceId>) {
+        *self.endpoints.write().unwrap_or_else(PoisonError::into_inner) = keyspaces;
+    }
+
+    /// Closes a keyspace's port until the shard map has a version. `false` if there are too many such names.
+    pub(crate) fn await_version(&self, keyspace: String, version: u64) -> bool {
+        let mut all = self.awaited_versions.write().unwrap_or_else(PoisonError::into_inner);
+        if all.len() >= KEYSPACES_MAX && !all.contains_key(&keyspace) {
+            return false;
+        }
+        let awaited = all.entry(keyspace).or_default();
+        *awaited = version.max(*awaited);
+        self.changes.fetch_add(1, Ordering::Relaxed);
+        true
+    }
+
+    /// The keyspaces whose ports stay closed with this version of the shard map.
+    pub(crate) fn outdated_at(&self, version: u64) -> BTreeSet<String> {
+        let mut all = self.awaited_versions.write().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|_, awaited| *awaited > version);
+        all.keys().cloned().collect()
     }
 
     pub(crate) fn set_impaired(&self, keyspaces: BTreeSet<KeyspaceId>) {

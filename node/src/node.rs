@@ -403,7 +403,6 @@ impl Node {
             &net,
         )
         .await;
-        let virtual_hosts = endpoint_config.virtual_hosts.clone();
         let endpoints = Endpoints::new(endpoint_config, move |id| keyspace(id) as Arc<dyn Keyspace>);
         let shard_maps = Arc::clone(&layer.shard_maps);
         let admin = admin::Context {
@@ -414,7 +413,7 @@ impl Node {
             scheduler: Arc::clone(&scheduler),
             layer: Arc::clone(&layer),
             shard_maps: Arc::clone(&shard_maps),
-            virtual_hosts,
+            renewals: Arc::default(),
             clients: client_uses,
             looks: Arc::default(),
             logins,
@@ -454,6 +453,7 @@ impl Node {
         tasks.spawn(peer_search::run(Arc::clone(&transport), initial_peers));
         tasks.spawn(measure_round_trips(Arc::clone(&transport.rpc)));
         let admins_each = connections.admins_of_each(usize::from(ports.admin.is_some()) + ports.metrics.len());
+        tasks.spawn(Arc::clone(&member.takeover).then(admin::tenant_upkeep::run(admin.clone())));
         if let Some(port) = ports.admin {
             tasks.spawn(admin::serve(port, admin, admins_each));
         }

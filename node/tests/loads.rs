@@ -22,7 +22,7 @@ const LEASE: i64 = 7;
 const TTL: i64 = 600;
 
 /// A key with its create revision, mod revision and version.
-fn row(key: &str, [create, modified, version]: [i64; 3], lease: i64) -> Change {
+pub(crate) fn row(key: &str, [create, modified, version]: [i64; 3], lease: i64) -> Change {
     Change::Put(KeyValue {
         key: key.to_owned().into(),
         create_revision: Revision(create),
@@ -54,7 +54,7 @@ async fn channel(node: &Node) -> Channel {
 }
 
 /// All keys as `key@create/mod/version`.
-async fn keys(channel: &Channel) -> Result<Vec<String>, Status> {
+pub(crate) async fn keys(channel: &Channel) -> Result<Vec<String>, Status> {
     let request = RangeRequest {
         key: "\0".into(),
         range_end: "\0".into(),

@@ -41,6 +41,7 @@ mod returned_members;
 mod sequencer_cost;
 mod shards;
 mod snapshots;
+mod staged_loads;
 mod support;
 mod telemetry;
 mod tenants;

@@ -8,6 +8,7 @@ use crate::memory::Memory;
 use crate::overview::Overview;
 use crate::recovery::{RecoveryAnswer, RecoveryRequest};
 use crate::retention::{RevisionAnswer, RevisionQuery};
+use crate::tenants::{self, DeletionRequest, TenantInfo, TenantList};
 use crate::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, KeyspaceList, KeyspaceRequest, KeyspaceStatus, LabelsRequest,
     LayoutMember, LayoutStatus, MemberList, NodeStatus, OperationStatus, Problem, ReadsRequest, ShardList,
@@ -342,6 +343,33 @@ impl AdminClient {
     pub async fn cancel_operation(&self, id: u64) -> Result<OperationStatus, AdminError> {
         self.send::<(), _>(Method::DELETE, &paths::OPERATION.replace("{id}", &id.to_string()), None)
             .await
+    }
+
+    /// The tenants, and the orders to roll them back.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn tenants(&self) -> Result<TenantList, AdminError> {
+        self.get(tenants::LIST_PATH).await
+    }
+
+    /// Deletes a tenant. Only the meta group's leader does this.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn delete_tenant(&self, uid: &str, grace_seconds: u64) -> Result<TenantInfo, AdminError> {
+        let path = tenants::DELETION_PATH.replace("{uid}", uid);
+        self.send(Method::PUT, &path, Some(&DeletionRequest { grace_seconds }))
+            .await
+    }
+
+    /// Brings a deleted tenant back. Only the meta group's leader does this.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn undelete_tenant(&self, uid: &str) -> Result<TenantInfo, AdminError> {
+        let path = tenants::DELETION_PATH.replace("{uid}", uid);
+        self.send::<(), _>(Method::DELETE, &path, None).await
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, AdminError> {

@@ -20,6 +20,8 @@ pub mod memory;
 pub mod overview;
 pub mod recovery;
 pub mod retention;
+pub mod staging;
+pub mod tenants;
 pub mod text;
 pub mod volume;
 

@@ -613,6 +613,10 @@ impl Keyspace for Guarded {
     fn id(&self) -> Option<u32> {
         self.0.keyspace.id()
     }
+
+    fn tenant_uid(&self) -> Option<String> {
+        self.0.keyspace.tenant_uid()
+    }
 }
 
 impl Watch for Guarded {

@@ -32,6 +32,10 @@ const VITAL: [&str; 3] = [
 #[derive(Clone, Copy)]
 pub(crate) struct Entered;
 
+/// An extension of the platform's requests, with what admits them.
+#[derive(Clone)]
+pub(crate) struct PlatformRequest(pub(crate) Arc<dyn Admission>);
+
 /// For requests of clients that have not logged in, although they must: they take nothing of what the keyspace may take. They
 /// are refused anyway.
 pub(crate) struct Strangers;

@@ -202,6 +202,9 @@ pub trait WatchStream: Send {
     /// Lets the watches that come from now on begin in history that clients have compacted and the keyspace retains.
     fn read_retained(&mut self) {}
 
+    /// Exempts its watches from the keyspace's limits. To be called before the first one.
+    fn count_for_platform(&mut self) {}
+
     /// Takes a place for a new watch, which the caller creates at once. Says how long the next one of the stream has to wait
     /// then. `None`: the keyspace has as many watches as it may have.
     fn admit(&mut self) -> Option<Duration> {
@@ -419,6 +422,11 @@ pub trait Admission: Send + Sync + 'static {
         Some(Box::new(()))
     }
 
+    /// What admits a request with this token in the keyspace's place; `None` unless the token is the platform's.
+    fn for_platform(&self, _token: &[u8]) -> Option<Arc<dyn Admission>> {
+        None
+    }
+
     /// Where the memory of responses is counted, if it is.
     fn memory(&self) -> Option<&Arc<dyn ResponseMemory>> {
         None
@@ -482,6 +490,11 @@ pub trait Keyspace: Kv + Watch + Lease + Cluster + Maintenance + Auth + Admissio
     /// What tells it from all other keyspaces of its cluster, also from earlier ones of its name. By default it has
     /// no id.
     fn id(&self) -> Option<u32> {
+        None
+    }
+
+    /// The UID of its tenant, if it has one.
+    fn tenant_uid(&self) -> Option<String> {
         None
     }
 }

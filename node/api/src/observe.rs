@@ -1,6 +1,6 @@
 //! Metrics and tracing of requests: each request has one call of the node's [`Observer`] and one span.
 
-use crate::admission::{Entered, beyond_share, enter_method};
+use crate::admission::{Entered, PlatformRequest, beyond_share, enter_method};
 use crate::errors::message_too_large;
 use crate::keyspace::{Admission, MemoryHold};
 use crate::unary;
@@ -210,7 +210,9 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let started = Instant::now();
         let method = method_of(request.uri().path());
-        let (observer, admission) = (Arc::clone(&self.observer), Arc::clone(&self.admission));
+        let platform = request.extensions().get::<PlatformRequest>();
+        let admission = Arc::clone(platform.map_or(&self.admission, |platform| &platform.0));
+        let observer = Arc::clone(&self.observer);
         let span = observer.span(method, request.headers());
         let path = request.uri().clone();
         let timeout = unary::timeout(request.headers());

@@ -1,7 +1,7 @@
 //! Serves all services of a keyspace on one port.
 
 use crate::access::Gate;
-use crate::admission::{Entered, Metered, Strangers, enter};
+use crate::admission::{Entered, Metered, PlatformRequest, Strangers, enter};
 use crate::arrival::{self, ArrivalRoom};
 use crate::authority::AnyAuthority;
 use crate::client_certificate::CommonName;
@@ -391,8 +391,18 @@ impl ClientServer {
     }
 
     /// See [`Admission::connect`].
-    pub(crate) fn connect(&self) -> Option<MemoryHold> {
-        self.0.admission.connect()
+    pub(crate) fn connect<B>(&self, request: &Request<B>) -> Option<MemoryHold> {
+        self.platform_admission(request)
+            .as_ref()
+            .unwrap_or(&self.0.admission)
+            .connect()
+    }
+
+    fn platform_admission<B>(&self, request: &Request<B>) -> Option<Arc<dyn Admission>> {
+        static HEADER: http::HeaderName = http::HeaderName::from_static(crate::pb::metadata::PLATFORM_TOKEN);
+        self.0
+            .admission
+            .for_platform(request.headers().get(&HEADER)?.as_bytes())
     }
 
     /// Refuses a request before it has reached a keyspace.
@@ -423,7 +433,7 @@ impl ClientServer {
     /// Answers a request. `is_admitted`: it comes from a web page that may send it.
     fn respond(
         &self,
-        request: Request<RequestBody>,
+        mut request: Request<RequestBody>,
         is_admitted: bool,
     ) -> <Self as hyper::service::Service<Request<Incoming>>>::Future {
         if let Err(refused) = self.0.gate.check_keyspace(&request) {
@@ -435,11 +445,14 @@ impl ClientServer {
         {
             return self.turn_away(request, refused);
         }
-        if let Some((call, method)) = Call::of(&request) {
+        let platform = self.platform_admission(&request);
+        if let Some(platform) = &platform {
+            request.extensions_mut().insert(PlatformRequest(Arc::clone(platform)));
+        } else if let Some((call, method)) = Call::of(&request) {
             return self.answer(call, method, request);
         }
         let server = self.clone();
-        let mut admission = Arc::clone(&self.0.admission);
+        let mut admission = platform.unwrap_or_else(|| Arc::clone(&self.0.admission));
         let is_stranger = admission.is_limited() && login.is_err();
         if is_stranger {
             admission = Arc::new(Strangers);

@@ -82,7 +82,7 @@ impl NamedConnection {
             name.is_some_and(|name| !server.is_open_to(name))
         };
         if self.hold.get().is_none() && !is_stranger() {
-            let Some(hold) = server.connect() else {
+            let Some(hold) = server.connect(&request) else {
                 self.refused.notify_one();
                 return server.refuse(request, &beyond_share("connections"));
             };

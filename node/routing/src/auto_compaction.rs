@@ -60,7 +60,7 @@ impl<P: Platform> AutoCompactor<P> {
     /// The keyspaces whose first shard this member leads, with its term.
     fn led(&self) -> BTreeMap<KeyspaceId, (Term, Arc<RouteTable>)> {
         let shard_map = self.layer.shard_maps.current();
-        let serving = shard_map.tables().filter(|(_, table)| !table.loading);
+        let serving = shard_map.tables().filter(|(_, table)| !table.loading && !table.frozen);
         let led = serving.filter_map(|(keyspace, table)| {
             let term = self.layer.local.led_term(first_shard(table)?).ok()?;
             Some((keyspace, (term, Arc::clone(table))))

@@ -13,6 +13,7 @@ mod leases;
 mod load;
 mod pages;
 pub(crate) mod quota;
+mod staged;
 mod terms;
 
 pub use terms::publish_terms;
@@ -76,6 +77,8 @@ pub struct KeyspaceRouter<P> {
     quota: quota::QuotaMeter,
     term: terms::TermCache,
     contended: Arc<contention::ContendedKeys<P>>,
+    /// Whether it serves the loader of a staged keyspace, and no client.
+    is_loader: bool,
 }
 
 /// The key by which kube-apiservers agree on a compaction. They compact only after they have put a revision there.
@@ -145,6 +148,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             quota: quota::QuotaMeter::default(),
             term: terms::TermCache::default(),
             contended: Arc::new(contention::ContendedKeys::new(layer)),
+            is_loader: false,
         }
     }
 
@@ -212,7 +216,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             // One look for both questions: a second one could find the map that the first one lacked.
             let shard_map = self.shard_maps.current();
             if let Some(table) = shard_map.table(self.id) {
-                if table.loading {
+                if table.loading && !self.is_loader {
                     return Err(OpError::Loading.into());
                 }
                 return Ok(Arc::clone(table));
@@ -294,6 +298,11 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut attached = BTreeSet::new();
         loop {
             let table = self.served(&mut retry).await?;
+            if table.frozen {
+                // It could come between the freeze and the close of its shard, and a swap would have to begin again.
+                self.again(OpError::Sealed.into(), &mut retry).await?;
+                continue;
+            }
             let is_full = grows
                 && match self.is_full_here(&table) {
                     Some(is_full) => is_full,

@@ -22,6 +22,7 @@ use althing_raft::io::Role;
 use althing_raft::roster::Footprint;
 use althing_shard::load::{LoadHistory, MemberCapacity};
 use althing_shard::map::MemberRecord;
+use althing_shard::meta::tenants::{TenantChange, TenantRows};
 use althing_shard::meta::{MetaChange, MetaState};
 use althing_shard::scheduler::{
     Action, FailedMerges, Limits, MemberView, Observed, Pending, Step, meta_voters, schedule, to_begin,
@@ -205,7 +206,11 @@ impl<P: Platform> Scheduler<P> {
         Ok(self.present_map().await?.state.clone())
     }
 
-    async fn present_map(&self) -> Result<Arc<ShardMap>, ShardMapError> {
+    /// The map as of now, with its routes and tenants.
+    ///
+    /// # Errors
+    /// As [`Scheduler::state`].
+    pub async fn present_map(&self) -> Result<Arc<ShardMap>, ShardMapError> {
         self.platform
             .catch_up(GroupId::META, Footprint::All)
             .await
@@ -218,6 +223,10 @@ impl<P: Platform> Scheduler<P> {
     /// # Errors
     /// If another change came first, or there is no quorum.
     pub async fn change(&self, change: MetaChange, version: u64) -> Result<(), ShardMapError> {
+        self.commit(change.into(), version).await
+    }
+
+    async fn commit(&self, change: TenantChange, version: u64) -> Result<(), ShardMapError> {
         let command = encoded(&Command::Txn(change.into_txn(version)));
         let (answer, _) = self
             .local
@@ -241,26 +250,39 @@ impl<P: Platform> Scheduler<P> {
         &self,
         compute: impl Fn(&MetaState) -> Result<MetaChange, E>,
     ) -> Result<Result<MetaState, E>, ShardMapError> {
+        let updated = self.update_tenants(move |state, _| compute(state).map(TenantChange::from));
+        Ok(updated.await?.map(|(state, _)| state))
+    }
+
+    /// As [`Scheduler::update`], with the rows of tenants.
+    ///
+    /// # Errors
+    /// As [`Scheduler::update`].
+    pub async fn update_tenants<E>(
+        &self,
+        compute: impl Fn(&MetaState, &TenantRows) -> Result<TenantChange, E>,
+    ) -> Result<Result<(MetaState, TenantRows), E>, ShardMapError> {
         // Outside the lock, so that updates share a read.
         self.present_map().await?;
         let turn = within(self.updating.lock(), self.platform.sleep(UPDATE_WAIT_MAX)).await;
         let _turn = turn.ok_or_else(|| ShardMapError::Meta("too many changes of the shard map wait".to_owned()))?;
-        let (mut state, mut tries) = (self.shard_maps.latest()?.state.clone(), 1);
+        let copy = |map: Arc<ShardMap>| (map.state.clone(), map.tenants.clone());
+        let ((mut state, mut tenants), mut tries) = (copy(self.shard_maps.latest()?), 1);
         loop {
-            let change = match compute(&state) {
-                Ok(change) if change.is_empty() => return Ok(Ok(state)),
+            let change = match compute(&state, &tenants) {
+                Ok(change) if change.is_empty() => return Ok(Ok((state, tenants))),
                 Ok(change) => change,
                 Err(refusal) => return Ok(Err(refusal)),
             };
-            match self.change(change.clone(), state.version).await {
+            match self.commit(change.clone(), state.version).await {
                 Ok(()) => {
-                    state.apply(&change);
-                    return Ok(Ok(state));
+                    change.apply_to(&mut state, &mut tenants);
+                    return Ok(Ok((state, tenants)));
                 }
                 Err(ShardMapError::Raced { .. }) if tries < UPDATE_TRIES_MAX => tries += 1,
                 Err(error) => return Err(error),
             }
-            state = self.state().await?;
+            (state, tenants) = copy(self.present_map().await?);
         }
     }
 

@@ -6,8 +6,9 @@ use crate::platform::{Platform, PlatformEvent};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
 use althing_shard::map::{
-    FeatureLevel, KeyspaceId, KeyspaceState, MemberRecord, MemberState, Operation, RouteTable, Work,
+    FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, MemberState, Operation, RouteTable, Work,
 };
+use althing_shard::meta::tenants::TenantRows;
 use althing_shard::meta::{MapIncrement, MetaError, MetaState, REPLICAS_MAX, VERSION_KEY, map_rows};
 use althing_store::ops::{KeyRange, Range, Revision};
 use althing_store::{ChangeQuery, KeyspaceError, Mvcc, StateStore};
@@ -29,6 +30,8 @@ pub struct ShardMap {
     written_at: Revision,
     /// The map itself.
     pub state: MetaState,
+    /// The tenants of its keyspaces.
+    pub tenants: TenantRows,
     /// Routes of every keyspace that serves.
     tables: BTreeMap<KeyspaceId, Arc<RouteTable>>,
 }
@@ -39,12 +42,17 @@ impl ShardMap {
             revision: AtomicI64::new(self.revision.load(Ordering::Relaxed)),
             written_at: self.written_at,
             state: self.state.clone(),
+            tenants: self.tenants.clone(),
             tables: self.tables.clone(),
         }
     }
 
-    /// What has changed since this map, at least up to `wanted`, and the revision of the last of these changes.
-    fn increment<S: StateStore>(&self, meta: &Mvcc<S>, wanted: Revision) -> Option<(MapIncrement, Revision)> {
+    /// What has changed since this map, at least up to `wanted`, the tenants after that, and the revision of the last change.
+    fn increment<S: StateStore>(
+        &self,
+        meta: &Mvcc<S>,
+        wanted: Revision,
+    ) -> Option<(MapIncrement, TenantRows, Revision)> {
         if self.state.version == 0 {
             return None;
         }
@@ -62,7 +70,16 @@ impl ShardMap {
         let rows = events
             .iter()
             .map(|event| (&*event.kv.key, (!event.deleted).then_some(&*event.kv.value)));
-        Some((self.state.increment(rows)?, written_at))
+        let mut tenants = self.tenants.clone();
+        rows.clone().try_for_each(|(key, value)| tenants.set(key, value)).ok()?;
+        let rows = rows.filter(|(key, _)| !TenantRows::has_key(key));
+        Some((self.state.increment(rows)?, tenants, written_at))
+    }
+
+    /// The keyspaces that have an endpoint: all but those of loads and of deleted tenants.
+    pub fn visible(&self) -> impl Iterator<Item = (&KeyspaceId, &KeyspaceRecord)> {
+        let all = self.state.keyspaces.iter();
+        all.filter(|(id, record)| !self.tenants.hides(**id, record))
     }
 
     /// A revision of the meta group at which this was the map: the newest that [`ShardMapCache::current`] has seen.
@@ -223,11 +240,11 @@ impl<P: Platform> ShardMapCache<P> {
             present.revision.store(revision, Ordering::Relaxed);
             return Ok(present);
         }
-        if let Some((increment, written_at)) = written_at.and_then(|wanted| present.increment(&meta, wanted)) {
+        if let Some((increment, tenants, written_at)) = written_at.and_then(|wanted| present.increment(&meta, wanted)) {
             drop(present);
-            return Ok(self.advance(increment, revision, written_at));
+            return Ok(self.advance(increment, tenants, revision, written_at));
         }
-        let state = load(&self.platform)?;
+        let (state, tenants) = load_with_tenants(&self.platform)?;
         self.platform.tenants().update(&state);
         let tables = RouteTable::all(&state);
         Ok(self.publish(ShardMap {
@@ -235,15 +252,23 @@ impl<P: Platform> ShardMapCache<P> {
             written_at: written_at.unwrap_or_default(),
             tables: tables.into_iter().map(|(id, table)| (id, Arc::new(table))).collect(),
             state,
+            tenants,
         }))
     }
 
     /// Changes the map in place, or a copy if a request still uses it.
-    fn advance(&self, increment: MapIncrement, revision: i64, written_at: Revision) -> Arc<ShardMap> {
+    fn advance(
+        &self,
+        increment: MapIncrement,
+        mut tenants: TenantRows,
+        revision: i64,
+        written_at: Revision,
+    ) -> Arc<ShardMap> {
         // Freed after the lock, for which requests wait.
         let mut replaced = Vec::new();
         let apply = |map: &mut ShardMap| {
             map.state.advance(&increment);
+            std::mem::swap(&mut map.tenants, &mut tenants);
             if !increment.tables.is_empty() {
                 self.platform.tenants().update(&map.state);
             }
@@ -293,13 +318,24 @@ fn written_at<S: StateStore>(meta: &Mvcc<S>) -> Option<Revision> {
 /// # Errors
 /// If the meta group is not here, or its rows cannot be read.
 pub fn load<P: Platform>(platform: &P) -> Result<MetaState, ShardMapError> {
+    Ok(load_with_tenants(platform)?.0)
+}
+
+fn load_with_tenants<P: Platform>(platform: &P) -> Result<(MetaState, TenantRows), ShardMapError> {
     let store = platform.store(GroupId::META).ok_or(KeyspaceError::Stopped);
     let store = store.map_err(|error| ShardMapError::Meta(error.to_string()))?;
     let (_, rows) = store
         .range(&Range::of(map_rows()))
         .map_err(|error| ShardMapError::Meta(error.to_string()))?
         .map_err(|error| ShardMapError::Meta(error.to_string()))?;
-    Ok(MetaState::load(rows.kvs.into_iter().map(|kv| (kv.key, kv.value)))?)
+    let mut tenants = TenantRows::default();
+    for row in &rows.kvs {
+        tenants.set(&row.key, Some(&row.value))?;
+    }
+    Ok((
+        MetaState::load(rows.kvs.into_iter().map(|kv| (kv.key, kv.value)))?,
+        tenants,
+    ))
 }
 
 /// Why the map was not read or changed.

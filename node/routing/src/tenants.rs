@@ -399,6 +399,7 @@ pub struct Tenants {
     memory: Arc<MemoryBudget>,
     default_quota: OnceLock<u64>,
     usage: Arc<MemberUsage>,
+    platform: OnceLock<Arc<Tenant>>,
 }
 
 impl Tenants {
@@ -407,6 +408,12 @@ impl Tenants {
             member: Arc::clone(&self.usage),
             ..Tenant::default()
         })
+    }
+
+    /// The backups of all keyspaces. They have no limits, and one share of the member together.
+    #[must_use]
+    pub fn platform(&self) -> &Arc<Tenant> {
+        self.platform.get_or_init(|| self.new_tenant())
     }
 
     /// A keyspace, also if the shard map does not have it yet.

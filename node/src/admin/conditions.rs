@@ -50,7 +50,7 @@ pub(super) async fn conditions(State(context): State<Context>) -> Json<Condition
     let over_share = seen.over_share(context.clock.now(), &Limits::PRODUCTION);
     let mut conditions = Conditions::default();
     conditions.member = of_member(&context, context.member.health.readiness().reason);
-    for (id, record) in &shard_map.state.keyspaces {
+    for (id, record) in shard_map.visible() {
         let held = of_keyspace(record, over_share.contains_key(id));
         if !held.is_empty() {
             conditions.keyspaces.insert(record.name.clone(), held);

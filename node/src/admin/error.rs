@@ -7,12 +7,33 @@ use althing_routing::member_info::MemberInfo;
 use althing_routing::platform::ReplicaError;
 use althing_routing::shard_map::ShardMapError;
 use althing_shard::Refusal;
+use althing_shard::meta::tenants::TenantError;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use std::fmt;
 
 /// A refusal as HTTP.
 pub(super) struct ApiError(Problem);
+
+impl fmt::Display for ApiError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.message)
+    }
+}
+
+impl From<TenantError> for ApiError {
+    fn from(error: TenantError) -> Self {
+        let reason = match &error {
+            TenantError::Map(error) => return super::layout::refused(error),
+            TenantError::NotFound(_) => ProblemReason::NotFound,
+            TenantError::Conflict(_) => ProblemReason::Conflict,
+            TenantError::Invalid(_) => ProblemReason::Invalid,
+            TenantError::NotNow(_) | _ => ProblemReason::Unavailable,
+        };
+        refuse(reason, error.to_string())
+    }
+}
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {

@@ -2,9 +2,10 @@
 
 use super::Context;
 use super::error::{ApiError, refuse};
-use super::layout::{keyspace_status, update_map};
+use super::layout::keyspace_status;
 use althing_admin::{KeyspaceStatus, Problem, ProblemReason, paths};
 use althing_routing::keyspace::KeyspaceRouter;
+use althing_shard::meta::tenants::TenantMap;
 use axum::Json;
 use axum::extract::{Path, State};
 
@@ -19,7 +20,7 @@ pub(super) async fn freeze(
     State(context): State<Context>,
     Path(name): Path<String>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
-    let state = update_map(&context, |state| state.freeze_keyspace(&name)).await?;
+    let state = context.update(&|map| map.freeze_keyspace(&name)).await?.state;
     if let Some((id, record)) = state.keyspace(&name)
         && let Some(operation) = record.frozen
     {
@@ -41,6 +42,10 @@ pub(super) async fn thaw(
     State(context): State<Context>,
     Path(name): Path<String>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
-    let state = update_map(&context, |state| state.thaw_keyspace(&name)).await?;
+    let thaw = |map: TenantMap<'_>| {
+        map.check_visible(&name)?;
+        Ok(map.state().thaw_keyspace(&name)?.into())
+    };
+    let state = context.update(&thaw).await?.state;
     keyspace_status(&context, &state, &name).await
 }

@@ -2,13 +2,15 @@
 
 use super::Context;
 use super::access::Viewer;
-use super::error::{ApiError, conducted, not_leader, parse_member, refuse};
+use super::error::{ApiError, not_leader, parse_member, refuse};
 use super::layout_view::{ObservedGroups, View};
 use super::load;
 use super::reads::read_spec;
 use super::splits::suggested;
+use super::tenants::{check_uid, close_deleted};
 use crate::clock::wall_seconds;
 use crate::net::tls::check_authorities;
+use althing_admin::tenants::KeyspaceQuery;
 use althing_admin::text::read_key;
 use althing_admin::{
     KeyspaceLimits, KeyspaceList, KeyspaceRequest, KeyspaceStatus, LabelsRequest, LayoutMember, LayoutStatus,
@@ -16,12 +18,14 @@ use althing_admin::{
 };
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
-use althing_shard::map::{MemberState, OperationId};
+use althing_shard::map::{KeyspaceId, MemberState, OperationId};
+use althing_shard::meta::tenants::{TenantChange, TenantMap, TenantRows};
 use althing_shard::meta::{KeyspaceSpec, MetaChange, MetaError, MetaState};
 use althing_shard::tenancy;
 use althing_store::partition;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
+use std::collections::BTreeSet;
 
 /// The groups, as this node sees them. Without the scheduler's reports it asks its event loop.
 pub(super) async fn observe(context: &Context) -> ObservedGroups {
@@ -35,19 +39,33 @@ pub(super) async fn observe(context: &Context) -> ObservedGroups {
     }
 }
 
-/// What this node knows of the layout.
+/// What this node knows of the layout, with hidden keyspaces.
 async fn view<'a>(context: &Context, state: &'a MetaState) -> View<'a> {
-    view_of(context, state, observe(context).await)
+    view_of(context, state, &TenantRows::default(), observe(context).await)
 }
 
-/// The same with these groups.
-pub(super) fn view_of<'a>(context: &Context, state: &'a MetaState, observed: ObservedGroups) -> View<'a> {
+/// The same with these groups, and without the keyspaces that these rows hide.
+pub(super) fn view_of<'a>(
+    context: &Context,
+    state: &'a MetaState,
+    tenants: &TenantRows,
+    observed: ObservedGroups,
+) -> View<'a> {
+    let (mut hidden, mut names) = (BTreeSet::new(), BTreeSet::new());
+    for (id, record) in &state.keyspaces {
+        if tenants.hides(*id, record) {
+            hidden.insert(*id);
+        } else if context.member.health.has_endpoint(*id) {
+            names.insert(record.name.clone());
+        }
+    }
     View {
         state,
+        hidden,
         observed,
         pending: context.scheduler.pending(),
         wall_seconds: wall_seconds(),
-        names: context.virtual_hosts.names(),
+        names,
         forecasts: context.member.recorder.forecasts(),
     }
 }
@@ -63,20 +81,11 @@ pub(super) fn check_leads(context: &Context) -> Result<(), ApiError> {
 }
 
 /// Makes a change of the map that is thought out from its newest version. Says what the map is then.
-pub(super) async fn update_map(
+async fn update_map(
     context: &Context,
-    think: impl Fn(&MetaState) -> Result<MetaChange, MetaError>,
+    think: impl Fn(&MetaState) -> Result<MetaChange, MetaError> + Sync,
 ) -> Result<MetaState, ApiError> {
-    check_leads(context)?;
-    let updated = context.scheduler.update(move |state| {
-        if state.version == 0 {
-            // The first map names what was there before it. A wish that came earlier would be the first, and give the first shard's number
-            // out again: two groups of one name.
-            return Err(no_map_yet());
-        }
-        think(state).map_err(|error| refused(&error))
-    });
-    updated.await.map_err(|error| conducted(&error))?
+    Ok(context.update(&|map| Ok(think(map.state())?.into())).await?.state)
 }
 
 pub(super) fn no_map_yet() -> ApiError {
@@ -86,7 +95,7 @@ pub(super) fn no_map_yet() -> ApiError {
     )
 }
 
-fn refused(error: &MetaError) -> ApiError {
+pub(super) fn refused(error: &MetaError) -> ApiError {
     let reason = match error {
         MetaError::NoKeyspace { .. } | MetaError::NoMember { .. } | MetaError::NoOperation { .. } => {
             ProblemReason::NotFound
@@ -111,7 +120,7 @@ fn refused(error: &MetaError) -> ApiError {
 #[utoipa::path(get, path = paths::LAYOUT, responses((status = 200, description = "the layout", body = LayoutStatus)))]
 pub(super) async fn layout(State(context): State<Context>, Extension(viewer): Extension<Viewer>) -> Json<LayoutStatus> {
     let shard_map = context.shard_maps.current();
-    let mut layout = view(&context, &shard_map.state).await.layout();
+    let mut layout = view_of(&context, &shard_map.state, &shard_map.tenants, observe(&context).await).layout();
     if viewer.sees_keys {
         layout.suggested_splits = suggested(&context, &layout);
     }
@@ -123,7 +132,7 @@ pub(super) async fn layout(State(context): State<Context>, Extension(viewer): Ex
 pub(super) async fn keyspaces(State(context): State<Context>) -> Json<KeyspaceList> {
     let shard_map = context.shard_maps.current();
     Json(KeyspaceList {
-        keyspaces: view(&context, &shard_map.state).await.keyspaces(),
+        keyspaces: view_of(&context, &shard_map.state, &shard_map.tenants, observe(&context).await).keyspaces(),
     })
 }
 
@@ -138,7 +147,7 @@ pub(super) async fn keyspace_status(
     Ok(Json(view(context, state).await.keyspace(id, record)))
 }
 
-fn spec(request: KeyspaceRequest) -> Result<KeyspaceSpec, ApiError> {
+pub(super) fn spec(request: KeyspaceRequest) -> Result<KeyspaceSpec, ApiError> {
     if request.shards > MAX_SHARDS {
         return Err(refuse(
             ProblemReason::Invalid,
@@ -203,37 +212,47 @@ fn limits(asked: KeyspaceLimits) -> tenancy::KeyspaceLimits {
 
 /// Makes a keyspace, or changes what is wanted of it; repeating it changes nothing
 #[utoipa::path(put, path = paths::KEYSPACE, request_body = KeyspaceRequest,
-    params(("name" = String, Path, description = "name of the keyspace: small letters, digits and inner dashes")), responses(
+    params(("name" = String, Path, description = "name of the keyspace: small letters, digits and inner dashes"),
+    ("temporary" = Option<bool>, Query, description = "a new keyspace exists only for a restore test"),
+    ("uid" = Option<String>, Query, description = "with loading: the UID of the tenant that is restored")), responses(
     (status = 200, description = "wanted; the keyspace as it is now", body = KeyspaceStatus),
     (status = 400, description = "a value that makes no sense", body = Problem),
-    (status = 409, description = "the partitioning cannot change, the port is taken, the keyspace is being dropped, or it is to be loaded and has had keys", body = Problem),
+    (status = 409, description = "the partitioning cannot change, the name, port or UID is taken, the keyspace is being dropped, or it is to be loaded and has had keys", body = Problem),
     (status = 421, description = "ask the leader", body = Problem),
     (status = 503, description = "no quorum in time", body = Problem),
 ))]
 pub(super) async fn put_keyspace(
     State(context): State<Context>,
     Path(name): Path<String>,
+    Query(query): Query<KeyspaceQuery>,
     Json(request): Json<KeyspaceRequest>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
     let wanted = spec(request)?;
+    check_uid(query.uid.as_deref())?;
     let closed = if wanted.loading {
         check_leads(&context)?;
+        // A refusal after the shards have closed would leave them so.
+        let present = context.present_map().await?;
+        context
+            .tenants(&present)
+            .put_keyspace(&name, &wanted, query.temporary, query.uid.as_deref())?;
         load::close(&context, &name).await?
     } else {
         None
     };
-    let state = update_map(&context, |state| {
+    let put = |map: TenantMap<'_>| {
+        let state = map.state();
         if wanted.loading && !load::may_begin(state, &name, closed.as_deref()) {
-            return Ok(MetaChange::default());
+            return Ok(TenantChange::default());
         }
         let mut wanted = wanted.clone();
         // Of reads alone, absence means that they are left as they are.
         if let Some((_, present)) = state.keyspace(&name) {
             wanted.reads = wanted.reads.or_else(|| present.reads.clone());
         }
-        state.put_keyspace(&name, &wanted)
-    })
-    .await?;
+        map.put_keyspace(&name, &wanted, query.temporary, query.uid.as_deref())
+    };
+    let state = context.update(&put).await?.state;
     let loading = state.keyspace(&name).is_some_and(|(_, record)| record.loading);
     if wanted.loading && !loading {
         return Err(refuse(
@@ -245,7 +264,7 @@ pub(super) async fn put_keyspace(
     keyspace_status(&context, &state, &name).await
 }
 
-/// Drops a keyspace with everything in it; repeating it changes nothing
+/// Drops a keyspace with everything in it, also if its shards cannot be closed; repeating it changes nothing
 #[utoipa::path(delete, path = paths::KEYSPACE, params(("name" = String, Path, description = "name of the keyspace")), responses(
     (status = 200, description = "it goes; the keyspace as it is now", body = KeyspaceStatus),
     (status = 400, description = "the default keyspace stays", body = Problem),
@@ -257,15 +276,22 @@ pub(super) async fn drop_keyspace(
     State(context): State<Context>,
     Path(name): Path<String>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
-    let state = update_map(&context, |state| state.drop_keyspace(&name)).await?;
+    let deleted = context.update(&|map| map.delete_named(&name, wall_seconds())).await?;
+    let Json(mut status) = keyspace_status(&context, &deleted.state, &name).await?;
+    let id = KeyspaceId(status.id);
+    close_deleted(&context, id).await;
+    context
+        .update(&|map| Ok(map.advance_deletion(id, None, u64::MAX)))
+        .await?;
     tracing::info!(keyspace = name, "a keyspace is dropped");
-    keyspace_status(&context, &state, &name).await
+    status.state = althing_admin::KeyspaceState::Dropping;
+    Ok(Json(status))
 }
 
 async fn changed_member(
     context: &Context,
     text: &str,
-    think: impl Fn(&MetaState, althing_raft::ids::MemberId) -> Result<MetaChange, MetaError>,
+    think: impl Fn(&MetaState, althing_raft::ids::MemberId) -> Result<MetaChange, MetaError> + Sync,
 ) -> Result<Json<LayoutMember>, ApiError> {
     let id = parse_member(text)?;
     let state = update_map(context, |state| think(state, id)).await?;

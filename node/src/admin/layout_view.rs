@@ -136,6 +136,8 @@ impl ObservedGroups {
 pub(super) struct View<'a> {
     /// The map.
     pub(super) state: &'a MetaState,
+    /// Keyspaces of loads and of deleted tenants.
+    pub(super) hidden: BTreeSet<KeyspaceId>,
     /// The groups.
     pub(super) observed: ObservedGroups,
     /// What the scheduler cannot do yet, and why. Only the member that runs it knows.
@@ -176,6 +178,7 @@ impl View<'_> {
             .state
             .keyspaces
             .iter()
+            .filter(|(id, _)| !self.hidden.contains(id))
             .map(|(id, record)| self.keyspace(*id, record))
             .collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));

@@ -13,6 +13,7 @@ use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::map::{KeyspaceId, KeyspaceState, RouteTable};
 use althing_shard::meta::MetaState;
+use althing_shard::meta::tenants::{TenantState, load_name};
 use althing_store::KeyspaceError;
 use althing_store::load::{LoadBatch, REVISION_MAX};
 use althing_store::ops::{OpError, Revision};
@@ -29,7 +30,7 @@ fn router(context: &Context, keyspace: KeyspaceId) -> KeyspaceRouter<Member> {
 }
 
 /// Why a load does not go on.
-fn refused(error: &KeyspaceError) -> ApiError {
+pub(super) fn refused(error: &KeyspaceError) -> ApiError {
     let invalid = [
         KeyspaceError::TooLarge,
         OpError::LeaseNotFound.into(),
@@ -47,6 +48,25 @@ fn refused(error: &KeyspaceError) -> ApiError {
     }
 }
 
+/// Why a load does not end with a revision.
+pub(super) fn refused_end(error: &KeyspaceError, revision: i64) -> ApiError {
+    if matches!(error, KeyspaceError::Op(OpError::Stale)) {
+        let older = format!("revision: {revision} is older than a key that was loaded");
+        return refuse(ProblemReason::Invalid, older);
+    }
+    refused(error)
+}
+
+pub(super) fn check_revisions(revision: i64, compacted: i64) -> Result<(), ApiError> {
+    if (0..=revision).contains(&compacted) && (1..=REVISION_MAX).contains(&revision) {
+        return Ok(());
+    }
+    Err(refuse(
+        ProblemReason::Invalid,
+        format!("compacted: {compacted} must be from 0 to revision, and revision: {revision} from 1 to {REVISION_MAX}"),
+    ))
+}
+
 /// A keyspace that is being loaded.
 async fn find_loading(context: &Context, name: &str) -> Result<KeyspaceId, ApiError> {
     let mut shard_map = context.shard_maps.current();
@@ -58,6 +78,14 @@ async fn find_loading(context: &Context, name: &str) -> Result<KeyspaceId, ApiEr
         // The load may have begun a moment ago, at another member.
         shard_map = context.shard_maps.fresh().await;
     }
+    let hidden = shard_map
+        .tenants
+        .all()
+        .filter(|(_, tenant)| tenant.state != TenantState::Live);
+    if let Some(id) = hidden.map(|(id, _)| id).find(|id| load_name(*id) == name) {
+        return Ok(context.tenants(&shard_map).load(id).map(|_| id)?);
+    }
+    context.tenants(&shard_map).check_visible(name)?;
     match shard_map.state.keyspace(name) {
         None => Err(refuse(
             ProblemReason::NotFound,
@@ -199,28 +227,16 @@ pub(super) async fn loaded(
     Json(request): Json<LoadedRequest>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
     let LoadedRequest { revision, compacted } = request;
-    if compacted < 0 || compacted > revision || !(1..=REVISION_MAX).contains(&revision) {
-        return Err(refuse(
-            ProblemReason::Invalid,
-            format!(
-                "compacted: {compacted} must be from 0 to revision, and revision: {revision} from 1 to {REVISION_MAX}"
-            ),
-        ));
-    }
+    check_revisions(revision, compacted)?;
     check_leads(&context)?;
-    let state = context.scheduler.state().await.map_err(|error| conducted(&error))?;
-    if let Some((id, record)) = state.keyspace(&name)
+    let present = context.present_map().await?;
+    context.tenants(&present).check_visible(&name)?;
+    if let Some((id, record)) = present.state.keyspace(&name)
         && record.loading
     {
         let router = router(&context, id);
         let ended = router.end_load(&context.scheduler, Revision(revision), Revision(compacted));
-        ended.await.map_err(|error| {
-            if matches!(error, KeyspaceError::Op(OpError::Stale)) {
-                let older = format!("revision: {revision} is older than a key that was loaded");
-                return refuse(ProblemReason::Invalid, older);
-            }
-            refused(&error)
-        })?;
+        ended.await.map_err(|error| refused_end(&error, revision))?;
         tracing::info!(keyspace = name, revision, "a keyspace is loaded");
     }
     let state = context.scheduler.state().await.map_err(|error| conducted(&error))?;

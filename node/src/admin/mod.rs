@@ -25,6 +25,9 @@ mod scrape;
 mod shard_recovery;
 mod shards;
 mod splits;
+mod staging;
+pub(crate) mod tenant_upkeep;
+mod tenants;
 mod why;
 
 use crate::clock::Clock;
@@ -38,8 +41,10 @@ use access::Caller;
 use althing_admin::load::{BODY_BYTES_MAX, BOOTSTRAP_LOADING_PATH, TOKEN_PATH, USERS_BYTES_MAX};
 use althing_admin::paths;
 use althing_admin::recovery::{FENCE_PATH, META_PATH, SHARDS_PATH};
+use althing_admin::staging::{COMPACT_PATH, END_PATH, FREEZE_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH};
+use althing_admin::tenants::{DELETION_PATH, LIST_PATH, ORDERS_PATH, PLATFORM_TOKEN_PATH, REVOCATION_PATH};
 use althing_api::keyspace::Keyspace;
-use althing_api::{Clients, LoginSettings, VirtualHosts};
+use althing_api::{Clients, LoginSettings};
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
@@ -59,8 +64,7 @@ pub(crate) struct Context {
     pub(crate) scheduler: Arc<Scheduler>,
     pub(crate) layer: Arc<RequestLayer>,
     pub(crate) shard_maps: Arc<ShardMapCache>,
-    /// The names that requests find.
-    pub(crate) virtual_hosts: VirtualHosts,
+    pub(crate) renewals: Arc<tenant_upkeep::LoadRenewals>,
     /// What clients keep open.
     pub(crate) clients: Clients,
     /// Looks at all members.
@@ -121,6 +125,24 @@ fn router(context: Context) -> Router {
         )
         .route(paths::LOADED, post(load::loaded))
         .route(paths::FREEZE, post(freeze::freeze).delete(freeze::thaw))
+        .route(LIST_PATH, get(tenants::tenants))
+        .route(
+            DELETION_PATH,
+            put(tenants::delete_tenant).delete(tenants::undelete_tenant),
+        )
+        .route(ORDERS_PATH, put(tenants::put_order))
+        .route(REVOCATION_PATH, post(tenants::revocation))
+        .route(PLATFORM_TOKEN_PATH, post(tenants::platform_token))
+        .route(LOADS_PATH, post(staging::stage_load))
+        .route(LOAD_PATH, put(staging::renew_load).delete(staging::cancel_load))
+        .route(COMPACT_PATH, post(staging::compact_load))
+        .route(END_PATH, post(staging::end_load))
+        .route(
+            PAGE_PATH,
+            post(staging::load_page).layer(DefaultBodyLimit::max(BODY_BYTES_MAX)),
+        )
+        .route(FREEZE_PATH, post(staging::swap::freeze_load))
+        .route(SWAP_PATH, post(staging::swap::swap_load))
         .route(paths::REVISION, get(retention::revision))
         .route(paths::OPERATION, delete(layout::cancel))
         .route(paths::SHARDS, get(shards::shards))

@@ -49,7 +49,7 @@ struct Shards {
 fn shards(context: &Context, groups: ObservedGroups) -> Shards {
     let (shard_map, observed) = (context.shard_maps.current(), context.scheduler.seen());
     Shards {
-        layout: view_of(context, &shard_map.state, groups).layout(),
+        layout: view_of(context, &shard_map.state, &shard_map.tenants, groups).layout(),
         loads: loads(&observed),
         lags: lags(&observed),
     }

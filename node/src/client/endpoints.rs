@@ -28,7 +28,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// Between two looks at what is wanted: a new keyspace takes longer to be made.
@@ -50,15 +50,15 @@ pub(crate) struct Wanted {
 }
 
 /// The endpoints that the shard map wants. A keyspace that is being made or dropped has one too: what is meant for it must not end up
-/// in the default one.
-fn wanted(shard_map: &ShardMap, member: MemberId) -> BTreeMap<String, Wanted> {
+/// in the default one. The `outdated` ones get no port.
+fn wanted(shard_map: &ShardMap, member: MemberId, outdated: &BTreeSet<String>) -> BTreeMap<String, Wanted> {
     let shards = shard_map.state.shards.values();
     let here = shards.filter(|shard| !shard.sequencer && shard.replicas.contains(&member));
     let held: BTreeSet<KeyspaceId> = here.map(|shard| shard.keyspace).collect();
-    let keyspaces = shard_map.state.keyspaces.iter().map(|(id, record)| {
+    let keyspaces = shard_map.visible().map(|(id, record)| {
         let wanted = Wanted {
             id: id.0,
-            port: record.port,
+            port: record.port.filter(|_| !outdated.contains(&record.name)),
             client_authorities: record.client_authorities.clone(),
             has_replica: held.contains(id),
         };
@@ -119,7 +119,7 @@ struct Port {
     number: u16,
     /// Whose certificates it takes; `None`: it speaks plain text.
     clients: Option<Arc<KeyspaceClients>>,
-    accepting: AbortHandle,
+    accepting: JoinHandle<()>,
     open: PortGuard,
     /// What it has followed last.
     followed: Wanted,
@@ -176,7 +176,9 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
             let shard_map = shard_maps.current();
             let versions = (shard_map.state.version, health.changes());
             if followed != Some(versions) {
-                self.update(&wanted(&shard_map, member)).await;
+                let outdated = health.outdated_at(shard_map.state.version);
+                self.update(&wanted(&shard_map, member, &outdated)).await;
+                health.set_endpoints(self.open.values().map(|endpoint| KeyspaceId(endpoint.id)).collect());
                 followed = (!self.open.values().any(Endpoint::is_waiting)).then_some(versions);
             }
             drop(shard_map);
@@ -187,10 +189,12 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
     /// Closes what is not wanted any more and opens what is.
     pub(crate) async fn update(&mut self, wanted: &BTreeMap<String, Wanted>) {
         let (virtual_hosts, metrics) = (&self.config.virtual_hosts, &self.config.metrics);
+        let mut closing = Vec::new();
         self.open.retain(|name, endpoint| {
             let stays = wanted.get(name).is_some_and(|wanted| wanted.id == endpoint.id);
             if !stays {
                 tracing::info!(keyspace = name, "the keyspace has no endpoint any more");
+                closing.extend(endpoint.port.take());
                 virtual_hosts.remove(name);
                 KeyspaceObserver::forget(metrics, name);
             }
@@ -201,6 +205,11 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
                 let endpoint = self.endpoint(name, wanted.id).await;
                 self.open.insert(name.clone(), endpoint);
             }
+        }
+        // A keyspace that has replaced another takes its port at once: a refused client waits a second before it connects again.
+        for mut port in closing {
+            port.accepting.abort();
+            drop((&mut port.accepting).await);
         }
         // Two may have changed ports with each other.
         for (name, endpoint) in &mut self.open {
@@ -311,7 +320,7 @@ impl Endpoint {
                         Some(config.tenants.get(KeyspaceId(self.id))),
                     ),
                 );
-                let accepting = tokio::spawn(accepting).abort_handle();
+                let accepting = tokio::spawn(accepting);
                 self.port = Some(Port {
                     number,
                     clients,

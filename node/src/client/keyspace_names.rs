@@ -81,8 +81,10 @@ impl KeyspaceNames for MetaKeyspaceNames {
         let Ok(shard_map) = self.shard_maps.latest() else {
             return NameStatus::Unknown;
         };
-        if shard_map.state.keyspace(name).is_some() {
-            return NameStatus::InUse;
+        match shard_map.state.keyspace(name) {
+            Some((id, record)) if shard_map.tenants.hides(id, record) => return NameStatus::Dropped,
+            Some(_) => return NameStatus::InUse,
+            None => {}
         }
         match meta.range(&Range::of(KeyRange::Single(dropped_name_key(name)))) {
             Ok(Ok((_, found))) if found.kvs.is_empty() => NameStatus::Unused,

@@ -162,8 +162,12 @@ impl Scraper {
             if id != KeyspaceId::DEFAULT && !has_replica && load.requests == 0 && load.refused == 0 {
                 continue;
             }
+            let record = shard_map.state.keyspaces.get(&id);
+            if record.is_some_and(|record| shard_map.tenants.hides(id, record)) {
+                continue;
+            }
             self.set_revision(shard_map, id, table);
-            if let Some(record) = shard_map.state.keyspaces.get(&id) {
+            if let Some(record) = record {
                 let keyspace = Keyspace {
                     keyspace: record.name.clone(),
                 };

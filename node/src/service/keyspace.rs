@@ -2,6 +2,7 @@
 
 mod maintenance;
 mod membership;
+mod platform_admission;
 mod streams;
 
 use crate::platform::RequestLayer;
@@ -21,7 +22,9 @@ use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::keyspace::{KeyspaceRouter, grows};
 use althing_routing::local::failed;
 use althing_routing::platform::Replicas as _;
+use althing_routing::tenants::Tenant;
 use althing_shard::map::{KeyspaceId, RouteTable};
+use althing_shard::meta::tenants::TenantMap;
 use althing_shard::route::ReadConsistency;
 use althing_store::AccessError;
 use althing_store::ops::{Command, OpError, OpResult, Range, RangeResult, Revision, Txn};
@@ -355,6 +358,13 @@ impl Auth for RoutedKeyspace {
     }
 }
 
+/// Counts a connection to the shared port.
+fn connect(member: &LocalMember, tenant: &Arc<Tenant>) -> Option<MemoryHold> {
+    // This connection has its slot already.
+    let admits = tenant.admits_connection(member.client_slots.free() + 1);
+    admits.then(|| Box::new(tenant.connect_by_name()) as MemoryHold)
+}
+
 impl Admission for RoutedKeyspace {
     fn admit(&self) -> Result<Duration, KeyspaceError> {
         self.router.admit()
@@ -377,10 +387,11 @@ impl Admission for RoutedKeyspace {
     }
 
     fn connect(&self) -> Option<MemoryHold> {
-        let tenant = self.router.tenant();
-        // This connection has its slot already.
-        let admits = tenant.admits_connection(self.member.client_slots.free() + 1);
-        admits.then(|| Box::new(tenant.connect_by_name()) as MemoryHold)
+        connect(&self.member, self.router.tenant())
+    }
+
+    fn for_platform(&self, token: &[u8]) -> Option<Arc<dyn Admission>> {
+        platform_admission::of(self, token)
     }
 
     fn open_stream(&self) -> Option<MemoryHold> {
@@ -422,6 +433,16 @@ impl Keyspace for RoutedKeyspace {
             let shards = table.shards().iter().map(|route| route.group);
             self.member.status.any_led(shards) && self.member.membership.superseded_by().is_none()
         })
+    }
+
+    fn tenant_uid(&self) -> Option<String> {
+        let map = self.layer.shard_maps.latest().ok()?;
+        map.state.keyspaces.get(&self.id)?;
+        Some(
+            TenantMap::new(&map.state, &map.tenants, self.member.node.cluster()?)
+                .tenant(self.id)
+                .uid,
+        )
     }
 
     fn is_learner(&self) -> bool {

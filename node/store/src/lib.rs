@@ -37,8 +37,8 @@ pub use error::StoreError;
 pub use mem::MemStore;
 pub use mvcc::{
     ApplyItem, CHILD_BIRTH, ChangeQuery, Changes, ChangesEnd, Claim, CommandResult, FREEZE_BIT, HistoryHold,
-    IndexEstimate, IndexSaving, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StateDigest, StoreSize, Sweep,
-    Weighed, Weighing, compare_holds, finish_range, groups, tidy,
+    IndexEstimate, IndexSaving, LOAD_GOES_ON, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer, StateDigest,
+    StoreSize, Sweep, Weighed, Weighing, compare_holds, finish_range, groups, tidy,
 };
 pub use sled_store::{
     BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, STORE_FORMAT, ScrubCursor, SledOptions,

@@ -12,6 +12,10 @@ pub mod metadata {
     pub const KEYSPACE: &str = "althing-keyspace";
     /// In the answer to `Maintenance.Status`: the id of the keyspace, a decimal number. An etcd sends none.
     pub const KEYSPACE_ID: &str = "althing-keyspace-id";
+    /// Beside [`KEYSPACE_ID`]: the UID of the tenant. Members of 0.1.0 send none.
+    pub const TENANT: &str = "althing-tenant";
+    /// A token from the admin API, which exempts a call from its keyspace's limits.
+    pub const PLATFORM_TOKEN: &str = "althing-platform-token";
     /// In an error: the key whose value is lost.
     pub const LOST_KEY: &str = "althing-lost-key-bin";
     /// The part of a snapshot that the client asks for. The answer names it if it has that part alone; an etcd sends

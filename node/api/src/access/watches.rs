@@ -73,6 +73,10 @@ impl WatchStream for GuardedWatches {
         self.watches.permit(keys).await
     }
 
+    fn count_for_platform(&mut self) {
+        self.watches.count_for_platform();
+    }
+
     fn read_retained(&mut self) {
         self.watches.read_retained();
     }

@@ -6,7 +6,7 @@ use crate::access::Gate;
 use crate::errors::{status_of, unsupported};
 use crate::keyspace::{Alarm, Consistency, HashQuery, HistoryHash, Keyspace};
 use crate::pb::etcdserverpb as pb;
-use crate::pb::metadata::KEYSPACE_ID;
+use crate::pb::metadata::{KEYSPACE_ID, TENANT};
 use crate::render;
 use althing_auth::Request as Asked;
 use althing_kv::ops::Revision;
@@ -118,6 +118,9 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         if let Some(id) = keyspace.id() {
             let id = AsciiMetadataValue::from(id);
             response.metadata_mut().insert(KEYSPACE_ID, id);
+        }
+        if let Some(uid) = keyspace.tenant_uid().and_then(|uid| uid.parse().ok()) {
+            response.metadata_mut().insert(TENANT, uid);
         }
         Ok(response)
     }

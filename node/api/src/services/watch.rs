@@ -10,7 +10,7 @@ mod responses;
 
 use super::stream::{Answers, LeaderWatch, closed, until};
 use crate::access::{Gate, asks_for_retained};
-use crate::admission::PIECE_BYTES;
+use crate::admission::{PIECE_BYTES, PlatformRequest};
 use crate::clients::StreamWatches;
 use crate::errors::{WatchRefusal, status_of};
 use crate::keyspace::{Keyspace, KeyspaceError, MemoryHold, WatchStream};
@@ -78,8 +78,12 @@ impl WatchService {
         let (end, leader) = (closed(&request), LeaderWatch::of(&request));
         let of_client = StreamWatches::new(self.gate.counts_for(&request));
         let retained = asks_for_retained(&request);
+        let is_platform = request.extensions().get::<PlatformRequest>().is_some();
         let (keyspace, requests) = self.gate.admit_stream(request)?;
         let mut watches = keyspace.watch();
+        if is_platform {
+            watches.count_for_platform();
+        }
         if retained {
             watches.read_retained();
         }

@@ -248,6 +248,26 @@ impl<P: Platform> KeyspaceRouter<P> {
         Err(KeyspaceError::TooManyRequests)
     }
 
+    /// Gives a staged keyspace the users of the frozen one that it replaces. To be called at the leader of the meta group.
+    ///
+    /// # Errors
+    /// If the meta group does not answer, or the staged keyspace changes meanwhile.
+    pub async fn copy_users(&self, from: &Self) -> Result<(), KeyspaceError> {
+        let (users, unswapped) = (from.users().await?, self.while_not_frozen()?);
+        let present = self.present_auth()?;
+        if users.changes() == 0 || present.state == users || !self.is_loading() {
+            return Ok(());
+        }
+        let mut change = self.auth_change(&present, &users);
+        change.compares.push(unswapped);
+        let (answer, _) = self
+            .local
+            .execute(GroupId::META, encoded(&Command::Txn(change)))
+            .await?;
+        let is_copied = matches!(answer.result?, OpResult::Txn { succeeded: true, .. });
+        is_copied.then_some(()).ok_or(KeyspaceError::TooManyRequests)
+    }
+
     /// Whether the keyspace is being loaded, also while it has no shard yet.
     fn is_loading(&self) -> bool {
         let shard_map = self.shard_maps.current();

@@ -1,15 +1,19 @@
-//! Stops the writes of a keyspace that can still be read. The shards' own logs decide, so it does not matter which shard map a
+//! Freezes a keyspace, which stops its writes, or closes it, which stops reads too. The shards' own logs decide, so it does not matter which shard map a
 //! member has, or which commands are under way.
 
 use super::KeyspaceRouter;
 use super::load::{SHARDS_AT_ONCE, repeatable};
 use crate::platform::Platform;
+use crate::queue::within;
 use althing_raft::ids::GroupId;
-use althing_shard::map::Route;
+use althing_shard::map::{Route, RouteTable};
 use althing_shard::meta::keyspace_key;
-use althing_store::KeyspaceError;
-use althing_store::ops::{Command, Compare, CompareOp, CompareTarget, KeyRange, OpError, Range, ShardCommand};
+use althing_store::ops::{
+    Command, Compare, CompareOp, CompareTarget, KeyRange, OpError, Range, Revision, ShardCommand,
+};
+use althing_store::{FREEZE_BIT, KeyspaceError};
 use futures::future::join_all;
+use std::time::Duration;
 
 impl<P: Platform> KeyspaceRouter<P> {
     /// Seals all shards with the operation that the shard map has for this ([`althing_shard::map::KeyspaceRecord::frozen`]). Once it
@@ -18,27 +22,54 @@ impl<P: Platform> KeyspaceRouter<P> {
     /// # Errors
     /// As of any command, after all tries. Some shards may be sealed then; the call can be repeated.
     pub async fn freeze(&self, operation: u64) -> Result<(), KeyspaceError> {
-        let (table, mut retry) = (self.table()?, self.retry_state());
+        self.seal(&*self.table()?, operation).await.map(drop)
+    }
+
+    /// As [`KeyspaceRouter::freeze`], with an operation that may close the shards. Returns their newest revision: a frozen shard is
+    /// open for a moment before it closes, and may take a write then.
+    ///
+    /// # Errors
+    /// As [`KeyspaceRouter::freeze`].
+    pub async fn seal(&self, table: &RouteTable, operation: u64) -> Result<Revision, KeyspaceError> {
+        self.seal_routes(table.shards(), operation).await
+    }
+
+    async fn seal_routes(&self, routes: &[Route], operation: u64) -> Result<Revision, KeyspaceError> {
+        let mut retry = self.retry_state();
+        let tell = |command: ShardCommand| self.tell_each(routes, Command::Shard(command));
         loop {
-            // A shard cannot be sealed while it has cross-shard transactions. It refuses a drain once it is sealed.
-            let _ = self.tell_each(table.shards(), &ShardCommand::Drain { operation }).await;
-            match self.tell_each(table.shards(), &ShardCommand::Seal { operation }).await {
-                Ok(()) => return Ok(()),
+            // A shard refuses both once it has the seal. It cannot be sealed while it has cross-shard transactions.
+            if operation & FREEZE_BIT == 0 {
+                let operation = operation | FREEZE_BIT;
+                let _ = tell(ShardCommand::Unseal { operation }).await;
+            }
+            let _ = tell(ShardCommand::Drain { operation }).await;
+            match tell(ShardCommand::Seal { operation }).await {
+                Ok(newest) => return Ok(newest),
                 Err(failure) => self.again(repeatable(failure), &mut retry).await?,
             }
         }
     }
 
-    /// Gives all shards a command, whichever refuse it. Returns the first failure.
-    async fn tell_each(&self, routes: &[Route], command: &ShardCommand) -> Result<(), KeyspaceError> {
-        let (retry, mut outcome) = (self.retry_state(), Ok(()));
+    /// Seals the shards that respond within a time, each by itself, so that a lost one holds up no other.
+    pub async fn seal_reachable(&self, table: &RouteTable, operation: u64, within_time: Duration) {
+        let mut sealed = Vec::new();
+        for route in table.shards() {
+            sealed.push(self.seal_routes(std::slice::from_ref(route), operation));
+        }
+        within(join_all(sealed), self.platform.sleep(within_time)).await;
+    }
+
+    /// Gives all shards a command, whichever refuse it. Returns their newest revision, or the first failure.
+    pub(super) async fn tell_each(&self, routes: &[Route], command: Command) -> Result<Revision, KeyspaceError> {
+        let (retry, mut outcome) = (self.retry_state(), Ok(Revision(0)));
         for some in routes.chunks(SHARDS_AT_ONCE) {
             let mut told = Vec::new();
             for route in some {
-                told.push(self.load_at(route, Command::Shard(command.clone()), &retry));
+                told.push(self.load_at(route, command.clone(), &retry));
             }
             for answer in join_all(told).await {
-                outcome = outcome.and(answer.map(drop));
+                outcome = outcome.and_then(|newest| Ok(answer?.revision.max(newest)));
             }
         }
         outcome

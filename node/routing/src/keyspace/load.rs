@@ -10,7 +10,7 @@ use crate::platform::Platform;
 use crate::replica_command::{ReplicaCommand, ReplicaReport, send_command};
 use crate::retry::RetryState;
 use crate::scheduler::{STEP_TIMEOUT, Scheduler};
-use crate::shard_map::ShardMapError;
+use crate::shard_map::{ShardMap, ShardMapError};
 use althing_raft::ids::GroupId;
 use althing_shard::lessor::{TTL_MAX, TTL_MIN};
 use althing_shard::map::{Route, RouteTable, Sequencer};
@@ -46,7 +46,7 @@ pub(super) fn repeatable(failure: KeyspaceError) -> KeyspaceError {
 }
 
 /// Why the shard map was not read or changed: in every case a later attempt may succeed.
-fn map_failure(error: &ShardMapError) -> KeyspaceError {
+pub(super) fn map_failure(error: &ShardMapError) -> KeyspaceError {
     tracing::debug!(%error, "a load waits for the shard map");
     KeyspaceError::NoLeader
 }
@@ -87,7 +87,7 @@ impl<P: Platform> KeyspaceRouter<P> {
     }
 
     /// The routes of the keyspace while it is being loaded. Waits for its first shard.
-    async fn loading(&self, retry: &mut RetryState) -> Result<Arc<RouteTable>, KeyspaceError> {
+    pub(super) async fn loading(&self, retry: &mut RetryState) -> Result<Arc<RouteTable>, KeyspaceError> {
         loop {
             match self.shard_maps.current().table(self.id) {
                 Some(table) if table.loading => return Ok(Arc::clone(table)),
@@ -291,18 +291,35 @@ impl<P: Platform> KeyspaceRouter<P> {
         compacted: Revision,
         retry: &RetryState,
     ) -> Result<bool, KeyspaceError> {
-        let state = scheduler.state().await.map_err(|error| map_failure(&error))?;
-        let record = state.keyspaces.get(&self.id).ok_or(KeyspaceError::Stopped)?;
+        let map = scheduler.present_map().await.map_err(|error| map_failure(&error))?;
+        let record = map.state.keyspaces.get(&self.id).ok_or(KeyspaceError::Stopped)?;
         if !record.loading {
             return Ok(true);
         }
-        let Some(table) = RouteTable::all(&state).remove(&self.id) else {
+        let Some(map) = self.end_shards(scheduler, &map, revision, compacted, retry).await? else {
             return Ok(false);
         };
-        // The new half of a shard that is being split would stay closed, because the shard map does not have it yet.
-        if !table.is_settled(&state) {
-            return Ok(false);
+        let change = map.state.end_load(&record.name).map_err(|_| KeyspaceError::Stopped)?;
+        if change.is_empty() {
+            return Ok(true);
         }
+        let changed = scheduler.change(change, map.state.version).await;
+        changed.map(|()| true).map_err(|error| map_failure(&error))
+    }
+
+    /// Ends the load at the shards of a map. Returns a later map that has the same shards; `None` if they are changing.
+    pub(super) async fn end_shards(
+        &self,
+        scheduler: &Scheduler<P>,
+        map: &ShardMap,
+        revision: Revision,
+        compacted: Revision,
+        retry: &RetryState,
+    ) -> Result<Option<Arc<ShardMap>>, KeyspaceError> {
+        // The new half of a shard that is being split would stay closed, because the shard map does not have it yet.
+        let Some(table) = map.table(self.id).filter(|table| table.is_settled(&map.state)) else {
+            return Ok(None);
+        };
         // A shard without any loaded key may not know of the load. It needs the revision like all others.
         let present = self.begin_at(table.shards(), retry).await?;
         // Before any shard has ended the load: more keys may come.
@@ -313,22 +330,14 @@ impl<P: Platform> KeyspaceRouter<P> {
             // Before any shard serves: its next write must be newer than everything that was loaded.
             self.lift_sequencer(table.sequencer.as_ref(), revision).await?;
         }
-        // Where an earlier attempt has come so far, nothing is left to do.
+        // Where an earlier attempt has come so far, clients may have written since. A staged keyspace has none.
         let closed = table.shards().iter().zip(present);
         let closed: Vec<(&Route, Revision)> = closed
-            .filter_map(|(route, present)| present.map(|_| (route, revision)))
+            .filter_map(|(route, present)| (present.is_some() || self.is_loader).then_some((route, revision)))
             .collect();
         self.end_at(&closed, compacted, retry).await?;
-        let state = scheduler.state().await.map_err(|error| map_failure(&error))?;
-        if !table.is_settled(&state) {
-            return Ok(false);
-        }
-        let change = state.end_load(&record.name).map_err(|_| KeyspaceError::Stopped)?;
-        if change.is_empty() {
-            return Ok(true);
-        }
-        let changed = scheduler.change(change, state.version).await;
-        changed.map(|()| true).map_err(|error| map_failure(&error))
+        let map = scheduler.present_map().await.map_err(|error| map_failure(&error))?;
+        Ok(table.is_settled(&map.state).then_some(map))
     }
 
     /// Has the sequencer give out no revision up to this one.

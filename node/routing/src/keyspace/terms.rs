@@ -1,4 +1,5 @@
-//! The Raft term in a keyspace's headers: that of its first shard, which stays the first through all splits and merges.
+//! The Raft term in a keyspace's headers: that of its first shard, which stays the first through all splits and merges. It counts
+//! from its tenant's floor, so that it lies above the terms of keyspaces that had the same address.
 //!
 //! Clients take a member for stale if it shows a lower term than they have seen. So if some members have no replica of that
 //! shard, all members show the term that the meta group's leader has published, a second or two after an election.
@@ -31,12 +32,22 @@ pub(super) struct TermCache {
     revision: AtomicI64,
     /// 0 without a row.
     published: AtomicU64,
+    floor: AtomicU64,
     /// The highest term that a client of this process has seen.
     shown: AtomicU64,
 }
 
 fn is_everywhere(map: &ShardMap, table: &RouteTable) -> bool {
     table.shards()[0].replicas.len() >= map.state.members.len()
+}
+
+fn floor(map: &ShardMap, id: KeyspaceId) -> u64 {
+    map.tenants.get(id).map_or(0, |tenant| tenant.term_floor)
+}
+
+/// A member of 0.1.0 knows no floor, and shows the published term after a downgrade.
+fn needs_row(map: &ShardMap, table: &RouteTable) -> bool {
+    !is_everywhere(map, table) || floor(map, table.keyspace) > 0
 }
 
 fn term_of(row: &KeyValue) -> u64 {
@@ -58,6 +69,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         {
             let published = rows.first().map_or(0, term_of);
             cache.published.fetch_max(published, Ordering::Relaxed);
+            cache.floor.fetch_max(floor(&map, self.id), Ordering::Relaxed);
             cache.revision.store(map.revision(), Ordering::Release);
         }
         let published = cache.published.load(Ordering::Relaxed);
@@ -71,6 +83,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             None if self.id == KeyspaceId::DEFAULT => local(GroupId::FIRST_SHARD),
             Some(_) | None => 0,
         };
+        let own = own + cache.floor.load(Ordering::Relaxed);
         let (term, shown) = (published.max(own), cache.shown.load(Ordering::Relaxed));
         if term > shown {
             cache.shown.fetch_max(term, Ordering::Relaxed);
@@ -81,20 +94,19 @@ impl<P: Platform> KeyspaceRouter<P> {
 
 /// Raises the rows that are behind, and deletes those of dropped keyspaces. It has no effect if another leader has changed one.
 fn update(map: &ShardMap, seen: &Observed, rows: Vec<KeyValue>) -> Txn {
-    if rows.is_empty() && map.tables().all(|(_, table)| is_everywhere(map, table)) {
+    if rows.is_empty() && map.tables().all(|(_, table)| !needs_row(map, table)) {
         return Txn::default();
     }
     let mut rows: BTreeMap<Bytes, KeyValue> = rows.into_iter().map(|row| (row.key.clone(), row)).collect();
     let (leaders, mut txn) = (seen.leaders(|_| true), Txn::default());
     for id in map.state.keyspaces.keys() {
         let (key, row) = (term_key(*id), rows.remove(&term_key(*id)));
-        let Some(table) = map
-            .table(*id)
-            .filter(|table| row.is_some() || !is_everywhere(map, table))
-        else {
+        let Some(table) = map.table(*id).filter(|table| row.is_some() || needs_row(map, table)) else {
             continue;
         };
-        let term = leaders.get(&table.shards()[0].group).map_or(0, |(_, seen)| seen.term.0);
+        let term = leaders
+            .get(&table.shards()[0].group)
+            .map_or(0, |(_, seen)| floor(map, *id) + seen.term.0);
         if term > row.as_ref().map_or(0, term_of) && txn.success.len() < ROWS_MAX {
             txn.compares.push(Compare {
                 keys: KeyRange::Single(key.clone()),

@@ -17,7 +17,7 @@ use althing_raft::ids::{GroupId, Now, Term};
 use althing_raft::roster::Footprint;
 use althing_shard::lessor::{LeaseClock, Leases, Lessor};
 use althing_shard::route::{home_of_leases, lease_txn};
-use althing_store::ops::{Command, LeaseId, LeaseOp, LessorId, Txn};
+use althing_store::ops::{Command, LeaseId, LeaseOp, LessorId, OpError, Txn};
 use althing_store::{CommandResult, KeyspaceError, Mvcc, StateStore};
 use futures::channel::oneshot;
 use std::collections::{BTreeMap, VecDeque};
@@ -346,7 +346,7 @@ impl<P: Platform> Lessors<P> {
     /// Homes with leases that this member leads. While a keyspace is being loaded, its leases have their whole time.
     fn homes(&self) -> Vec<GroupId> {
         let shard_map = self.shard_maps.current();
-        let serving = shard_map.tables().filter(|(_, table)| !table.loading);
+        let serving = shard_map.tables().filter(|(_, table)| !table.loading && !table.frozen);
         let homes = serving.map(|(_, table)| home_of_leases(table).group);
         let has_leases = |home: &GroupId| self.local.store(*home).is_ok_and(|store| store.lease_count() > 0);
         let leads = |home: &GroupId| self.local.led_term(*home).is_ok();
@@ -436,7 +436,12 @@ impl<P: Platform> Lessors<P> {
     }
 
     async fn question(self: &Arc<Self>, home: GroupId, question: Question) -> Result<LeaseResponse, KeyspaceError> {
-        self.ask(home, |told| LessorInput::Ask(question, told)).await
+        let response = self.ask(home, |told| LessorInput::Ask(question, told)).await?;
+        // After the read round, so that no renewal is acknowledged once the home has closed.
+        if self.local.store(home)?.is_closed() {
+            return Err(OpError::Sealed.into());
+        }
+        Ok(response)
     }
 
     async fn ask<T>(
@@ -551,8 +556,8 @@ impl<P: Platform> Lessors<P> {
             }
         }
         let time = self.time();
-        // On a full volume reads would wait behind them. Clients' deletions are refused then, too.
-        let expires = running.core.next_due(time) > time || !self.platform.out_of_space();
+        // On a full volume reads would wait behind them. Clients' deletions are refused then, as by a sealed shard.
+        let expires = running.core.next_due(time) > time || (!self.platform.out_of_space() && store.sealed().is_none());
         if expires {
             for lease in running.core.due(time, store) {
                 post.begin(LeaseWork::Expire {

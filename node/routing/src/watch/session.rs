@@ -123,6 +123,11 @@ impl<P: Platform> WatchSession<P> {
         self.retained = true;
     }
 
+    /// Counts its watches for the platform, and not for the keyspace. To be called before the first watch.
+    pub fn count_for_platform(&mut self) {
+        self.of_tenant = TenantWatches::new(Arc::clone(self.watches.platform.tenants().platform()));
+    }
+
     /// Takes a place for a new watch, which the caller creates at once. Says how long the next one of the stream has to wait
     /// then; `None` if the keyspace has as many watches as it may have. A watch is never refused because of the keyspace's
     /// rate: clients open theirs again when a member restarts, and etcd's client for Go gives up those that are refused.

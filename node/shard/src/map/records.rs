@@ -73,8 +73,10 @@ impl FeatureLevel {
     pub const BATCHED_RANGES: Self = Self(2);
     /// Keyspaces can be frozen ([`KeyspaceRecord::frozen`]).
     pub const FREEZE: Self = Self(3);
+    /// Members know the [rows of tenants](crate::meta::tenants), and compact a shard that is being loaded.
+    pub const TENANTS: Self = Self(4);
     /// That of this release.
-    pub const CURRENT: Self = Self::FREEZE;
+    pub const CURRENT: Self = Self::TENANTS;
 
     fn is_first(&self) -> bool {
         *self == Self::default()
@@ -138,8 +140,8 @@ pub struct KeyspaceRecord {
     /// no state, because older members cannot read a map with a state that they do not know.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub loading: bool,
-    /// While it refuses writes and can still be read: the operation that its shards are sealed with, which has
-    /// [`FREEZE_BIT`](althing_store::FREEZE_BIT). They are neither split nor merged then.
+    /// While it refuses writes: the operation that its shards are sealed with. They can be read only if that has
+    /// [`FREEZE_BIT`](althing_store::FREEZE_BIT), and are neither split nor merged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub frozen: Option<u64>,
     /// The authorities of its own clients, in PEM; `None`: those of the cluster's clients alone.

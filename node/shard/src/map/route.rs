@@ -24,6 +24,8 @@ pub struct RouteTable {
     pub full: bool,
     /// Whether the keyspace is being loaded: clients are refused.
     pub loading: bool,
+    /// Whether the keyspace is frozen or closed.
+    pub frozen: bool,
     /// The shards, ordered by span. The first begins at the beginning, each ends where the next one begins, the last
     /// has no end.
     routes: Vec<Route>,
@@ -94,6 +96,7 @@ impl RouteTable {
             sequencer,
             full: record.full,
             loading: record.loading,
+            frozen: record.frozen.is_some(),
             routes,
         }
     }

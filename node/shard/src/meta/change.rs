@@ -1,6 +1,7 @@
 //! Changes of the meta group's rows.
 
 use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, Operation, OperationId, ShardRecord};
+use crate::meta::intent::check_name;
 use crate::meta::rows;
 use crate::meta::state::{
     COUNTERS_KEY, VERSION_KEY, auth_rows, dropped_name_key, keyspace_key, member_key, operation_key, shard_key,
@@ -74,7 +75,9 @@ impl MetaChange {
         success.extend(self.members.iter().map(|(id, row)| write(member_key(*id), row)));
         success.extend(self.keyspaces.iter().map(|(id, row)| write(keyspace_key(*id), row)));
         let records = self.keyspaces.values().flatten();
-        let dropping = records.filter(|record| record.state == KeyspaceState::Dropping);
+        // No client has known the name of a hidden keyspace.
+        let dropping =
+            records.filter(|record| record.state == KeyspaceState::Dropping && check_name(&record.name).is_ok());
         success.extend(dropping.map(|record| put(dropped_name_key(&record.name), Bytes::new())));
         let dropped = self.keyspaces.iter().filter(|(_, row)| row.is_none());
         success.extend(dropped.map(|(id, _)| {
@@ -99,8 +102,12 @@ impl MetaChange {
 }
 
 fn write<T: Serialize>(key: Bytes, row: &Option<T>) -> Op {
-    match row {
-        Some(row) => put(key, rows::encode(row)),
+    put_or_delete(key, row.as_ref().map(rows::encode))
+}
+
+pub(super) fn put_or_delete(key: Bytes, value: Option<Bytes>) -> Op {
+    match value {
+        Some(value) => put(key, value),
         None => Op::Delete(Delete {
             keys: KeyRange::Single(key),
             prev_kv: false,

@@ -58,7 +58,9 @@ impl MetaState {
         let (id, record) = self
             .keyspace(name)
             .ok_or_else(|| MetaError::NoKeyspace { name: name.to_owned() })?;
-        let thawed = record.frozen.map(|_| KeyspaceRecord {
+        // The shards of a dropped keyspace stay closed.
+        let frozen = record.frozen.filter(|_| record.state != KeyspaceState::Dropping);
+        let thawed = frozen.map(|_| KeyspaceRecord {
             frozen: None,
             ..record.clone()
         });

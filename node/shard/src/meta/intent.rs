@@ -125,7 +125,7 @@ fn invalid(field: &'static str, what: String) -> MetaError {
     MetaError::Invalid { field, what }
 }
 
-fn check_name(name: &str) -> Result<(), MetaError> {
+pub(super) fn check_name(name: &str) -> Result<(), MetaError> {
     let letter = |char: char| char.is_ascii_lowercase() || char.is_ascii_digit();
     let ends = name.starts_with(letter) && name.ends_with(letter);
     if ends && name.len() <= NAME_CHARS_MAX && name.chars().all(|char| letter(char) || char == '-') {
@@ -291,18 +291,7 @@ impl MetaState {
             .unwrap_or_default();
         check_name(name)?;
         check_spec(spec, partitioning)?;
-        if let Some(port) = spec.port {
-            let other = self
-                .keyspaces
-                .values()
-                .find(|other| other.name != name && other.port == Some(port));
-            if let Some(other) = other {
-                return Err(MetaError::Taken {
-                    what: format!("port {port}"),
-                    other: other.name.clone(),
-                });
-            }
-        }
+        self.check_port(name, spec.port)?;
         let mut split_keys = spec.split_keys.clone();
         split_keys.sort();
         split_keys.dedup();
@@ -346,6 +335,19 @@ impl MetaState {
                     ..self.counters
                 }),
                 ..MetaChange::default()
+            }),
+        }
+    }
+
+    /// Refuses a port that a keyspace of another name has.
+    pub(super) fn check_port(&self, name: &str, port: Option<u16>) -> Result<(), MetaError> {
+        let Some(port) = port else { return Ok(()) };
+        let mut others = self.keyspaces.values();
+        match others.find(|other| other.name != name && other.port == Some(port)) {
+            None => Ok(()),
+            Some(other) => Err(MetaError::Taken {
+                what: format!("port {port}"),
+                other: other.name.clone(),
             }),
         }
     }

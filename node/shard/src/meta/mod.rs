@@ -14,6 +14,7 @@ mod freeze;
 mod intent;
 pub(crate) mod rows;
 mod state;
+pub mod tenants;
 
 pub use change::{Counters, MetaChange};
 pub use error::MetaError;

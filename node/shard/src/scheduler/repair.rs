@@ -120,7 +120,9 @@ impl<'a> PlanBuilder<'a> {
             .and_then(|record| self.keyspace_of(record));
         let frozen = keyspace.and_then(|keyspace| keyspace.frozen);
         let is_over = |operation: &u64| {
-            let known = self.state.operations.contains_key(&OperationId(*operation)) || frozen == Some(*operation);
+            // A freeze lasts until the close of the same number takes its place.
+            let is_wanted = frozen == Some(*operation) || frozen == Some(*operation & !FREEZE_BIT);
+            let known = self.state.operations.contains_key(&OperationId(*operation)) || is_wanted;
             !known && *operation & !FREEZE_BIT < self.state.counters.next_operation
         };
         let sealed = leader.seen.sealed.filter(is_over);

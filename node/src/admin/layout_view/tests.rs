@@ -116,6 +116,7 @@ fn a_shard_is_as_its_leader_sees_it_and_members_hold_what_they_have_and_what_the
     ]);
     let observed = observed([(A, at_a), (B, at_b)]);
     let view = View {
+        hidden: BTreeSet::new(),
         state: &state,
         observed: ObservedGroups::of_scheduler(&observed),
         pending: vec![],
@@ -185,6 +186,7 @@ fn what_waits_is_told_of_its_own_keyspace_and_not_without_end() {
     ];
     all.extend((0..7).map(|number| pending(Subject::Keyspace(orders), &format!("reason {number}"))));
     let view = View {
+        hidden: BTreeSet::new(),
         state: &state,
         observed: ObservedGroups::default(),
         pending: all,

@@ -2,9 +2,9 @@
 
 use super::RoutedKeyspace;
 use crate::platform::member::Member;
+use crate::service::local_member::LocalMember;
 use althing_api::keyspace::{Header, KeyspaceError, Lease, TimeToLive, Watch, WatchStream};
 use althing_raft::ids::GroupId;
-use althing_routing::group_status::GroupStatus;
 use althing_routing::watch::WatchSession;
 use althing_store::ops::{LeaseId, OpError};
 use althing_store::watch::{WatchId, WatchSpec, WatchUpdate};
@@ -18,13 +18,18 @@ const LISTED_LEASE_BYTES: usize = 48;
 /// The watches of one client stream.
 struct Watches {
     session: WatchSession<Member>,
-    status: Arc<GroupStatus>,
+    member: Arc<LocalMember>,
+    first_shard: Option<GroupId>,
 }
 
 #[async_trait]
 impl WatchStream for Watches {
     fn read_retained(&mut self) {
         self.session.read_retained();
+    }
+
+    fn count_for_platform(&mut self) {
+        self.session.count_for_platform();
     }
 
     fn admit(&mut self) -> Option<Duration> {
@@ -44,7 +49,11 @@ impl WatchStream for Watches {
     }
 
     fn has_leader(&self) -> bool {
-        self.status.all_led(self.session.groups()) && !self.session.misses_remote_leader()
+        // A holder that is cut off from the meta group does not hear that the keyspace is gone.
+        let first = self.first_shard.and_then(|group| self.member.stores.get(group));
+        !first.is_some_and(|store| store.is_closed())
+            && self.member.status.all_led(self.session.groups())
+            && !self.session.misses_remote_leader()
     }
 
     async fn next(&mut self) -> WatchUpdate {
@@ -57,7 +66,8 @@ impl Watch for RoutedKeyspace {
         let session = self.router.watch();
         Box::new(Watches {
             session: session.with_progress_interval(self.member.progress_interval),
-            status: Arc::clone(&self.member.status),
+            member: Arc::clone(&self.member),
+            first_shard: self.first(),
         })
     }
 }

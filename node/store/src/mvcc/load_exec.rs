@@ -13,6 +13,9 @@ use crate::ops::{Command, LeaseOp, LessorId, Op, OpError, Revision, ShardResult}
 use crate::state::StateStore;
 use bytes::Bytes;
 
+/// As the revision of `ShardCommand::Loaded`: only compacts the loaded history. No client can send that, unlike a compaction.
+pub const LOAD_GOES_ON: Revision = Revision(-1);
+
 /// Whether a command only attaches leases to shards: the only command of a client's kind that a load needs.
 pub(super) fn attaches(command: &Command) -> bool {
     let Command::Txn(txn) = command else {
@@ -75,7 +78,8 @@ impl<S: StateStore> Exec<'_, S> {
         let mut next = rows;
         for change in &batch.changes {
             let Revision(revision) = change.revision();
-            if self.newest_change(change.key()) < revision {
+            // Replicas sweep a compacted deletion at different times, and must all ignore the put before it.
+            if self.newest_change(change.key()).max(self.compacted) < revision {
                 self.load_change(change, next);
                 next += 1;
             }
@@ -89,6 +93,11 @@ impl<S: StateStore> Exec<'_, S> {
         self.admit_load()?;
         if self.shard.loading.is_none() && revision.0 <= self.current {
             return Ok(ShardResult::Loaded);
+        }
+        if revision == LOAD_GOES_ON {
+            // A replica of 0.1.0 refuses this, and has the same state once the load has ended with a later compaction.
+            self.compacted = self.compacted.max(compacted.0.min(self.current));
+            return Ok(ShardResult::Loading);
         }
         if !(self.current..=REVISION_MAX).contains(&revision.0) || compacted > revision {
             return Err(OpError::Stale);

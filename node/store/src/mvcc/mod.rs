@@ -64,6 +64,7 @@ use layout::{AppliedRecord, Row, RowLocation, Slot};
 pub use leases::LeaseView;
 use leases::Leases;
 use lending::Lent;
+pub use load_exec::LOAD_GOES_ON;
 use retained::{Count, RetainedBytes};
 use row_sources::Source;
 pub use saved_index::IndexSaving;
@@ -503,6 +504,13 @@ impl<S: StateStore> Mvcc<S> {
     #[must_use]
     pub fn sealed(&self) -> Option<u64> {
         self.read().record.shard.sealed
+    }
+
+    /// Whether its keyspace is closed. Only the first shard tells: the others have the same kind of seal before a merge.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        let shard = &self.read().record.shard;
+        shard.is_home() && shard.may_be_merged()
     }
 
     /// The operation for which it prepares no cross-shard transactions, if there is one.

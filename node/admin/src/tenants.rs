@@ -1,0 +1,221 @@
+//! Tenants: the identity that a keyspace's name lacks, deletions that can be undone, and orders that are carried out once.
+//!
+//! A tenant keeps its UID when a [load](crate::staging) gives it another keyspace id. Changes go to the leader of the meta group,
+//! and each may be repeated. Members of 0.1.0 answer these paths with a plain 404; [`legacy`] stands in for them.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// `GET`: the [`TenantList`], with every change that was acknowledged before. Any member that reaches a quorum responds.
+pub const LIST_PATH: &str = "/v1/tenants";
+/// `PUT`: deletes a tenant by a [`DeletionRequest`]. `DELETE`: brings it back. Both respond with its [`TenantInfo`], or with
+/// `NotFound` once it is gone for good.
+pub const DELETION_PATH: &str = "/v1/tenants/{uid}/deletion";
+/// `PUT`: records an [`Order`], and responds with the one that stands. Its holder may be another.
+pub const ORDERS_PATH: &str = "/v1/orders";
+/// `POST`, at each member: a [`RevocationRequest`]. It needs no quorum, and responds with an empty object.
+pub const REVOCATION_PATH: &str = "/v1/keyspaces/{name}/revocation";
+/// `POST`, at any member: the [`PlatformToken`].
+pub const PLATFORM_TOKEN_PATH: &str = "/v1/platform-token";
+
+/// Longest grace period of a deletion: 90 days.
+pub const GRACE_SECONDS_MAX: u64 = 90 * 86_400;
+
+/// Names one keyspace of one cluster. A tenant's UID is that of its first keyspace, so backups and members of releases without
+/// UIDs have one too.
+#[must_use]
+pub fn state_id(cluster: &str, keyspace_id: u32) -> String {
+    format!("{cluster}-{keyspace_id}")
+}
+
+/// The cluster and the keyspace id in a [`state_id`] or a UID; `None` if the text is neither.
+#[must_use]
+pub fn parse_state_id(text: &str) -> Option<(&str, u32)> {
+    let (cluster, id) = text.split_once('-')?;
+    let is_cluster = cluster.len() == 16 && cluster.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let id: u32 = id.parse().ok()?;
+    (is_cluster && state_id(cluster, id) == text).then_some((cluster, id))
+}
+
+/// The tenants of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct TenantList {
+    /// Id of the cluster.
+    pub cluster: String,
+    /// Version of the shard map.
+    pub version: u64,
+    /// Whether all members know staged loads and grace periods. Otherwise these are refused as `Unavailable`.
+    pub is_upgraded: bool,
+    /// By name, with those that can be brought back.
+    pub tenants: Vec<TenantInfo>,
+    /// Also those of names that no tenant has now.
+    pub orders: Vec<Order>,
+}
+
+impl TenantList {
+    /// The tenant of a name, which may be a deleted one.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<&TenantInfo> {
+        self.tenants.iter().find(|tenant| tenant.name == name)
+    }
+}
+
+/// A tenant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct TenantInfo {
+    /// Name of its keyspace.
+    pub name: String,
+    /// Stays through rollbacks and restores.
+    pub uid: String,
+    /// Id of its present keyspace.
+    pub keyspace_id: u32,
+    /// Whether it serves.
+    pub phase: TenantPhase,
+    /// Its port. A deleted tenant keeps that and its name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// When a deleted tenant goes for good, in seconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub purge_at: Option<u64>,
+    /// Whether it exists only for a restore test, and needs no backup.
+    #[serde(default)]
+    pub temporary: bool,
+}
+
+/// Whether a tenant serves, by the shard map.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub enum TenantPhase {
+    /// It has no shard yet, and so no key.
+    Creating,
+    /// It refuses clients until it is restored or imported.
+    Loading,
+    /// It has its keys.
+    #[default]
+    Live,
+    /// It can be brought back. Lists of keyspaces leave it out.
+    Deleted,
+    /// Its keys are being removed.
+    Dropping,
+    /// One of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// The query of `PUT /v1/keyspaces/{name}`. Members of 0.1.0 ignore it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct KeyspaceQuery {
+    /// Marks a keyspace that this request creates as [`TenantInfo::temporary`].
+    #[serde(default)]
+    pub temporary: bool,
+    /// With `loading: true`: the UID of the tenant that is restored into the keyspace. `Conflict` if another tenant has it.
+    #[serde(default)]
+    pub uid: Option<String>,
+}
+
+impl KeyspaceQuery {
+    /// The path with this query.
+    #[must_use]
+    pub fn path(&self, name: &str) -> String {
+        let uid = self.uid.as_ref().map(|uid| format!("&uid={uid}")).unwrap_or_default();
+        let path = crate::paths::KEYSPACE.replace("{name}", name);
+        format!("{path}?temporary={}{uid}", self.temporary)
+    }
+}
+
+/// Deletes a tenant. It is `Deleted` at once, and the request succeeds when its shards have closed themselves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[non_exhaustive]
+pub struct DeletionRequest {
+    /// For how long it can be brought back. A repeated request can only shorten that, so 0 purges a deleted tenant. Shards that
+    /// cannot be closed put the purge off by a minute.
+    pub grace_seconds: u64,
+}
+
+/// An order to roll a keyspace back. It belongs to the name, and outlives the tenant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Order {
+    /// Name of the keyspace.
+    pub keyspace: String,
+    /// The name under which the replaced keys are saved.
+    pub id: String,
+    /// Who may carry it out or end it, such as the UID of a `RaftRestore`. The first to record it stays.
+    pub holder: String,
+    /// An `Open` one is good only for the keyspace id that the name had when it was recorded. `Failed` cancels its load.
+    pub state: OrderState,
+}
+
+/// How far an [`Order`] is. Only `Open` ever changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub enum OrderState {
+    /// Its holder may carry it out.
+    #[default]
+    Open,
+    /// It has replaced the keyspace.
+    Done,
+    /// It has changed nothing, and never will.
+    #[serde(other)]
+    Failed,
+}
+
+/// Tells a member of a revocation that it may have missed. Until its shard map has this version, it trusts none of the keyspace's own
+/// CAs. It forgets that at a restart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct RevocationRequest {
+    /// A version of the shard map that has the keyspace's present CAs.
+    pub version: u64,
+}
+
+/// Exempts etcd calls from their keyspace's limits, as the metadata `althing-platform-token`. It logs nobody in. Without `Debug`:
+/// it is a secret.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct PlatformToken {
+    /// Valid at all members.
+    pub token: String,
+}
+
+/// The tenants of members that do not serve [`LIST_PATH`].
+pub mod legacy {
+    use super::{TenantInfo, TenantList, TenantPhase, state_id};
+    use crate::{KeyspaceState, KeyspaceStatus};
+
+    /// Such members tell a restore test's keyspace only by its name.
+    const TEST_PREFIX: &str = "restore-test-";
+
+    /// The tenants that these keyspaces become by an upgrade.
+    #[must_use]
+    pub fn of_keyspaces(cluster: &str, keyspaces: &[KeyspaceStatus]) -> TenantList {
+        let tenant = |keyspace: &KeyspaceStatus| TenantInfo {
+            name: keyspace.name.clone(),
+            uid: state_id(cluster, keyspace.id),
+            keyspace_id: keyspace.id,
+            phase: match keyspace.state {
+                KeyspaceState::Dropping => TenantPhase::Dropping,
+                KeyspaceState::Creating | KeyspaceState::Active if keyspace.loading => TenantPhase::Loading,
+                KeyspaceState::Creating if keyspace.shards.is_empty() => TenantPhase::Creating,
+                // A member that has just started lists every keyspace as being created.
+                KeyspaceState::Creating | KeyspaceState::Active => TenantPhase::Live,
+            },
+            port: keyspace.port,
+            purge_at: None,
+            temporary: keyspace.name.starts_with(TEST_PREFIX),
+        };
+        TenantList {
+            cluster: cluster.to_owned(),
+            tenants: keyspaces.iter().map(tenant).collect(),
+            ..TenantList::default()
+        }
+    }
+}

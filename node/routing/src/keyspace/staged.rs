@@ -1,0 +1,64 @@
+//! What only a staged load does to its shards. The map keeps clients and lessors away from them until the swap, so they can end
+//! their load before it, and be read.
+
+use super::KeyspaceRouter;
+use super::load::{map_failure, repeatable};
+use crate::platform::Platform;
+use crate::request_layer::RequestLayer;
+use crate::scheduler::Scheduler;
+use althing_shard::map::KeyspaceId;
+use althing_store::ops::{Command, Revision, ShardCommand};
+use althing_store::{KeyspaceError, LOAD_GOES_ON};
+
+impl<P: Platform> KeyspaceRouter<P> {
+    /// A staged keyspace, for its loader.
+    #[must_use]
+    pub fn for_loader(id: KeyspaceId, layer: &RequestLayer<P>) -> Self {
+        Self {
+            is_loader: true,
+            ..Self::new(id, layer)
+        }
+    }
+
+    /// Drops the loaded history before a revision. All changes up to it must be loaded.
+    ///
+    /// # Errors
+    /// As of any command, after all tries.
+    pub async fn compact_load(&self, revision: Revision) -> Result<(), KeyspaceError> {
+        let mut retry = self.retry_state();
+        loop {
+            let table = self.loading(&mut retry).await?;
+            let compaction = Command::Shard(ShardCommand::Loaded {
+                revision: LOAD_GOES_ON,
+                compacted: revision,
+            });
+            match self.tell_each(table.shards(), compaction).await {
+                Ok(_) => return Ok(()),
+                Err(failure) => self.again(repeatable(failure), &mut retry).await?,
+            }
+        }
+    }
+
+    /// Ends the load at all shards, or takes them to a later revision once it has ended.
+    ///
+    /// # Errors
+    /// As [`KeyspaceRouter::end_load`].
+    pub async fn end_staged(
+        &self,
+        scheduler: &Scheduler<P>,
+        revision: Revision,
+        compacted: Revision,
+    ) -> Result<(), KeyspaceError> {
+        let mut retry = self.retry_state();
+        loop {
+            let map = scheduler.present_map().await.map_err(|error| map_failure(&error))?;
+            self.loading(&mut retry).await?;
+            let failure = match self.end_shards(scheduler, &map, revision, compacted, &retry).await {
+                Ok(Some(_)) => return Ok(()),
+                Ok(None) => KeyspaceError::NoLeader,
+                Err(failure) => repeatable(failure),
+            };
+            self.again(failure, &mut retry).await?;
+        }
+    }
+}

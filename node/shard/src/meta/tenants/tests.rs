@@ -1,0 +1,183 @@
+use super::*;
+use crate::map::MemberRecord;
+use althing_raft::ids::MemberId;
+
+const BLUE: KeyspaceId = KeyspaceId(2);
+const LOAD: KeyspaceId = KeyspaceId(3);
+const UID: &str = "00000000000000c1-2";
+
+#[derive(Clone, Default)]
+struct Meta(MetaState, TenantRows);
+
+type Request = fn(TenantMap<'_>) -> Result<TenantChange, TenantError>;
+
+fn layout() -> KeyspaceSpec {
+    KeyspaceSpec {
+        shards: 1,
+        port: Some(2479),
+        ..KeyspaceSpec::default()
+    }
+}
+
+fn rollback(replaces: KeyspaceId, holder: &str) -> LoadSpec {
+    LoadSpec {
+        keyspace: "blue".to_owned(),
+        replaces: Some(replaces),
+        key: "key".to_owned(),
+        order: Some(("before".to_owned(), holder.to_owned())),
+        ..LoadSpec::default()
+    }
+}
+
+impl Meta {
+    /// With `blue`, as an earlier release has created it.
+    fn new() -> Self {
+        let mut meta = Self::default();
+        let member = MemberRecord {
+            features: FeatureLevel::CURRENT,
+            ..MemberRecord::default()
+        };
+        meta.0
+            .apply(&meta.0.initial_map(&[(MemberId(1), member)].into()).unwrap());
+        meta.run(|map| Ok(map.state.put_keyspace("blue", &layout())?.into()));
+        meta
+    }
+
+    fn closed() -> (Self, ClosedShards) {
+        let mut meta = Self::new();
+        meta.run(|map| map.put_order("blue", "before", "a", None));
+        meta.run(|map| map.stage(&rollback(BLUE, "a"), |_| false));
+        meta.run(|map| map.end_load(LOAD, 7));
+        meta.run(|map| map.freeze(LOAD, false));
+        meta.run(|map| map.close(LOAD));
+        let closed = ClosedShards::All(meta.0.keyspaces[&BLUE].frozen.unwrap());
+        (meta, closed)
+    }
+
+    fn map(&self) -> TenantMap<'_> {
+        TenantMap::new(&self.0, &self.1, 0xc1)
+    }
+
+    /// Also does the scheduler's part.
+    fn run(&mut self, request: impl Fn(TenantMap<'_>) -> Result<TenantChange, TenantError>) {
+        request(self.map()).unwrap().apply_to(&mut self.0, &mut self.1);
+        self.0
+            .keyspaces
+            .retain(|_, record| std::mem::replace(&mut record.state, KeyspaceState::Active) != KeyspaceState::Dropping);
+    }
+}
+
+#[test]
+fn a_swap_keeps_uid_and_present_settings_and_spends_its_order_for_the_names_next_tenant_too() {
+    let (mut meta, closed) = Meta::closed();
+    let edited = KeyspaceSpec {
+        client_authorities: Some("new".to_owned()),
+        ..layout()
+    };
+    meta.run(|map| map.put_keyspace("blue", &edited, false, None));
+    assert!(meta.map().swap(LOAD, ClosedShards::Unknown).is_err());
+    meta.run(|map| map.swap(LOAD, closed));
+    assert_eq!(meta.map().find(UID), Ok(LOAD));
+    assert!(
+        meta.map()
+            .put_keyspace("blue", &edited, false, None)
+            .unwrap()
+            .is_empty()
+    );
+    let floor = meta.map().tenant(LOAD).term_floor;
+
+    meta.run(|map| map.delete(UID, 0, 0));
+    meta.run(|map| Ok(map.advance_deletion(LOAD, map.awaited_close(LOAD), 0)));
+    meta.run(|map| map.put_keyspace("blue", &layout(), false, None));
+    let next = KeyspaceId(4);
+    assert!(meta.map().find(UID).is_err() && meta.map().tenant(next).term_floor > floor && floor > 0);
+    for holder in ["a", "b"] {
+        meta.run(|map| map.put_order("blue", "before", holder, None));
+        let staged = meta.map().stage(&rollback(next, holder), |_| true);
+        assert!(matches!(staged, Err(TenantError::Invalid(_))));
+    }
+}
+
+#[test]
+fn every_way_back_excludes_the_swap_also_after_another_close() {
+    let ways: [Request; 7] = [
+        |map| Ok(map.thaw(LOAD, map.load(LOAD)?.freeze.unwrap())),
+        |map| Ok(map.state.thaw_keyspace("blue")?.into()),
+        |map| map.freeze(LOAD, false),
+        |map| Ok(map.cancel_load(LOAD, None, 0)),
+        |map| map.put_order("blue", "before", "a", Some(OrderOutcome::Failed)),
+        |map| map.delete(UID, 0, 60),
+        |map| {
+            let key = "other".to_owned();
+            map.stage(
+                &LoadSpec {
+                    key,
+                    ..rollback(BLUE, "a")
+                },
+                |_| true,
+            )
+        },
+    ];
+    for (number, way) in ways.into_iter().enumerate() {
+        let (mut meta, closed) = Meta::closed();
+        meta.run(way);
+        assert!(meta.map().swap(LOAD, closed).is_err(), "{number}");
+        meta.run(|map| map.undelete(UID));
+        assert_ne!(meta.0.keyspaces[&BLUE].frozen.map(ClosedShards::All), Some(closed));
+        meta.run(|map| Ok(map.freeze(LOAD, false).unwrap_or_default()));
+        meta.run(|map| Ok(map.close(LOAD).unwrap_or_default()));
+        assert!(meta.map().swap(LOAD, closed).is_err(), "{number}");
+    }
+}
+
+#[test]
+fn a_deleted_tenant_keeps_name_and_port_until_it_is_closed_and_due_or_its_shards_are_given_up() {
+    for (is_closed, purged_at) in [(true, 200), (false, 260)] {
+        let mut meta = Meta::new();
+        meta.run(|map| map.delete(UID, 100, 100));
+        meta.run(|map| map.delete(UID, 150, 100));
+        let closed = meta.map().awaited_close(BLUE).filter(|_| is_closed);
+        meta.run(|map| Ok(map.advance_deletion(BLUE, closed, purged_at - 1)));
+        for name in ["blue", "green"] {
+            assert!(meta.map().put_keyspace(name, &layout(), false, None).is_err());
+        }
+        assert!(meta.map().undelete(UID).is_ok());
+        meta.run(|map| Ok(map.advance_deletion(BLUE, None, purged_at)));
+        assert!(meta.map().undelete(UID).is_err());
+    }
+}
+
+#[test]
+fn an_upgrade_gives_uids_that_outlive_the_clusters_id_and_nothing_is_hidden_before_its_end() {
+    let mut meta = Meta::new();
+    meta.run(|map| Ok(map.upkeep(0, || Some("secret".to_owned()))));
+    assert!(meta.map().upkeep(0, || unreachable!()).is_empty());
+    assert_eq!(TenantMap::new(&meta.0, &meta.1, 0xc2).find(UID), Ok(BLUE));
+    assert!(!format!("{:?}", meta.1).contains("secret"));
+    meta.0.members.get_mut(&MemberId(1)).unwrap().features = FeatureLevel::FREEZE;
+    for refused in [
+        meta.map().delete(UID, 0, 1),
+        meta.map().stage(&rollback(BLUE, "a"), |_| true),
+    ] {
+        assert!(matches!(refused, Err(TenantError::NotNow(_))));
+    }
+}
+
+#[test]
+fn rows_of_format_1_are_read_and_written_as_recorded() {
+    let (mut rows, mut written) = (TenantRows::default(), TenantChange::default());
+    let lines = include_str!("format-1.txt").lines();
+    let recorded = BTreeMap::from_iter(lines.map(|line| line.split_once(' ').unwrap()));
+    for (key, value) in &recorded {
+        rows.set(key.as_bytes(), Some(value.as_bytes())).unwrap();
+    }
+    rows.all().for_each(|(id, tenant)| written.put_tenant(id, Some(tenant)));
+    rows.orders().for_each(|order| written.put_order(order));
+    written.put_platform_token(rows.platform_token().unwrap().to_owned());
+    let recorded = recorded
+        .into_iter()
+        .map(|(key, value)| (key.into(), Some(value.into())));
+    assert_eq!(written.rows, recorded.collect());
+    let newer = rows.set(b"tenants/keyspaces/2", Some(br#"{"format":2}"#));
+    assert!(matches!(newer, Err(MetaError::Format { .. })));
+}

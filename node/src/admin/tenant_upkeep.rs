@@ -1,0 +1,120 @@
+//! What the leader of the meta group does for tenants unasked: it ends freezes and loads whose loader has died or that do not fit, and
+//! finishes deletions.
+
+use super::Context;
+use super::error::ApiError;
+use super::layout::check_leads;
+use super::tenants::close_deleted;
+use crate::clock::wall_seconds;
+use althing_admin::staging::{EXPIRY_SECONDS, FREEZE_SECONDS_MAX, RENEW_SECONDS};
+use althing_raft::ids::Now;
+use althing_shard::map::KeyspaceId;
+use althing_shard::meta::tenants::{TenantChange, TenantMap};
+use futures::StreamExt;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// A load that has not been renewed for so long gives way to another, and loses its freeze.
+const IDLE_AFTER: Duration = Duration::from_secs(4 * RENEW_SECONDS);
+/// Deleted tenants that are being closed at a time.
+const CLOSES_MAX: usize = 32;
+
+/// When each load was last heard of. A new leader counts from its first look, so no clocks are compared.
+#[derive(Default)]
+pub(crate) struct LoadRenewals(Mutex<BTreeMap<KeyspaceId, Now>>);
+
+impl LoadRenewals {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<KeyspaceId, Now>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn renew(&self, id: KeyspaceId, now: Now) {
+        self.all().insert(id, now);
+    }
+
+    fn silence(&self, id: KeyspaceId, now: Now) -> Duration {
+        now.since(now.min(*self.all().entry(id).or_insert(now)))
+    }
+
+    pub(super) fn is_idle(&self, id: KeyspaceId, now: Now) -> bool {
+        self.silence(id, now) >= IDLE_AFTER
+    }
+}
+
+/// Runs until the task is aborted.
+pub(crate) async fn run(context: Context) {
+    // Side by side, so that lost shards of a deleted tenant prolong no freeze.
+    tokio::join!(expire_loads(&context), finish_deletions(&context));
+}
+
+/// Makes a change, unless it is empty by the cached map: an idle cluster then sends no message for it. The next round repeats a failed one.
+async fn update(context: &Context, compute: &(dyn Fn(TenantMap<'_>) -> TenantChange + Sync)) -> bool {
+    let is_due = !compute(context.tenants(&context.shard_maps.current())).is_empty();
+    let postponed = |error: &ApiError| tracing::debug!(%error, "the upkeep of tenants waits");
+    is_due
+        && context
+            .update(&|map| Ok(compute(map)))
+            .await
+            .inspect_err(postponed)
+            .is_ok()
+}
+
+fn new_token() -> Option<String> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).ok()?;
+    Some(format!("{:032x}", u128::from_le_bytes(bytes)))
+}
+
+async fn expire_loads(context: &Context) {
+    let mut frozen_since: BTreeMap<u64, Now> = BTreeMap::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let before = std::mem::take(&mut frozen_since);
+        if check_leads(context).is_err() {
+            context.renewals.all().clear();
+            continue;
+        }
+        let (cached, seen, now) = (
+            context.shard_maps.current(),
+            context.scheduler.seen(),
+            context.clock.now(),
+        );
+        let map = context.tenants(&cached);
+        context.renewals.all().retain(|id, _| map.load(*id).is_ok());
+        for (id, load) in Vec::from_iter(map.loads()) {
+            let (failure, silence) = (map.load_failure(id, &seen), context.renewals.silence(id, now));
+            if failure.is_some() || silence.as_secs() >= EXPIRY_SECONDS {
+                if update(context, &|map| map.cancel_load(id, failure.clone(), wall_seconds())).await {
+                    tracing::warn!(load = id.0, ?failure, ?silence, "a load is given up");
+                }
+            } else if let Some(operation) = load.freeze {
+                let since = before.get(&operation).copied().unwrap_or(now);
+                frozen_since.insert(operation, since);
+                let is_over = silence >= IDLE_AFTER || now.since(since).as_secs() >= FREEZE_SECONDS_MAX;
+                if is_over && update(context, &|map| map.thaw(id, operation)).await {
+                    tracing::warn!(load = id.0, "the freeze of a load has expired");
+                }
+            }
+        }
+    }
+}
+
+async fn finish_deletions(context: &Context) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if check_leads(context).is_err() {
+            continue;
+        }
+        update(context, &|map| map.upkeep(wall_seconds(), new_token)).await;
+        let deleted: Vec<KeyspaceId> = context.tenants(&context.shard_maps.current()).deleted().collect();
+        let finish = |id: KeyspaceId| async move {
+            let closed = close_deleted(context, id).await;
+            update(context, &|map| map.advance_deletion(id, closed, wall_seconds())).await;
+        };
+        futures::stream::iter(deleted)
+            .for_each_concurrent(CLOSES_MAX, finish)
+            .await;
+    }
+}

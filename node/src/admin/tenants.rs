@@ -1,0 +1,259 @@
+//! Tenants, their deletion, and orders: `althing_admin::tenants` has the contract.
+
+use super::Context;
+use super::error::{ApiError, conducted, refuse};
+use super::layout::{check_leads, no_map_yet};
+use crate::clock::wall_seconds;
+use althing_admin::tenants::{
+    DELETION_PATH, DeletionRequest, GRACE_SECONDS_MAX, LIST_PATH, ORDERS_PATH, Order, OrderState, PLATFORM_TOKEN_PATH,
+    PlatformToken, REVOCATION_PATH, RevocationRequest, TenantInfo, TenantList, TenantPhase, parse_state_id,
+};
+use althing_admin::{Problem, ProblemReason};
+use althing_routing::keyspace::KeyspaceRouter;
+use althing_routing::shard_map::ShardMap;
+use althing_shard::map::{KeyspaceId, KeyspaceState};
+use althing_shard::meta::MetaState;
+use althing_shard::meta::tenants::{
+    OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRows, TenantState,
+};
+use axum::Json;
+use axum::extract::{Path, State};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long one attempt waits for shards that may be lost: about an election.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The map as a change has left it.
+pub(super) struct UpdatedMap {
+    pub(super) state: MetaState,
+    rows: TenantRows,
+    cluster: u64,
+}
+
+impl UpdatedMap {
+    pub(super) fn tenants(&self) -> TenantMap<'_> {
+        TenantMap::new(&self.state, &self.rows, self.cluster)
+    }
+}
+
+impl Context {
+    fn cluster(&self) -> u64 {
+        self.member.node.cluster().unwrap_or_default()
+    }
+
+    pub(super) fn tenants<'a>(&self, map: &'a ShardMap) -> TenantMap<'a> {
+        TenantMap::new(&map.state, &map.tenants, self.cluster())
+    }
+
+    /// The map with every acknowledged change.
+    pub(super) async fn present_map(&self) -> Result<Arc<ShardMap>, ApiError> {
+        let map = self.scheduler.present_map().await.map_err(|error| conducted(&error))?;
+        if map.state.version == 0 {
+            Err(no_map_yet())
+        } else {
+            Ok(map)
+        }
+    }
+
+    /// Makes a change that is computed from the newest map, at the leader.
+    pub(super) async fn update(
+        &self,
+        compute: &(dyn Fn(TenantMap<'_>) -> Result<TenantChange, TenantError> + Sync),
+    ) -> Result<UpdatedMap, ApiError> {
+        check_leads(self)?;
+        let cluster = self.cluster();
+        let updated = self.scheduler.update_tenants(move |state, rows| {
+            if state.version == 0 {
+                // The first map names what was there before it. An earlier change would give the first shard's number out again.
+                return Err(no_map_yet());
+            }
+            Ok(compute(TenantMap::new(state, rows, cluster))?)
+        });
+        let (state, rows) = updated.await.map_err(|error| conducted(&error))??;
+        Ok(UpdatedMap { state, rows, cluster })
+    }
+}
+
+pub(super) fn check_uid(uid: Option<&str>) -> Result<(), ApiError> {
+    match uid.filter(|uid| parse_state_id(uid).is_none()) {
+        None => Ok(()),
+        Some(uid) => Err(refuse(
+            ProblemReason::Invalid,
+            format!("uid: {uid:?} is no UID of a tenant, such as 4f1c9a0b7e3d2c15-7"),
+        )),
+    }
+}
+
+fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
+    let (record, tenant, mut info) = (&map.state().keyspaces[&id], map.tenant(id), TenantInfo::default());
+    if let TenantState::Deleted { purge_at, .. } = tenant.state {
+        info.purge_at = Some(purge_at);
+    }
+    info.phase = match record.state {
+        KeyspaceState::Dropping => TenantPhase::Dropping,
+        KeyspaceState::Creating | KeyspaceState::Active if info.purge_at.is_some() => TenantPhase::Deleted,
+        KeyspaceState::Creating | KeyspaceState::Active if record.loading => TenantPhase::Loading,
+        KeyspaceState::Creating => TenantPhase::Creating,
+        KeyspaceState::Active => TenantPhase::Live,
+    };
+    (info.name, info.keyspace_id, info.port) = (record.name.clone(), id.0, record.port);
+    (info.uid, info.temporary) = (tenant.uid, tenant.temporary);
+    info
+}
+
+fn order(record: &OrderRecord) -> Order {
+    let mut order = Order::default();
+    (order.keyspace, order.id, order.holder) = (record.keyspace.clone(), record.id.clone(), record.holder.clone());
+    order.state = match record.outcome {
+        None => OrderState::Open,
+        Some(OrderOutcome::Done) => OrderState::Done,
+        Some(_) => OrderState::Failed,
+    };
+    order
+}
+
+/// The tenants with their UIDs, also deleted ones, and the orders to roll them back
+#[utoipa::path(get, path = LIST_PATH, responses(
+    (status = 200, description = "as of now", body = TenantList),
+    (status = 503, description = "no quorum in time", body = Problem),
+))]
+pub(super) async fn tenants(State(context): State<Context>) -> Result<Json<TenantList>, ApiError> {
+    let present = context.present_map().await?;
+    let (map, mut list) = (context.tenants(&present), TenantList::default());
+    list.cluster = format!("{:016x}", context.cluster());
+    (list.version, list.is_upgraded) = (present.state.version, map.is_upgraded());
+    list.tenants = map.tenants().map(|(id, ..)| info(map, id)).collect();
+    list.tenants.sort_by(|a, b| a.name.cmp(&b.name));
+    list.orders = present.tenants.orders().map(order).collect();
+    Ok(Json(list))
+}
+
+/// Tries once to close the shards of a deleted tenant. Returns their seal if all have it.
+pub(super) async fn close_deleted(context: &Context, id: KeyspaceId) -> Option<u64> {
+    let map = context.shard_maps.latest().ok()?;
+    let operation = context.tenants(&map).awaited_close(id)?;
+    let Some(table) = map.table(id) else {
+        // No client has reached it.
+        return Some(operation);
+    };
+    // A seal would keep a split or merge from ending.
+    if !table.is_settled(&map.state) {
+        return None;
+    }
+    let router = KeyspaceRouter::new(id, &context.layer);
+    let sealed = tokio::time::timeout(CLOSE_TIMEOUT, router.seal(table, operation)).await;
+    matches!(sealed, Ok(Ok(_))).then_some(operation)
+}
+
+/// Closes a tenant, and drops it after a grace period; repeating it can only shorten that
+#[utoipa::path(put, path = DELETION_PATH, request_body = DeletionRequest,
+    params(("uid" = String, Path, description = "UID of the tenant")), responses(
+    (status = 200, description = "its shards refuse all clients", body = TenantInfo),
+    (status = 400, description = "the default keyspace stays, or the grace period is too long", body = Problem),
+    (status = 404, description = "no such tenant", body = Problem),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time, an upgrade is under way, or it is deleted and not closed yet", body = Problem),
+))]
+pub(super) async fn delete_tenant(
+    State(context): State<Context>,
+    Path(uid): Path<String>,
+    Json(DeletionRequest { grace_seconds, .. }): Json<DeletionRequest>,
+) -> Result<Json<TenantInfo>, ApiError> {
+    if grace_seconds > GRACE_SECONDS_MAX {
+        let why = format!("graceSeconds: {grace_seconds} must be from 0 to {GRACE_SECONDS_MAX}");
+        return Err(refuse(ProblemReason::Invalid, why));
+    }
+    let deleted = context
+        .update(&|map| map.delete(&uid, wall_seconds(), grace_seconds))
+        .await?;
+    let id = deleted.tenants().find(&uid)?;
+    tracing::info!(uid, grace_seconds, "a tenant is deleted");
+    let closed = close_deleted(&context, id).await;
+    let updated = context
+        .update(&|map| Ok(map.advance_deletion(id, closed, wall_seconds())))
+        .await?;
+    let map = updated.tenants();
+    if map.awaited_close(id).is_some() {
+        let why =
+            format!("tenant {uid} is deleted, but not all of its shards have closed yet; the cluster keeps trying");
+        return Err(refuse(ProblemReason::Unavailable, why));
+    }
+    Ok(Json(info(map, map.find(&uid)?)))
+}
+
+/// Brings a deleted tenant back, with its keys, users and port; repeating it changes nothing
+#[utoipa::path(delete, path = DELETION_PATH, params(("uid" = String, Path, description = "UID of the tenant")), responses(
+    (status = 200, description = "it serves again within a few seconds", body = TenantInfo),
+    (status = 404, description = "no such tenant; it may have been purged", body = Problem),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time", body = Problem),
+))]
+pub(super) async fn undelete_tenant(
+    State(context): State<Context>,
+    Path(uid): Path<String>,
+) -> Result<Json<TenantInfo>, ApiError> {
+    let updated = context.update(&|map| map.undelete(&uid)).await?;
+    tracing::info!(uid, "a tenant is brought back");
+    let map = updated.tenants();
+    Ok(Json(info(map, map.find(&uid)?)))
+}
+
+/// Records an order to roll a keyspace back, or lets its holder end it
+#[utoipa::path(put, path = ORDERS_PATH, request_body = Order, responses(
+    (status = 200, description = "the order that stands, which may be another holder's", body = Order),
+    (status = 400, description = "a text is empty or too long", body = Problem),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time", body = Problem),
+))]
+pub(super) async fn put_order(
+    State(context): State<Context>,
+    Json(wanted): Json<Order>,
+) -> Result<Json<Order>, ApiError> {
+    let outcome = (wanted.state != OrderState::Open).then_some(if wanted.state == OrderState::Done {
+        OrderOutcome::Done
+    } else {
+        OrderOutcome::Failed
+    });
+    let updated = context
+        .update(&|map| map.put_order(&wanted.keyspace, &wanted.id, &wanted.holder, outcome))
+        .await?;
+    let stands = updated.rows.order(&wanted.keyspace, &wanted.id);
+    Ok(Json(order(
+        stands.expect("invariant: it was there, or is recorded now"),
+    )))
+}
+
+/// Closes a keyspace's port at this member until its shard map has a version; needs no quorum
+#[utoipa::path(post, path = REVOCATION_PATH, request_body = RevocationRequest,
+    params(("name" = String, Path, description = "name of the keyspace")), responses(
+    (status = 200, description = "within six seconds, no revoked client is served here"),
+    (status = 503, description = "the member cannot read its shard map yet", body = Problem),
+))]
+pub(super) async fn revocation(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Json(request): Json<RevocationRequest>,
+) -> Result<Json<Value>, ApiError> {
+    let map = context.shard_maps.latest().map_err(|error| conducted(&error))?;
+    if map.state.version < request.version && !context.member.health.await_version(name, request.version) {
+        return Err(refuse(
+            ProblemReason::Unavailable,
+            "too many revocations wait for the shard map",
+        ));
+    }
+    Ok(Json(json!({})))
+}
+
+/// The token that exempts a backup's calls from the limits of its keyspace
+#[utoipa::path(post, path = PLATFORM_TOKEN_PATH, responses(
+    (status = 200, description = "valid at all members", body = PlatformToken),
+    (status = 404, description = "the leader has made none yet", body = Problem),
+))]
+pub(super) async fn platform_token(State(context): State<Context>) -> Result<Json<PlatformToken>, ApiError> {
+    let (map, mut response) = (context.shard_maps.current(), PlatformToken::default());
+    let token = map.tenants.platform_token().map(str::to_owned);
+    response.token = token.ok_or_else(|| refuse(ProblemReason::NotFound, "the leader has made no token yet"))?;
+    Ok(Json(response))
+}
