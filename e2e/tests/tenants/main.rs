@@ -142,7 +142,7 @@ fn tenants_keep_their_own_state_in_a_few_sequences() {
     let cancelled = blue(RollBack).with(Fault::Cancel, Moment::MapChanges(1));
     let neighbour = Step::new(Create, NAMES[1]);
     let plans = [
-        Plan::drawn(0, 10),
+        Plan::drawn(0, 8),
         Plan::directed(
             "name-reused",
             &[Delete, ReuseName, RollBack, BackUp, LoseCluster].map(blue),
@@ -151,7 +151,15 @@ fn tenants_keep_their_own_state_in_a_few_sequences() {
             "order-repeated",
             &[RollBack, UndoRollback, RollBack, RepeatOrders].map(blue),
         ),
-        Plan::directed("order-cancelled", &[cancelled, blue(RepeatOrders), blue(RollBack)]),
+        Plan::directed(
+            "order-cancelled",
+            &[
+                cancelled,
+                blue(RepeatOrders),
+                blue(RollBack).with(Fault::Cancel, Moment::Freeze),
+                blue(RollBack),
+            ],
+        ),
         Plan::directed("objects-recreated", &[RecreateObjects, Retain, Adopt].map(blue)),
         Plan::directed(
             "deletion-undone",
@@ -187,6 +195,7 @@ fn long_tenants_keep_their_own_state_in_drawn_sequences() {
         let mut kinds = Vec::from(actions::OUTCOMES.map(str::to_owned));
         kinds.extend(ACTIONS.map(|(action, _)| format!("{action:?}")));
         kinds.extend(FAULTS.map(|(fault, _)| format!("{fault:?}")));
+        kinds.push(nemesis::IN_FREEZE.to_owned());
         kinds.retain(|kind| !counts.contains_key(kind));
         assert!(kinds.is_empty(), "these have never happened: {kinds:?}");
     }

@@ -14,14 +14,15 @@ use crate::bed::{OPERATOR, Site, member_name};
 use crate::step::{Action, Fault, Moment, Step};
 use crate::tenant::service_of;
 
-const POLL: Duration = Duration::from_millis(25);
+pub(crate) const IN_FREEZE: &str = "fault during a freeze";
+const POLL: Duration = Duration::from_millis(20);
 /// For how long a cut may hold an action up: from about an election to beyond the longest freeze.
 const CUT_SECONDS: std::ops::Range<u64> = 3..26;
 
 pub(crate) struct Nemesis {
     /// Dropped when the action has ended.
     acting: Sender<()>,
-    thread: JoinHandle<bool>,
+    thread: JoinHandle<Vec<String>>,
 }
 
 impl Nemesis {
@@ -37,10 +38,8 @@ impl Nemesis {
         let thread = thread::spawn(move || {
             // Writes go on for as long as their cut, so it has no moment and no limit.
             let is_outage = (step.action, fault) == (Action::Write, Fault::CutOff);
-            if !is_outage {
-                await_moment(&site, step.action, moment, &ended);
-            }
-            match fault {
+            let has_come = is_outage || await_moment(&site, step, moment, &ended);
+            let has_hit = match fault {
                 Fault::KillMember => site.kill(&member_name(member)),
                 Fault::KillAllMembers => {
                     site.network
@@ -51,6 +50,7 @@ impl Nemesis {
                 }
                 Fault::KillOperator => site.kill(OPERATOR),
                 Fault::KillJob => site.running_job().is_some_and(|pod| site.kill(&pod)),
+                Fault::KillFollower => site.running_follower().is_some_and(|pod| site.kill(&pod)),
                 Fault::KillApiServer => {
                     site.kill_api_server();
                     true
@@ -63,16 +63,24 @@ impl Nemesis {
                     is_in_time && !holders.is_empty()
                 }
                 Fault::Cancel => {
-                    let restore = site.running_job().and_then(|_| site.api.get(RESTORE, &order));
+                    let restore = site
+                        .api
+                        .get(RESTORE, &order)
+                        .filter(|_| goes_on(&ended, Duration::ZERO));
                     restore.inspect(|restore| site.api.delete(restore)).is_some()
                 }
-            }
+            };
+            let is_in_freeze = has_come && matches!(moment, Moment::Freeze);
+            let events = [format!("{fault:?}")]
+                .into_iter()
+                .chain(is_in_freeze.then(|| IN_FREEZE.to_owned()));
+            events.filter(|_| has_hit).collect()
         });
         Some(Self { acting, thread })
     }
 
-    /// Ends the fault, and returns whether it has hit anything.
-    pub(crate) fn end(self) -> bool {
+    /// Ends the fault, and returns what to count: nothing if it has missed.
+    pub(crate) fn end(self) -> Vec<String> {
         drop(self.acting);
         self.thread.join().unwrap()
     }
@@ -82,26 +90,38 @@ fn goes_on(ended: &Receiver<()>, time: Duration) -> bool {
     ended.recv_timeout(time) == Err(RecvTimeoutError::Timeout)
 }
 
-fn await_moment(site: &Site, action: Action, moment: Moment, ended: &Receiver<()>) {
-    while action.has_job() && site.running_job().is_none() && goes_on(ended, POLL) {}
+/// Returns whether it has come before the end of the action.
+fn await_moment(site: &Site, step: Step, moment: Moment, ended: &Receiver<()>) -> bool {
+    let id = site.keyspace_id(step.name);
+    while step.action.has_job() && site.running_job().is_none() && goes_on(ended, POLL) {}
     let began = Instant::now();
     let mut versions = Vec::new();
     let mut has_come = || match moment {
         Moment::Millis(millis) => began.elapsed() >= Duration::from_millis(millis),
+        Moment::Freeze => site.ask("/v1/conditions").is_some_and(|all| {
+            items(&all["keyspaces"][step.name])
+                .iter()
+                .any(|one| one["kind"] == "Frozen")
+        }),
+        Moment::Swap => site.keyspace_id(step.name) > id,
         Moment::MapChanges(changes) => {
             versions.extend(map_version(site));
             versions.dedup();
             versions.len() > changes as usize
         }
     };
-    while !has_come() && goes_on(ended, POLL) {}
+    while !has_come() {
+        if !goes_on(ended, POLL) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Members of the earlier release tell no version, so their keyspaces' states stand for it.
 fn map_version(site: &Site) -> Option<Value> {
-    let get = |path| serde_json::from_str::<Value>(&site.admin(0, path).ok()?).ok();
-    get("/v1/tenants").map(|list| list["version"].clone()).or_else(|| {
-        let list = get("/v1/keyspaces")?;
+    site.ask("/v1/tenants").map(|list| list["version"].clone()).or_else(|| {
+        let list = site.ask("/v1/keyspaces")?;
         Some(
             items(&list["keyspaces"])
                 .iter()

@@ -34,7 +34,6 @@ pub(crate) struct Sequence<'a> {
     pub(crate) is_upgraded: bool,
     pub(crate) step: Step,
     pub(crate) number: usize,
-    rolled_back: BTreeSet<&'static str>,
     nemesis: Option<Nemesis>,
     rounds: usize,
     journal: Vec<String>,
@@ -57,7 +56,7 @@ impl<'a> Sequence<'a> {
             is_upgraded: !plan.upgrades(),
             step: Step::new(Action::Create, NAMES[0]),
             number: 0,
-            rolled_back: BTreeSet::new(),
+
             nemesis: None,
             rounds: 0,
             journal: Vec::new(),
@@ -92,14 +91,8 @@ impl<'a> Sequence<'a> {
         self.declare_cluster(Value::Null);
         self.await_cluster();
         for index in 0..self.plan.length {
-            let fits = |action: Action, name: &str| {
-                action.fits(
-                    self.tenants.get(name).map(|tenant| tenant.life),
-                    self.rolled_back.contains(name),
-                )
-            };
             let given = self.plan.first_steps.get(index).copied();
-            self.step = given.unwrap_or_else(|| Step::draw(&mut self.random, fits));
+            self.step = given.unwrap_or_else(|| Step::draw(&mut self.random, &self.tenants));
             self.number = index + 1;
             let Step { action, name, fault } = self.step;
             let fault = fault
@@ -107,7 +100,6 @@ impl<'a> Sequence<'a> {
                 .unwrap_or_default();
             self.journal
                 .push(format!("{:4} {} {action:?} {name}{fault}", self.number, time_of_day()));
-            self.rolled_back.extend(action.is_rollback().then_some(name));
             self.act();
             self.settle();
             self.count(format!("{action:?}"));
@@ -237,10 +229,8 @@ impl<'a> Sequence<'a> {
 
     /// Ends the fault. Then each live tenant must serve again without help, at all members, and no other at any.
     pub(crate) fn settle(&mut self) {
-        if self.nemesis.take().is_some_and(Nemesis::end)
-            && let Some((fault, _)) = self.step.fault
-        {
-            self.count(format!("{fault:?}"));
+        for event in self.nemesis.take().map(Nemesis::end).unwrap_or_default() {
+            self.count(event);
         }
         for name in NAMES {
             if self

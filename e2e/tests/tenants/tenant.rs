@@ -89,6 +89,11 @@ pub(crate) struct Tenant {
     pub(crate) model: Model,
     /// Name and content of the safety copy of its last complete rollback.
     pub(crate) safety_copy: Option<(String, Saved)>,
+    /// A revision, and its keys.
+    pub(crate) last_read: Option<(i64, Keys)>,
+    /// One that the continuous backup has.
+    pub(crate) marked: Option<(i64, Keys)>,
+    pub(crate) has_ordered: bool,
     /// By cluster id and member, since members differ for a moment after an election. A name's next tenant inherits them.
     pub(crate) terms: BTreeMap<(u64, usize), u64>,
     /// Those after which the model still knows the keys.
@@ -111,6 +116,9 @@ impl Tenant {
             access: None,
             model: Model::new(),
             safety_copy: None,
+            last_read: None,
+            marked: None,
+            has_ordered: false,
             terms: BTreeMap::new(),
             violations: Vec::new(),
             revision: 0,
@@ -213,6 +221,7 @@ impl Tenant {
         self.model
             .read(&keys)
             .unwrap_or_else(|why| panic!("{} at member {member} {why}", self.owner));
+        self.last_read = Some((self.revision, keys));
         Ok(())
     }
 }

@@ -3,8 +3,8 @@
 use rand::Rng;
 use serde_json::{Value, json};
 
-use super::{CANCELLED_EARLY, CANCELLED_LATE, REFUSED, ROLLED_BACK, UNDONE};
-use crate::bed::api::{BACKUP, LAYOUT, RESTORE, items, manifest, name, text};
+use super::{AT_REVISION, CANCELLED_EARLY, CANCELLED_LATE, REFUSED, ROLLED_BACK, UNDONE, follower};
+use crate::bed::api::{BACKUP, LAYOUT, RESTORE, manifest, name, text};
 use crate::bed::{BACKUP_CLAIM, CLUSTER_NAME};
 use crate::model::Outcome;
 use crate::sequence::{Sequence, summary};
@@ -12,6 +12,8 @@ use crate::step::Action;
 
 /// So many `RaftRestore`s stay declared. Each costs time whenever objects are recreated.
 const ORDERS_MAX: usize = 2;
+
+const FOLDER: &str = "full";
 
 #[derive(Default)]
 pub(crate) struct Backups {
@@ -30,7 +32,7 @@ pub(super) struct Order {
 }
 
 pub(super) fn storage() -> Value {
-    json!({"volume": {"claimName": BACKUP_CLAIM}})
+    json!({"volume": {"claimName": BACKUP_CLAIM, "folder": FOLDER}})
 }
 
 fn outcome(run: &Value) -> Option<Outcome> {
@@ -90,9 +92,15 @@ impl Sequence<'_> {
                 spec["savedKeyspace"] = name.into();
                 (keys, UNDONE)
             }
+            None if self.step.action == Action::RollBackToRevision => {
+                let (revision, keys) = self.tenant().marked.clone().unwrap();
+                (spec["storage"], spec["revision"]) = (follower::storage(), revision.into());
+                ([keys].into(), AT_REVISION)
+            }
             None => (self.tenant().model.saved.clone(), ROLLED_BACK),
         };
         let has_backup = !wanted.is_empty();
+        self.tenant().has_ordered = true;
         self.tenant().model.order(wanted);
         let manifest = manifest(RESTORE, &order, spec);
         self.apply(&manifest);
@@ -113,7 +121,7 @@ impl Sequence<'_> {
             .unwrap_or_else(|why| panic!("{why}: {status}"));
         match outcome {
             Outcome::Complete => {
-                self.tenant().safety_copy = Some((order, replaced));
+                self.tenant().safety_copy = (manifest["spec"]["storage"] == storage()).then_some((order, replaced));
                 self.note(success);
             }
             Outcome::Failed if !has_backup => self.note(REFUSED),
@@ -135,17 +143,16 @@ impl Sequence<'_> {
         }
     }
 
+    pub(super) fn keyspace_id(&mut self) -> u64 {
+        self.until("a member lists the keyspace", |this| {
+            this.site().keyspace_id(this.step.name).ok_or_else(String::new)
+        })
+    }
+
     /// The layout's `status.state`, once that has caught up with the last rollback.
     fn present_state(&mut self) -> Value {
         let keyspace = self.step.name;
-        let list = self.until("a member lists the keyspaces", |this| {
-            this.site().admin(0, "/v1/keyspaces")
-        });
-        let list: Value = serde_json::from_str(&list).unwrap();
-        let id = &items(&list["keyspaces"])
-            .iter()
-            .find(|one| one["name"] == keyspace)
-            .unwrap()["id"];
+        let id = self.keyspace_id();
         let layout = self.await_object(LAYOUT, keyspace, "shows its state", |layout| {
             layout["status"]["state"]
                 .as_str()
@@ -158,7 +165,8 @@ impl Sequence<'_> {
         for Order { manifest, .. } in self.backups.orders.clone() {
             let order = name(&manifest);
             self.remove(RESTORE, order);
-            let copy = self.site().backups.join(order);
+            let folder = text(&manifest["spec"]["storage"]["volume"]["folder"]);
+            let copy = self.site().backups.join(folder).join(order);
             if copy.exists() {
                 std::fs::remove_dir_all(copy).unwrap();
             }

@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::NOT_RESTORED;
 use super::backups::storage;
-use crate::bed::api::{CLUSTER, LAYOUT, RESTORE, condition, is_ready, manifest, name, text};
+use crate::bed::api::{BACKUP, CLUSTER, LAYOUT, RESTORE, condition, is_ready, manifest, name, text};
 use crate::bed::platform::Release;
-use crate::bed::{Bed, CLUSTER_NAME, is_owned_by, member_name};
+use crate::bed::{Bed, CLUSTER_NAME, FOLLOWER, is_owned_by, member_name};
 use crate::sequence::Sequence;
 use crate::tenant::Life;
 
@@ -52,6 +52,8 @@ impl Sequence<'_> {
     }
 
     pub(super) fn recreate_objects(&mut self) {
+        // It is bound to the UID of its cluster.
+        self.remove(BACKUP, FOLLOWER);
         let site = self.site().clone();
         site.install(None);
         let mut declared = [CLUSTER, LAYOUT, RESTORE].map(|kind| site.api.list(kind)).concat();
@@ -93,7 +95,7 @@ impl Sequence<'_> {
         self.predecessors.iter_mut().for_each(|tenant| tenant.access = None);
         let (mut manifests, mut unsaved) = (Vec::new(), Vec::new());
         for (keyspace, tenant) in &mut self.tenants {
-            tenant.access = None;
+            (tenant.access, tenant.marked) = (None, None);
             let is_saved = !tenant.model.saved.is_empty();
             if tenant.life == Life::Declared {
                 if !is_saved {

@@ -2,6 +2,7 @@
 
 mod backups;
 mod cluster;
+mod follower;
 mod layouts;
 
 use std::time::{Duration, Instant};
@@ -12,7 +13,8 @@ use crate::step::{Action, Fault};
 use crate::tenant::Life;
 
 /// Outcomes that a full search must have seen, beside all actions and faults.
-pub(crate) const OUTCOMES: [&str; 7] = [
+pub(crate) const OUTCOMES: [&str; 8] = [
+    AT_REVISION,
     ROLLED_BACK,
     UNDONE,
     REFUSED,
@@ -22,6 +24,7 @@ pub(crate) const OUTCOMES: [&str; 7] = [
     NOT_RESTORED,
 ];
 const ROLLED_BACK: &str = "rolled back";
+const AT_REVISION: &str = "rolled back to a revision";
 const UNDONE: &str = "rolled back to a safety copy";
 const REFUSED: &str = "rollback without a backup refused";
 const CANCELLED_EARLY: &str = "cancelled before the swap";
@@ -53,7 +56,8 @@ impl Sequence<'_> {
             Action::Retain => self.retain(),
             Action::Adopt => self.declare(),
             Action::BackUp => self.back_up(),
-            Action::RollBack | Action::UndoRollback => self.roll_back(),
+            Action::MarkRevision => self.mark_revision(),
+            Action::RollBack | Action::RollBackToRevision | Action::UndoRollback => self.roll_back(),
             Action::RepeatOrders => self.repeat_orders(),
             Action::RecreateObjects => self.recreate_objects(),
             Action::LoseCluster => self.lose_cluster(),

@@ -188,7 +188,7 @@ impl Container {
     fn start(&mut self, site: &Site, mounts: &[(String, PathBuf)]) {
         let (spec, member) = (&self.pod["spec"]["containers"][0], ordinal(&self.pod));
         let release = site.platform.release_of(text(&spec["image"]));
-        let mut command = site.command(member, &self.folder);
+        let mut command = site.command(member.or(Some(site.network.jobs())), &self.folder);
         command.arg(if member.is_some() { &release.node } else { &release.cli });
         command.args(
             items(&spec["args"])
@@ -249,7 +249,7 @@ impl Container {
     fn report(&mut self, site: &Site, phase: &str, is_ready: bool) {
         self.status["ready"] = is_ready.into();
         self.status["restartCount"] = self.failures.into();
-        let address = ordinal(&self.pod).map_or(site.network.gateway(), |member| site.network.address(member));
+        let address = site.network.address(ordinal(&self.pod).unwrap_or(site.network.jobs()));
         let ready = json!({"type": "Ready", "status": if is_ready { "True" } else { "False" }});
         let status = json!({
             "phase": phase, "podIP": address, "podIPs": [{"ip": address}],

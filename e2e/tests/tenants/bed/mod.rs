@@ -31,6 +31,9 @@ use self::platform::{Platform, Release};
 pub(crate) const CLUSTER_NAME: &str = "db";
 pub(crate) const BACKUP_CLAIM: &str = "backups";
 pub(crate) const OPERATOR: &str = "operator";
+/// The name of the continuous backup.
+pub(crate) const FOLLOWER: &str = "follower";
+const FOLLOWER_PORT: u16 = 2382;
 const ADMIN_PORT: u16 = 2381;
 const OPERATOR_PORT: u16 = 8080;
 const TICK: Duration = Duration::from_millis(80);
@@ -69,7 +72,7 @@ impl Site {
     }
 
     /// The cluster's Service leads to a member that is ready when the command starts.
-    fn command(&self, member: Option<usize>, folder: &Path) -> Command {
+    fn command(&self, host: Option<usize>, folder: &Path) -> Command {
         let line = |ordinal, service: &str| format!("{} {}\n", self.network.address(ordinal), self.host(service));
         let peer = |ordinal| line(ordinal, &format!("{}.{CLUSTER_NAME}-peers", member_name(ordinal)));
         let mut hosts: String = self.network.ordinals().map(peer).collect();
@@ -79,7 +82,7 @@ impl Site {
                 .map(|ordinal| line(ordinal, CLUSTER_NAME)),
         );
         fs::write(folder.join("hosts"), hosts).unwrap();
-        self.network.command(member, &folder.join("hosts"))
+        self.network.command(host, &folder.join("hosts"))
     }
 
     fn start(&self, pod: &str, command: &mut Command) -> Background {
@@ -117,13 +120,38 @@ impl Site {
         self.kill(OPERATOR);
     }
 
-    /// The pod of a Job whose process runs.
+    fn running_jobs(&self) -> impl Iterator<Item = String> {
+        let jobs = self.api.list("Pod").into_iter().filter(|pod| ordinal(pod).is_none());
+        jobs.map(|pod| name(&pod).to_owned())
+            .filter(|pod| self.process(pod).is_some())
+    }
+
+    /// The pod of a single backup or a restore whose process runs.
     pub(crate) fn running_job(&self) -> Option<String> {
-        let pods = self.api.list("Pod");
-        let running = pods
+        self.running_jobs().find(|pod| !pod.starts_with(FOLLOWER))
+    }
+
+    pub(crate) fn running_follower(&self) -> Option<String> {
+        self.running_jobs().find(|pod| pod.starts_with(FOLLOWER))
+    }
+
+    /// The operator copies it into the objects only once a minute.
+    pub(crate) fn follower_status(&self) -> Result<Value, String> {
+        let address = (self.network.address(self.network.jobs()), FOLLOWER_PORT).into();
+        serde_json::from_str(&http::call("GET", address, "/", "")?).map_err(|error| error.to_string())
+    }
+
+    /// Asks the first member.
+    pub(crate) fn ask(&self, path: &str) -> Option<Value> {
+        serde_json::from_str(&self.admin(0, path).ok()?).ok()
+    }
+
+    pub(crate) fn keyspace_id(&self, keyspace: &str) -> Option<u64> {
+        let list = self.ask("/v1/keyspaces")?;
+        api::items(&list["keyspaces"])
             .iter()
-            .find(|pod| ordinal(pod).is_none() && self.process(name(pod)).is_some());
-        running.map(|pod| name(pod).to_owned())
+            .find(|one| one["name"] == keyspace)?["id"]
+            .as_u64()
     }
 
     /// The ready members that a Service selects.
@@ -144,7 +172,7 @@ impl Site {
         pods.iter().filter_map(|pod| ordinal(pod)).collect()
     }
 
-    pub(crate) fn admin(&self, member: usize, path: &str) -> Result<String, String> {
+    fn admin(&self, member: usize, path: &str) -> Result<String, String> {
         let secret = self.api.get("Secret", &format!("{CLUSTER_NAME}-members"));
         let tls = secret.map(|secret| self.tls.get_or_init(|| admin::tls_settings(&secret)).clone());
         let address = (self.network.address(member), ADMIN_PORT).into();

@@ -49,7 +49,8 @@ pub(super) fn isolate(folder: &Path) {
 /// The members of one cluster, on a bridge. The operator, Jobs and clients reach all of them at all times.
 pub(crate) struct Network {
     subnet: u16,
-    members: Vec<Namespace>,
+    /// One for each member, and the last for all Jobs.
+    hosts: Vec<Namespace>,
 }
 
 impl Network {
@@ -59,14 +60,14 @@ impl Network {
         let subnet = SUBNETS.fetch_add(1, Ordering::Relaxed);
         let network = Self {
             subnet,
-            members: (0..members).map(|_| Namespace::new(folder)).collect(),
+            hosts: (0..=members).map(|_| Namespace::new(folder)).collect(),
         };
         let shell = |script: String| run(Command::new("sh").args(["-ec", &script])).unwrap();
         shell(format!(
             "ip link add name br{subnet} up type bridge; ip address add {}/24 dev br{subnet}",
             network.gateway()
         ));
-        for (ordinal, member) in network.members.iter().enumerate() {
+        for (ordinal, member) in network.hosts.iter().enumerate() {
             shell(format!(
                 "ip link add name v{subnet}-{ordinal} master br{subnet} up type veth peer name eth0 netns {}",
                 member.0.id()
@@ -80,7 +81,11 @@ impl Network {
     }
 
     pub(crate) fn ordinals(&self) -> std::ops::Range<usize> {
-        0..self.members.len()
+        0..self.jobs()
+    }
+
+    pub(super) fn jobs(&self) -> usize {
+        self.hosts.len() - 1
     }
 
     pub(super) fn gateway(&self) -> Ipv4Addr {
@@ -93,13 +98,13 @@ impl Network {
     }
 
     /// Begins a command that resolves names by the file `hosts`; the caller adds the binary.
-    pub(super) fn command(&self, member: Option<usize>, hosts: &Path) -> Command {
+    pub(super) fn command(&self, host: Option<usize>, hosts: &Path) -> Command {
         const SCRIPT: &str = r#"mount --bind "$0" /etc/hosts; mount --bind /dev/null /etc/resolv.conf; exec "$@""#;
         let mut command = bound();
-        if let Some(ordinal) = member {
+        if let Some(ordinal) = host {
             command
                 .arg("nsenter")
-                .arg(format!("--net={}", self.members[ordinal].path()));
+                .arg(format!("--net={}", self.hosts[ordinal].path()));
         }
         command.args(["unshare", "--mount", "sh", "-ec", SCRIPT]).arg(hosts);
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
@@ -113,12 +118,12 @@ impl Network {
             "iptables -w -A INPUT -s {} -p tcp -j REJECT --reject-with tcp-reset",
             others.join(",")
         );
-        minority.iter().for_each(|ordinal| self.members[*ordinal].shell(&rule));
+        minority.iter().for_each(|ordinal| self.hosts[*ordinal].shell(&rule));
     }
 
     pub(crate) fn heal(&self, minority: &[usize]) {
         minority
             .iter()
-            .for_each(|ordinal| self.members[*ordinal].shell("iptables -w -F INPUT"));
+            .for_each(|ordinal| self.hosts[*ordinal].shell("iptables -w -F INPUT"));
     }
 }
