@@ -79,7 +79,12 @@ impl TenantMap<'_> {
         let mut change = TenantChange::default();
         let state = self.rows.get(id).map(|tenant| &tenant.state);
         if let (Some(&TenantState::Deleted { purge_at, is_closed }), Some(record)) = (state, self.record(id)) {
-            let is_closed = is_closed || (closed.is_some() && closed == record.frozen);
+            if record.frozen.is_none_or(|seal| seal & FREEZE_BIT != 0) {
+                // A leader of 0.1.0 has thawed it after a downgrade, and clients may have written since.
+                self.set_state(id, TenantState::Live, &mut change);
+                return change;
+            }
+            let is_closed = is_closed || closed == record.frozen;
             self.set_state(id, TenantState::Deleted { purge_at, is_closed }, &mut change);
             if wall_seconds >= purge_at.saturating_add(if is_closed { 0 } else { CLOSE_PATIENCE_SECONDS }) {
                 change.keyspace(self.state, id).state = KeyspaceState::Dropping;

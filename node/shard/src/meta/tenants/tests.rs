@@ -148,6 +148,18 @@ fn a_deleted_tenant_keeps_name_and_port_until_it_is_closed_and_due_or_its_shards
 }
 
 #[test]
+fn a_deleted_tenant_that_an_earlier_release_has_thawed_is_not_purged() {
+    let mut meta = Meta::new();
+    meta.run(|map| map.delete(UID, 0, 100));
+    meta.run(|map| Ok(map.state.thaw_keyspace("blue")?.into()));
+    meta.run(|map| Ok(map.advance_deletion(BLUE, None, 1_000)));
+    assert_eq!(
+        (meta.map().find(UID), meta.map().check_visible("blue")),
+        (Ok(BLUE), Ok(()))
+    );
+}
+
+#[test]
 fn an_upgrade_gives_uids_that_outlive_the_clusters_id_and_nothing_is_hidden_before_its_end() {
     let mut meta = Meta::new();
     meta.run(|map| Ok(map.upkeep(0, || Some("secret".to_owned()))));
