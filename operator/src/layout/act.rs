@@ -24,6 +24,42 @@ pub(super) async fn run(
     plan: &LayoutPlan,
     tenant_step: Option<&TenantStep>,
 ) -> Result<Option<Obstacle>, Error> {
+    if let Some(step) = tenant_step {
+        let answer = match step.grace_seconds {
+            Some(grace) => world.admin.delete_tenant(leader(world)?, &step.uid, grace).await,
+            None => world.admin.undelete_tenant(leader(world)?, &step.uid).await,
+        };
+        if let (Some(_), Err(AdminError::Refused { problem, .. })) = (step.grace_seconds, &answer)
+            && problem.reason == ProblemReason::Unavailable
+        {
+            return Ok(Some(Obstacle {
+                reason: Reason::Dropping.word(),
+                message: format!(
+                    "{}; this layout stays until the shards of tenant {} have closed, or it is purged: see RaftCluster {}",
+                    problem.message, step.uid, layout.cluster
+                ),
+                stuck: false,
+            }));
+        }
+        if let Some(refused) = answered(layout, answer)? {
+            return Ok(Some(refused));
+        }
+        let what = step.describe(&layout.keyspace);
+        tracing::info!(
+            layout = layout.name,
+            step = step.word(),
+            what,
+            "the step for the layout succeeded"
+        );
+        events::layout(
+            context,
+            raw,
+            step.word(),
+            &format!("keyspace {}", layout.keyspace),
+            what,
+        )
+        .await;
+    }
     for (step, reason) in &plan.steps {
         match step {
             LayoutStep::AddFinalizer => set_finalizer(context, raw, true).await?,
@@ -52,30 +88,6 @@ pub(super) async fn run(
         );
         let subject = format!("keyspace {}", layout.keyspace);
         events::layout(context, raw, step.word(), &subject, format!("{subject}: {reason}")).await;
-    }
-    if let Some(step) = tenant_step {
-        let answer = match step.grace_seconds {
-            Some(grace) => world.admin.delete_tenant(leader(world)?, &step.uid, grace).await,
-            None => world.admin.undelete_tenant(leader(world)?, &step.uid).await,
-        };
-        if let Some(refused) = answered(layout, answer)? {
-            return Ok(Some(refused));
-        }
-        let what = step.describe(&layout.keyspace);
-        tracing::info!(
-            layout = layout.name,
-            step = step.word(),
-            what,
-            "the step for the layout succeeded"
-        );
-        events::layout(
-            context,
-            raw,
-            step.word(),
-            &format!("keyspace {}", layout.keyspace),
-            what,
-        )
-        .await;
     }
     Ok(None)
 }

@@ -372,8 +372,13 @@ impl<'a> LayoutTurn<'a> {
         let obstacle = planned.obstacle.as_ref();
         let is_held =
             obstacle.is_some_and(|one| Reason::includes(&[Reason::Paused, Reason::UpgradePending], one.reason));
-        if self.layout.deleting && !is_held {
-            return Ok(ended(refused, has_steps || obstacle.is_some()));
+        if self.layout.deleting && !is_held && refused.is_none() {
+            // It gets no status: it is gone, or waits for its keyspace or another finalizer.
+            return Ok(if has_steps || obstacle.is_some() {
+                NextTurn::Soon
+            } else {
+                NextTurn::After(RARELY)
+            });
         }
         let mut missing = match &credentials {
             Some(credentials) => self.publish(record, credentials).await,
@@ -399,7 +404,9 @@ impl<'a> LayoutTurn<'a> {
                 .revocation
                 .as_ref()
                 .is_some_and(|revocation| !revocation.applied);
-        Ok(if is_revoking || (has_steps && refused.is_none()) {
+        Ok(if self.layout.deleting {
+            NextTurn::Regular
+        } else if is_revoking || (has_steps && refused.is_none()) {
             NextTurn::Soon
         } else {
             next_turn(&assessment, &self.observed)
@@ -462,23 +469,6 @@ impl<'a> LayoutTurn<'a> {
         let found =
             certificates::client_authorities(self.context, &namespace_of(&self.raw), &declared.secret_name).await?;
         Ok(found.map(|declared| Some(declared + issuers.as_deref().unwrap_or_default())))
-    }
-}
-
-/// Unless a pause or an upgrade holds it, a layout that is being deleted gets no status: it is gone, or waits until its keyspace is.
-fn ended(refused: Option<Obstacle>, is_busy: bool) -> NextTurn {
-    match refused {
-        Some(refused) => {
-            tracing::warn!(
-                reason = refused.reason,
-                message = refused.message,
-                "the keyspace of the deleted layout cannot be deleted yet"
-            );
-            NextTurn::Regular
-        }
-        // Another finalizer may still hold the layout.
-        None if !is_busy => NextTurn::After(RARELY),
-        None => NextTurn::Soon,
     }
 }
 

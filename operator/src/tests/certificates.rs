@@ -153,12 +153,12 @@ async fn the_clients_of_a_keyspace_have_its_address_and_a_certificate_that_names
     let second = entries(&harness.object("secrets", "blue-keyspace"));
     meet(&harness, 89, Some(&second)).await;
 
-    // The layout was deleted and declared anew, before Kubernetes has deleted what belonged to it.
+    // The layout was deleted and declared anew, for another keyspace. The first has no tenant, so its Secret gives way.
     harness.edit("shardlayouts", "blue", |raw| {
         raw["metadata"]["uid"] = json!("u-later");
         raw["spec"]["keyspace"] = json!("other");
     });
-    harness.settle().await;
+    harness.reconcile_times(2).await;
     let secret = harness.object("secrets", "blue-keyspace");
     assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], "u-later");
     assert!(names(&entries(&secret), "root@other"));

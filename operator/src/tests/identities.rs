@@ -209,3 +209,20 @@ async fn older_members_drop_no_keyspace_that_has_a_grace_period() {
     rounds(&mut harness, 2).await;
     assert!(harness.names("shardlayouts").is_empty() && harness.group().rows.deleted.contains_key("blue"));
 }
+
+#[tokio::test]
+async fn a_deleted_layout_stays_while_holders_that_are_cut_off_may_serve_its_tenant() {
+    let mut harness = cluster(197, 3).await;
+    apply(
+        &mut harness,
+        "blue",
+        json!({"deletionPolicy": "Delete", "deletionGraceSeconds": 600}),
+    )
+    .await;
+    harness.group().rows.cut_off = Some(2);
+    delete(&mut harness, "blue").await;
+    assert_eq!(harness.layout_condition("blue", "Ready").1, "Dropping");
+    harness.group().rows.cut_off = None;
+    rounds(&mut harness, 1).await;
+    assert!(harness.names("shardlayouts").is_empty() && harness.group().rows.deleted.contains_key("blue"));
+}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use althing_admin::ProblemReason;
 use althing_admin::tenants::{self, DeletionRequest, Order, OrderState, RevocationRequest, TenantList, TenantPhase};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -9,7 +10,7 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 
-use super::members::{Answer, Group, Here, done};
+use super::members::{Answer, Group, Here, done, refuse};
 use super::shards::Keyspace;
 
 #[derive(Debug, Default)]
@@ -81,6 +82,9 @@ async fn delete(State(here): State<Here>, Path(uid): Path<String>, Json(request)
             .remove_entry(&name)
             .or_else(|| group.rows.deleted.remove_entry(&name));
         group.rows.deleted.extend(found.filter(|_| request.grace_seconds > 0));
+        if group.rows.cut_off.is_some() {
+            return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, ProblemReason::Unavailable));
+        }
         done()
     })
 }

@@ -199,20 +199,23 @@ impl Round<'_> {
         }
         let (planned, tenant_step) = binding.plan(plan(&layout, &observed), self.now.0);
         let mut refused = None;
-        for (step, reason) in &planned.steps {
-            match self.step(name, &layout, step).await {
-                Ok(()) => look.lines.push((
-                    Tone::Plain,
-                    format!("{}: {} ({reason})", self.key.name, step.describe(&layout, &observed)),
-                )),
-                Err(obstacle) => refused = Some(obstacle),
-            }
-        }
         if let Some(step) = &tenant_step {
             match self.request(Ask::Tenant(step.clone())).await {
                 Ok(()) => look.lines.push((
                     Tone::Plain,
                     format!("{}: {}", self.key.name, step.describe(&layout.keyspace)),
+                )),
+                Err(obstacle) => refused = Some(obstacle),
+            }
+        }
+        for (step, reason) in &planned.steps {
+            if refused.is_some() {
+                break;
+            }
+            match self.step(name, &layout, step).await {
+                Ok(()) => look.lines.push((
+                    Tone::Plain,
+                    format!("{}: {} ({reason})", self.key.name, step.describe(&layout, &observed)),
                 )),
                 Err(obstacle) => refused = Some(obstacle),
             }

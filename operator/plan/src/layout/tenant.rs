@@ -1,6 +1,7 @@
 //! Binds a layout to a tenant. [`super::plan`] knows only the keyspace's name, which a deleted or another tenant may have.
 
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, parse_state_id, state_id};
+use althing_crds::DeletionPolicy;
 use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
 use k8s_openapi::jiff::Timestamp;
 
@@ -32,7 +33,9 @@ impl TenantStep {
         match self.grace_seconds {
             None => format!("bring back keyspace {keyspace} (tenant {uid})"),
             Some(0) => format!("delete keyspace {keyspace} (tenant {uid})"),
-            Some(seconds) => format!("delete keyspace {keyspace} (for {seconds} s, spec.tenantUID: {uid} brings it back)"),
+            Some(seconds) => {
+                format!("delete keyspace {keyspace} (for {seconds} s, spec.tenantUID: {uid} brings it back)")
+            }
         }
     }
 }
@@ -50,11 +53,18 @@ impl<'a> Binding<'a> {
     /// `tenants` was read after the observed shard map.
     #[must_use]
     pub fn new(layout: &'a ShardLayout, observed: &'a LayoutObserved, tenants: &'a TenantList) -> Self {
-        Self { layout, observed, tenants, named: tenants.named(&layout.spec.keyspace) }
+        Self {
+            layout,
+            observed,
+            tenants,
+            named: tenants.named(&layout.spec.keyspace),
+        }
     }
 
     fn keyspace(&self) -> Option<&'a althing_admin::KeyspaceStatus> {
-        let Seen::Layout(map) = &self.observed.layout else { return None };
+        let Seen::Layout(map) = &self.observed.layout else {
+            return None;
+        };
         map.keyspaces.iter().find(|one| one.name == self.layout.spec.keyspace)
     }
 
@@ -62,7 +72,8 @@ impl<'a> Binding<'a> {
     #[must_use]
     pub fn is_torn(&self) -> bool {
         let id = self.keyspace().map(|keyspace| keyspace.id);
-        self.named.is_some_and(|named| named.phase == TenantPhase::Live && Some(named.keyspace_id) != id)
+        self.named
+            .is_some_and(|named| named.phase == TenantPhase::Live && Some(named.keyspace_id) != id)
     }
 
     /// The UID that the layout means, if the named tenant has another. One that is being loaded gets its UID with its keys.
@@ -71,21 +82,31 @@ impl<'a> Binding<'a> {
         let is_foreign = |id: &str| parse_state_id(id).is_some_and(|(cluster, _)| cluster != self.tenants.cluster);
         // The layout has outlived its cluster, whose backup may have an earlier tenant of this name.
         let status = self.layout.status.as_ref();
-        let survivor = status.filter(|status| status.state.as_deref().is_some_and(is_foreign) && is_foreign(&named.uid));
-        let meant = self.layout.spec.tenant_uid.as_deref().or_else(|| survivor?.tenant_uid.as_deref());
+        let survivor =
+            status.filter(|status| status.state.as_deref().is_some_and(is_foreign) && is_foreign(&named.uid));
+        let meant = self
+            .layout
+            .spec
+            .tenant_uid
+            .as_deref()
+            .or_else(|| survivor?.tenant_uid.as_deref());
         meant.filter(|meant| *meant != named.uid)
+    }
+
+    fn own(&self) -> Option<&'a TenantInfo> {
+        let name = self.layout.metadata.name.as_deref().unwrap_or_default();
+        self.named
+            .filter(|_| self.other_uid().is_none() && ownership::taken(name, &self.observed.claims).is_none())
     }
 
     /// The layout's tenant, unless that is deleted or does not exist yet.
     #[must_use]
     pub fn tenant(&self) -> Option<&'a TenantInfo> {
-        let name = self.layout.metadata.name.as_deref().unwrap_or_default();
-        let is_own = self.other_uid().is_none() && ownership::taken(name, &self.observed.claims).is_none();
         let stays = [TenantPhase::Creating, TenantPhase::Loading, TenantPhase::Live];
-        self.named.filter(|named| is_own && stays.contains(&named.phase))
+        self.own().filter(|named| stays.contains(&named.phase))
     }
 
-    /// Restricts a plan to the layout's own tenant.
+    /// Restricts a plan to the layout's own tenant. The plan's steps are taken only after the tenant's has succeeded.
     #[must_use]
     pub fn plan(&self, planned: LayoutPlan, now: Timestamp) -> (LayoutPlan, Option<TenantStep>) {
         if self.layout.metadata.deletion_timestamp.is_some() {
@@ -95,7 +116,9 @@ impl<'a> Binding<'a> {
         if planned.obstacle.is_some() {
             return (planned, None);
         }
-        let (mut bound, step) = self.declaration(&planned, now).unwrap_or_else(|| (planned.clone(), None));
+        let (mut bound, step) = self
+            .declaration(&planned, now)
+            .unwrap_or_else(|| (planned.clone(), None));
         if planned.steps.iter().any(|(step, _)| is_finalizer(step)) {
             bound.steps = planned.steps;
             return (bound, None);
@@ -123,12 +146,20 @@ impl<'a> Binding<'a> {
             );
             return stuck(Reason::TenantDiffers, message);
         }
-        let purge_at = named.purge_at.and_then(|at| Timestamp::from_second(i64::try_from(at).ok()?).ok());
+        let purge_at = named
+            .purge_at
+            .and_then(|at| Timestamp::from_second(i64::try_from(at).ok()?).ok());
         let waits = |reason, message| LayoutPlan::obstacle(reason, message, false);
         match purge_at.filter(|at| named.phase == TenantPhase::Deleted && *at > now) {
             Some(_) if spec.tenant_uid.is_some() => {
-                let step = TenantStep { uid: uid.clone(), grace_seconds: None };
-                Some((waits(Reason::TenantDeleted, format!("tenant {uid} is being brought back")), Some(step)))
+                let step = TenantStep {
+                    uid: uid.clone(),
+                    grace_seconds: None,
+                };
+                Some((
+                    waits(Reason::TenantDeleted, format!("tenant {uid} is being brought back")),
+                    Some(step),
+                ))
             }
             Some(at) => {
                 let namespace = self.layout.metadata.namespace.as_deref().unwrap_or("default");
@@ -137,25 +168,47 @@ impl<'a> Binding<'a> {
                 );
                 stuck(Reason::TenantDeleted, message)
             }
-            None if matches!(named.phase, TenantPhase::Deleted | TenantPhase::Dropping) => {
-                Some((waits(Reason::Dropping, format!("tenant {uid}, which has the name {name}, is being purged")), None))
-            }
+            None if matches!(named.phase, TenantPhase::Deleted | TenantPhase::Dropping) => Some((
+                waits(
+                    Reason::Dropping,
+                    format!("tenant {uid}, which has the name {name}, is being purged"),
+                ),
+                None,
+            )),
             None => None,
         }
     }
 
+    /// The tenant that this layout has deleted. Holders that are cut off serve it until a deletion succeeds.
+    fn closing(&self) -> Option<&'a TenantInfo> {
+        let own = self.layout.status.as_ref()?.tenant_uid.as_ref()?;
+        let deletes = self.layout.spec.deletion_policy == DeletionPolicy::Delete && !self.observed.cluster?.deleting;
+        self.own()
+            .filter(|named| deletes && named.phase == TenantPhase::Deleted && named.uid == *own)
+    }
+
     fn deletion(&self, planned: LayoutPlan) -> (LayoutPlan, Option<TenantStep>) {
+        let spec = &self.layout.spec;
+        let grace = spec.deletion_grace_seconds.map_or(0, i32::unsigned_abs);
+        let release = |why| LayoutPlan::step(LayoutStep::RemoveFinalizer, why);
+        let delete = |tenant: &TenantInfo| {
+            let step = TenantStep {
+                uid: tenant.uid.clone(),
+                grace_seconds: Some(grace.into()),
+            };
+            (release("the tenant is deleted, and its shards are closed"), Some(step))
+        };
+        if let Some(tenant) = self.closing().filter(|_| !planned.steps.is_empty()) {
+            return delete(tenant);
+        }
         if !planned.steps.iter().any(|(step, _)| *step == LayoutStep::Drop) {
             return (planned, None);
         }
         let Some(tenant) = self.tenant() else {
-            return (LayoutPlan::step(LayoutStep::RemoveFinalizer, "the keyspace is not its tenant's"), None);
+            return (release("the keyspace is not its tenant's"), None);
         };
-        let spec = &self.layout.spec;
-        let grace = spec.deletion_grace_seconds.map_or(0, i32::unsigned_abs);
         if self.tenants.is_upgraded {
-            let step = TenantStep { uid: tenant.uid.clone(), grace_seconds: Some(grace.into()) };
-            return (LayoutPlan::default(), Some(step));
+            return delete(tenant);
         }
         if grace == 0 {
             return (planned, None);
