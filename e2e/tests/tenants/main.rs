@@ -188,8 +188,8 @@ fn long_tenants_keep_their_own_state_in_drawn_sequences() {
         Err(_) => (0..count).map(|index| first.wrapping_add(index)).collect(),
     };
     let plans: Vec<Plan> = seeds.iter().map(|seed| Plan::drawn(*seed, steps)).collect();
-    // A sequence mostly waits.
-    let side_by_side = 3 * thread::available_parallelism().unwrap().get();
+    // A sequence keeps about two fifths of a CPU busy.
+    let side_by_side = 5 * thread::available_parallelism().unwrap().get() / 2;
     let counts = run(&plans, setting("ALTHING_MODEL_PARALLEL").unwrap_or(side_by_side));
     if plans.len() as u64 >= FULL_SEQUENCES && steps >= FULL_STEPS {
         let mut kinds = Vec::from(actions::OUTCOMES.map(str::to_owned));

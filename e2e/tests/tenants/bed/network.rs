@@ -101,6 +101,8 @@ impl Network {
     pub(super) fn command(&self, host: Option<usize>, hosts: &Path) -> Command {
         const SCRIPT: &str = r#"mount --bind "$0" /etc/hosts; mount --bind /dev/null /etc/resolv.conf; exec "$@""#;
         let mut command = bound();
+        // The API server comes first. When it starves, all operators lose their leases, and their restarts keep it starved.
+        command.args(["nice", "-n", "6"]);
         if let Some(ordinal) = host {
             command
                 .arg("nsenter")
