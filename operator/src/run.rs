@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use althing_crds::latest::ShardLayout;
 use althing_crds::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, names};
@@ -18,6 +18,7 @@ use kube::api::{ApiResource, DynamicObject};
 use kube::core::{DeserializeGuard, NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::controller::{self, Controller};
 use kube::runtime::reflector::ObjectRef;
+use kube::runtime::utils::Backoff;
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use prometheus_client::registry::Registry;
@@ -37,6 +38,26 @@ use crate::metrics::Metrics;
 use crate::settings::Settings;
 use crate::watch_store::{Summary, WatchStore};
 use crate::{cluster_controller, layout, platform, recovery, serve, turn};
+
+/// After an error of a single watch.
+const WATCH_RETRY: FlatBackoff = FlatBackoff(Duration::from_secs(1));
+/// After an error of any watch of a controller. It pauses them all, and a restart of the API server fails each twice.
+const CONTROLLER_RETRY: FlatBackoff = FlatBackoff(Duration::from_millis(300));
+
+/// kube's default grows to half a minute for each error, so a short outage would hide changes and revocations for minutes.
+struct FlatBackoff(Duration);
+
+impl Iterator for FlatBackoff {
+    type Item = Duration;
+
+    fn next(&mut self) -> Option<Duration> {
+        Some(self.0)
+    }
+}
+
+impl Backoff for FlatBackoff {
+    fn reset(&mut self) {}
+}
 
 /// Why the process ends.
 #[derive(Debug, thiserror::Error)]
@@ -203,7 +224,7 @@ where
     K: Resource + Clone + Debug + DeserializeOwned + Send + 'static,
 {
     let (context, scope) = (Arc::clone(context), scope.map(str::to_owned));
-    watcher(api, config).default_backoff().flat_map(move |event| {
+    watcher(api, config).backoff(WATCH_RETRY).flat_map(move |event| {
         let event = event.inspect_err(|error| tracing::warn!(%error, "a watch has failed; it begins again"));
         let changed = event.map(|event| store(&context).apply(scope.as_deref(), &event));
         futures::stream::iter(changed.unwrap_or_default())
@@ -274,6 +295,7 @@ async fn clusters(
     let controller = controller.reconcile_on(services.filter_map(|_| std::future::ready(None)));
     let controller = controller.reconcile_on(secrets(context, scope));
     controller
+        .trigger_backoff(CONTROLLER_RETRY)
         .graceful_shutdown_on(stopped)
         .run(
             fairly(RaftCluster::name_any, cluster_controller::reconcile),
@@ -301,7 +323,7 @@ fn secrets(
         watcher::Config::default(),
     );
     let (context, scope) = (Arc::clone(context), scope.map(str::to_owned));
-    events.default_backoff().filter_map(move |event| {
+    events.backoff(WATCH_RETRY).filter_map(move |event| {
         let event =
             event.inspect_err(|error| tracing::warn!(%error, "the watch of Secrets has failed; it begins again"));
         std::future::ready(event.ok().and_then(|event| {
@@ -411,6 +433,7 @@ async fn layouts(
                     .collect::<Vec<_>>()
             },
         )
+        .trigger_backoff(CONTROLLER_RETRY)
         .graceful_shutdown_on(stopped)
         .run(
             fairly(
@@ -466,6 +489,7 @@ async fn runs<K: Run>(
     };
     controller
         .watches(api(context, scope), watcher::Config::default(), open_runs)
+        .trigger_backoff(CONTROLLER_RETRY)
         .graceful_shutdown_on(stopped)
         .run(
             fairly(|run: &K| run.wanted().cluster, backup::reconcile::<K>),
@@ -499,6 +523,7 @@ async fn schedules(
     .owns(api::<RaftRestore>(context, scope), made());
     let objects = controller.store();
     controller
+        .trigger_backoff(CONTROLLER_RETRY)
         .graceful_shutdown_on(stopped)
         .run(
             fairly(
@@ -533,6 +558,7 @@ async fn recoveries(
     );
     let objects = controller.store();
     controller
+        .trigger_backoff(CONTROLLER_RETRY)
         .graceful_shutdown_on(stopped)
         .run(
             fairly(|one: &RaftRecovery| one.name_any(), recovery::reconcile),

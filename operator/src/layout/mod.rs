@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use althing_admin::KeyspaceStatus;
 use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
 use althing_crds::{InvalidResource, TlsMode, ValidatedLayout, names};
-use althing_plan::layout::ownership::{LayoutClaim, taken};
+use althing_plan::layout::ownership::{LayoutClaim, rivals, taken};
 use althing_plan::layout::tenant::{Binding, TenantStep};
 use althing_plan::layout::{LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, assess, keyspaces, plan};
 use althing_plan::{ConditionKind, ConditionStatus, Reason};
@@ -224,17 +224,10 @@ impl<'a> LayoutTurn<'a> {
         if (Some(&own.uid), own.port) != (raw.metadata.uid.as_ref(), layout.port) {
             return None;
         }
-        let competes =
-            |other: &&LayoutClaim| other.keyspace == own.keyspace || (own.port.is_some() && other.port == own.port);
         let status = raw.status.clone().unwrap_or_default();
         let observed = LayoutObserved {
             cluster: snapshot.cluster.as_ref().map(cluster_seen),
-            claims: layouts
-                .values()
-                .map(|other| &other.claim)
-                .filter(competes)
-                .cloned()
-                .collect(),
+            claims: rivals(own, layouts.values().map(|other| &other.claim), &snapshot.tenants),
             finalizer: raw.finalizers().iter().any(|name| name == names::FINALIZER_KEYSPACE),
             client_authorities: Ok(None),
             told_hours: status.full_within_hours.map(i64::unsigned_abs),
@@ -277,7 +270,7 @@ impl<'a> LayoutTurn<'a> {
     fn mark(&self) -> TenantMark {
         TenantMark {
             keyspace: self.layout.keyspace.clone(),
-            uid: self.binding().tenant().map(|tenant| tenant.uid.clone()),
+            uid: self.binding().uid().map(str::to_owned),
         }
     }
 

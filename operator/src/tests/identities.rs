@@ -226,3 +226,34 @@ async fn a_deleted_layout_stays_while_holders_that_are_cut_off_may_serve_its_ten
     rounds(&mut harness, 1).await;
     assert!(harness.names("shardlayouts").is_empty() && harness.group().rows.deleted.contains_key("blue"));
 }
+
+#[tokio::test]
+async fn a_layout_that_waits_for_the_port_of_a_deleted_tenant_does_not_keep_that_from_coming_back() {
+    let mut harness = cluster(241, 1).await;
+    let mut spec = json!({"port": 2479, "deletionPolicy": "Delete", "deletionGraceSeconds": 600});
+    apply(&mut harness, "blue", spec.clone()).await;
+    spec["tenantUID"] = uid(&harness, "blue");
+    delete(&mut harness, "blue").await;
+    // Of the same second, and first by its name. It creates no keyspace, as real members would refuse.
+    apply(
+        &mut harness,
+        "amber",
+        json!({"port": 2479, "tenantUID": "0123456789abcdef-9"}),
+    )
+    .await;
+    assert_eq!(apply(&mut harness, "blue", spec).await, "AsDeclared");
+}
+
+#[tokio::test]
+async fn a_restored_tenant_keeps_its_uid_and_certificate_under_a_leader_that_knows_no_uids() {
+    const UID: &str = "0123456789abcdef-7";
+    let mut harness = cluster(242, 1).await;
+    apply(&mut harness, "blue", json!({"port": 2479})).await;
+    harness.group().layout.keyspaces.get_mut("blue").unwrap().uid = Some(UID.into());
+    apply(&mut harness, "blue", json!({"port": 2479, "tenantUID": UID})).await;
+    let before = way_in(&harness, "blue");
+    harness.group().rows.are_old = true;
+    rounds(&mut harness, 4).await;
+    assert_ready(&harness, "blue");
+    assert_eq!((way_in(&harness, "blue"), uid(&harness, "blue")), (before, json!(UID)));
+}
