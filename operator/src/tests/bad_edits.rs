@@ -259,8 +259,6 @@ async fn an_invalid_layout_is_observed_and_can_be_deleted() {
     );
     assert_eq!(harness.members.0.lock().unwrap().layout.puts, puts);
     harness.delete("shardlayouts", "blue");
-    for _ in 0..2 {
-        harness.reconcile_layout("blue").await.unwrap();
-    }
+    harness.reconcile_layout("blue").await.unwrap();
     assert!(harness.names("shardlayouts").is_empty());
 }
