@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use althing_harness::background::Background;
@@ -41,6 +42,7 @@ pub(super) struct Kubelet {
     /// By the name of the pod, so that a member's next pod waits for the end of the last.
     containers: BTreeMap<String, Container>,
     operator: Option<Background>,
+    api_restarts: usize,
 }
 
 impl Kubelet {
@@ -64,14 +66,22 @@ impl Kubelet {
     }
 
     fn keep_operator(&mut self, site: &Site) {
+        // Held until the process is known, so that nobody misses it.
+        let installed = site.installed.lock().unwrap();
+        let restarts = site.platform.api_restarts.load(Ordering::Relaxed);
+        let is_earlier = installed
+            .as_ref()
+            .is_some_and(|release| release.version != site.platform.current.version);
+        if std::mem::replace(&mut self.api_restarts, restarts) != restarts && is_earlier {
+            // The earlier release resumes its watches only after minutes.
+            self.operator = None;
+        }
         if let Some(operator) = &mut self.operator {
             let Some(status) = operator.ended().unwrap() else {
                 return;
             };
             assert_ne!(status.code(), Some(EXIT_PANIC), "the operator: {}", operator.log());
         }
-        // Held until the process is known, so that nobody misses it.
-        let installed = site.installed.lock().unwrap();
         self.operator = installed.as_ref().map(|release| {
             let mut command = site.command(None, &site.folder);
             command

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::{env, fs};
 
 use althing_harness::apiserver::client::{Client, TOKEN};
@@ -57,6 +57,7 @@ pub(crate) struct Platform {
     pub(super) client: Client,
     pub(super) runtime: Handle,
     pub(super) is_kill_due: AtomicBool,
+    pub(super) api_restarts: AtomicUsize,
 }
 
 impl Platform {
@@ -114,6 +115,7 @@ impl ApiServer {
             client: server.client.clone(),
             runtime: runtime.handle().clone(),
             is_kill_due: AtomicBool::new(false),
+            api_restarts: AtomicUsize::new(0),
         });
         Self {
             platform,
@@ -130,6 +132,7 @@ impl ApiServer {
             drop(self.server.take());
             self.server =
                 Some(Server::start_at(ADDRESS, &self.files, &[self.store.endpoint()], &self.runtime).unwrap());
+            self.platform.api_restarts.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
