@@ -16,10 +16,10 @@ const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const MIB: u64 = 1 << 20;
 
 /// A small file system in memory.
-struct Small(tempfile::TempDir);
+pub(crate) struct Small(pub(crate) tempfile::TempDir);
 
 impl Small {
-    fn mount(mib: u64) -> Self {
+    pub(crate) fn mount(mib: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let options = std::ffi::CString::new(format!("size={mib}m")).unwrap();
         mount("tmpfs", dir.path(), "tmpfs", MountFlags::empty(), Some(&*options)).expect("only root may mount");
@@ -31,7 +31,7 @@ impl Small {
     }
 
     /// Fills the volume until this many bytes are free.
-    fn leave(&self, bytes: u64) {
+    pub(crate) fn leave(&self, bytes: u64) {
         let stat = rustix::fs::statvfs(self.0.path()).unwrap();
         let free = stat.f_bavail * stat.f_frsize;
         let present = std::fs::metadata(self.filler()).map_or(0, |data| data.len());
@@ -71,7 +71,7 @@ impl Drop for Small {
     }
 }
 
-fn node_on(volume: &Path, reserve: u64) -> Node {
+pub(crate) fn node_on(volume: &Path, reserve: u64) -> Node {
     let reserve = reserve.to_string();
     let flags = ["--wal-segment-bytes", "4194304", "--volume-reserve-bytes", &reserve];
     let mut node = Node::prepare("a-0", tempfile::tempdir().unwrap(), &flags);

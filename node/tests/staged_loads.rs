@@ -1,5 +1,6 @@
 //! Staged loads, deletions and revocations, through the admin API of real members.
 
+use crate::disk_full::{Small, node_on};
 use crate::keyspaces::{asked, becomes, channel, get, put};
 use crate::loads::{keys, row};
 use crate::many_tenants::create_as;
@@ -428,4 +429,34 @@ async fn only_the_platforms_token_lifts_a_rate_limit() {
         });
         assert_eq!(futures::future::try_join_all(reads).await.is_ok(), is_exempt);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount a small file system"]
+async fn a_load_that_does_not_fit_the_volume_is_refused_before_a_neighbours_put_is() {
+    let volume = Small::mount(200);
+    let mut nodes = [node_on(volume.0.path(), 64 << 20)];
+    nodes[0].run();
+    nodes[0].bootstrap().await;
+    create_as(&nodes, "blue", &layout(1)).await;
+    let load = Load::stage(&nodes, None).await;
+    volume.leave(82 << 20);
+    let line = format!("POST keyspaces/{}/rows", load.0["name"].as_str().unwrap());
+    for number in 0..1_000 {
+        let mut batch = LoadBatch::default();
+        batch.changes.push(row(&number.to_string(), [2, 2, 1], 0));
+        if let Change::Put(row) = &mut batch.changes[0] {
+            row.value = vec![7; 200_000].into();
+        }
+        let (status, body) = send(&nodes, &line, batch.encode()).await;
+        nodes[0].put("neighbour", "").await.unwrap();
+        if status != 200 {
+            assert!(
+                number > 5 && format!("{body:?}").contains("has no room"),
+                "{number}: {body:?}"
+            );
+            return;
+        }
+    }
+    panic!("200 MB have fitted");
 }

@@ -13,7 +13,7 @@ use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::map::{KeyspaceId, KeyspaceState, RouteTable};
 use althing_shard::meta::MetaState;
-use althing_shard::meta::tenants::{TenantState, load_name};
+use althing_shard::meta::tenants::{LoadFailure, TenantState, load_name};
 use althing_store::KeyspaceError;
 use althing_store::load::{LoadBatch, REVISION_MAX};
 use althing_store::ops::{OpError, Revision};
@@ -23,6 +23,11 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, State};
 use std::sync::Arc;
 use tonic::Status;
+
+/// So much of a load may be acknowledged, and not yet take its room on the volume.
+const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
+/// One in the log, and one in the state store.
+const COPIES: u64 = 2;
 
 /// Routes the load of a keyspace.
 fn router(context: &Context, keyspace: KeyspaceId) -> KeyspaceRouter<Member> {
@@ -99,6 +104,24 @@ async fn find_loading(context: &Context, name: &str) -> Result<KeyspaceId, ApiEr
     }
 }
 
+/// Refuses a staged load before it keeps other tenants from writing here. The leader does so for all holders, but seconds later.
+fn check_room(context: &Context, id: KeyspaceId, batch_bytes: u64) -> Result<(), ApiError> {
+    let (map, member) = (context.shard_maps.current(), &context.member);
+    let staged = map.table(id).filter(|_| context.tenants(&map).load(id).is_ok());
+    let routes = staged.into_iter().flat_map(|table| table.shards());
+    let here = routes.filter_map(|route| member.stores.get(route.group));
+    let bytes: u64 = here
+        .map(|store| store.rows_size().without_retained() + batch_bytes)
+        .sum();
+    if bytes == 0 || member.volume.has_room_for(bytes.min(UNWRITTEN_BYTES_MAX) * COPIES) {
+        return Ok(());
+    }
+    Err(refuse(
+        ProblemReason::Invalid,
+        LoadFailure::Volume(member.node.me).to_string(),
+    ))
+}
+
 /// Has the shards of a keyspace refuse clients before it is loaded, if it serves. Returns the routes that this was done for.
 /// Refuses if the keyspace has had keys.
 pub(super) async fn close(context: &Context, name: &str) -> Result<Option<Arc<RouteTable>>, ApiError> {
@@ -155,6 +178,7 @@ pub(super) async fn rows(
         ));
     }
     let id = find_loading(&context, &name).await?;
+    check_room(&context, id, batch.bytes() as u64)?;
     if context.member.volume.short_of_space() {
         return Err(refuse(
             ProblemReason::Unavailable,

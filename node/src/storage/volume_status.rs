@@ -170,6 +170,11 @@ impl VolumeStatus {
         self.is_short(self.space().free)
     }
 
+    /// Whether clients could still write after so many bytes more.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        !self.is_short(self.free().saturating_sub(bytes))
+    }
+
     fn is_short(&self, free: u64) -> bool {
         let refused = self.refused.load(Ordering::Relaxed);
         !self.disk_space.takes_growth(free, refused) || self.log.starved.load(Ordering::Acquire)
