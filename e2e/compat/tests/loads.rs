@@ -339,7 +339,8 @@ async fn a_restore_keeps_the_users_of_its_target_and_a_rollback_takes_those_of_i
     let users = client.login(ROOT).await.users().await;
     cli.succeeds("restore all --name=default --keyspace=blue");
     client.put("anonymous", "").await.unwrap_err();
-    cli.succeeds(&format!("{ROLL_BACK} --name=default --user={ROOT}:{ROOT}"));
+    let said = cli.succeeds(&format!("{ROLL_BACK} --name=default --user={ROOT}:{ROOT}"));
+    assert!(said.contains("authentication was off in this backup"), "{said}");
     assert_eq!(names(&client).await, "good");
     cli.succeeds("restore all --name=before --keyspace=copy");
     assert_eq!(cluster.client(0, "copy").login(ROOT).await.users().await, users);
@@ -392,6 +393,49 @@ async fn a_follower_goes_on_after_a_rollback() {
     wait_for_backup(&folder, client.put("before", "").await.unwrap());
     cli.succeeds(ROLL_BACK);
     wait_for_backup(&folder, client.put("after", "").await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undo_does_not_take_the_keys_of_a_later_tenant_that_has_the_name_of_its_copy() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
+    cli.succeeds(BACK_UP);
+    client.put("later", "").await.unwrap();
+    cli.succeeds(ROLL_BACK);
+    cluster.put_keyspace("before", &json!({"shards": 1}));
+    cluster.client(0, "before").put("foreign", "").await.unwrap();
+    cli.succeeds(BACK_UP);
+    let undo = "restore all --keyspace=blue --name=before --replace=undone";
+    cli.is_refused(undo, "several tenants");
+    cli.succeeds(&format!("{undo} --tenant={}", blue(&cluster)["uid"].as_str().unwrap()));
+    assert_eq!(names(&client).await, "good later");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "builds a release"]
+async fn long_a_tenant_that_was_rolled_back_keeps_its_backups_through_a_downgrade() {
+    let release = Build::Release("d7ef0d03".to_owned());
+    let mut cluster = Cluster::bootstrap(&Build::Current);
+    cluster.add_voter(&Build::Current);
+    cluster.wait_for_layout(2);
+    create_blue(&cluster, "good").await;
+    let run = |cluster: &Cluster, line: &str| {
+        Cli::of(cluster).succeeds(&format!("{line} --admin=http://{}", cluster.admin_address(1)));
+    };
+    run(&cluster, BACK_UP);
+    run(&cluster, ROLL_BACK);
+    for member in 0..2 {
+        cluster.restart(member, &release);
+        cluster
+            .client(0, "blue")
+            .put(&format!("old{member}"), "")
+            .await
+            .unwrap();
+        run(&cluster, BACK_UP);
+    }
+    (0..2).for_each(|member| cluster.restart(member, &Build::Current));
+    run(&cluster, "restore all --keyspace=blue --replace=second");
+    assert_eq!(names(&cluster.client(0, "blue")).await, "good old0 old1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

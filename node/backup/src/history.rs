@@ -153,9 +153,10 @@ impl ClusterHistory {
                 ),
             });
         };
-        let first = Folder::read(storage, name).await?;
-        if first.has_keyspace(self.index.cluster(), indexed.id) && self.index.cluster() == self.cluster {
-            return Ok(first);
+        if self.index.cluster() == self.cluster
+            && let Some(folder) = Folder::of_keyspace(storage, name, &self.cluster, indexed.id).await?
+        {
+            return Ok(folder);
         }
         Folder::of(storage, name, Owner::new(&uid).at(self.index.cluster(), indexed.id)).await
     }

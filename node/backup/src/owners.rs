@@ -119,6 +119,13 @@ pub async fn claim(storage: &Storage, name: &str, uid: &str, head: &Head) -> Res
             return Ok(folder.to_owned());
         }
     }
+    // A keyspace has one tenant, whose UID a member of 0.1.0 does not know after a downgrade.
+    if let Some(id) = head.keyspace_id
+        && let Some(folder) = Folder::of_keyspace(storage, name, cluster, id).await?
+        && folder.histories[cluster].recorded.is_some()
+    {
+        return Ok(folder.name);
+    }
     let owner = Owner::new(uid).at(cluster, head.keyspace_id.unwrap_or_default());
     let first = Folder::read(storage, name).await?;
     let folder = if !Folder::read(storage, &later).await?.histories.is_empty() {
@@ -190,6 +197,22 @@ impl Folder {
             }
         }
         Ok(folders)
+    }
+
+    /// The folder of a name that has a full backup of this keyspace.
+    pub(crate) async fn of_keyspace(
+        storage: &Storage,
+        name: &str,
+        cluster: &str,
+        id: u32,
+    ) -> Result<Option<Self>, BackupError> {
+        let first = Self::read(storage, name).await?;
+        // Later tenants' folders are found by a listing of the whole location, and exist only beside a first one.
+        if first.histories.is_empty() || first.has_keyspace(cluster, id) {
+            return Ok(Some(first).filter(|first| first.has_keyspace(cluster, id)));
+        }
+        let mut all = Self::all(storage, name).await?.into_iter();
+        Ok(all.find(|folder| folder.has_keyspace(cluster, id)))
     }
 
     /// A tenant's folder, with only its own histories; `None` if it has none of this name.

@@ -45,6 +45,8 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
 
     let said = run("restore backups --name default --keyspace again --revision 5").unwrap();
     assert!(said.contains("again has the keys of default at revision 5"), "{said}");
+    run("backup backups --keyspace again").unwrap();
+    assert!(run("backup backups --keyspace typo").unwrap_err().contains("typo"));
     let refused = run("restore backups").unwrap_err();
     assert!(refused.contains("\"default\" cannot be loaded"), "{refused}");
 

@@ -109,6 +109,11 @@ impl EtcdSource {
         Ok((head, tenant))
     }
 
+    /// Whether the server knows UIDs.
+    pub async fn tells_tenant(&self) -> bool {
+        self.ids().await.is_ok_and(|(_, tenant)| tenant.is_some())
+    }
+
     /// The id of the keyspace that answers, if it tells that at the first try.
     pub async fn answering_keyspace(&self) -> Option<u32> {
         self.ids().await.ok()?.0

@@ -2,8 +2,9 @@
 
 use super::members::{Members, Refusal};
 use crate::BackupError;
+use crate::source::Head;
 use althing_admin::load::{RootToken, TOKEN_PATH};
-use althing_admin::tenants::{PLATFORM_TOKEN_PATH, PlatformToken};
+use althing_admin::tenants::{LIST_PATH, PLATFORM_TOKEN_PATH, PlatformToken, TenantList};
 use althing_admin::{KeyspaceStatus, LayoutStatus, ProblemReason, paths};
 use bytes::Bytes;
 use http::Method;
@@ -43,6 +44,14 @@ impl Members {
     pub(crate) async fn platform_token(&self) -> Option<String> {
         let json = self.fastest(&Method::POST, PLATFORM_TOKEN_PATH).await?;
         Some(serde_json::from_slice::<PlatformToken>(&json).ok()?.token)
+    }
+
+    /// The UID of a keyspace's tenant, if any member knows UIDs.
+    pub async fn tenant_of(&self, head: &Head) -> Option<String> {
+        let list: TenantList = serde_json::from_slice(&self.fastest(&Method::GET, LIST_PATH).await?).ok()?;
+        let mut tenants = list.tenants.into_iter();
+        let found = tenants.find(|tenant| list.cluster == head.cluster && Some(tenant.keyspace_id) == head.keyspace_id);
+        found.map(|tenant| tenant.uid)
     }
 
     /// A token of the keyspace's user `root`; `None` while authentication is off.

@@ -196,6 +196,8 @@ impl Members {
                     self.last.store(member, Ordering::Relaxed);
                     return Ok(answer);
                 }
+                // Another member would forward keys to the one that has no room for them.
+                Err(other) if other.is_final() => return Err(other),
                 Err(other) => {
                     let before = refusal.take().filter(|before| before.weight() > other.weight());
                     refusal = Some(before.unwrap_or(other));

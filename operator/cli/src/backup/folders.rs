@@ -31,6 +31,12 @@ pub(super) async fn named(
     if name == keyspace && args.replace.is_none() && is_new {
         return Folder::only(storage, name, living).await;
     }
+    // A later tenant may have the name under which a rollback has saved this one.
+    if let Some(target) = list.named(keyspace).filter(|_| name != keyspace)
+        && Folder::find(storage, name, owner(list, target)).await?.is_some()
+    {
+        return Folder::only(storage, name, None).await;
+    }
     if let Some(living) = living
         && let Some(own) = Folder::find(storage, name, living).await?
     {

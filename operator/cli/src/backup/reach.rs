@@ -118,8 +118,8 @@ impl Reach {
         let (mut clients, mut admins) = (members.endpoint.clone(), members.admin.clone());
         if clients.is_empty() && admins.is_empty() {
             let (namespace, clusters, layouts) = run::on_this_machine(here.place, here.plugin).await?;
-            let wanted = members.keyspace.as_deref().filter(|_| purpose == Purpose::Read);
-            let server = Server::choose(members.cluster.as_deref(), wanted, &namespace, &clusters, &layouts)?;
+            // A keyspace may lack a layout, and members refuse a name that they do not know.
+            let server = Server::choose(members.cluster.as_deref(), None, &namespace, &clusters, &layouts)?;
             admins = server
                 .addresses
                 .iter()

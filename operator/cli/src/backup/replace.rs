@@ -15,7 +15,7 @@ use althing_backup::target::stage::Stage;
 use althing_backup::work::Clients;
 use althing_backup::work::backup::Backups;
 use althing_backup::work::restore::RestoreOptions;
-use althing_backup::{BackupError, Revision};
+use althing_backup::{BackupError, Revision, Source, Users};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
@@ -133,7 +133,14 @@ pub(super) async fn roll_back(
         && let Some((source, _)) = connect(reach, tenant, args.force).await?
     {
         owners::record(run.storage, save_as, &list.cluster, &tenant.uid).await?;
-        swap.after_saving(&source, save_as).await?
+        let has_users = source.users().await?.is_some_and(|users| users != Users::default());
+        let revision = swap.after_saving(&source, save_as).await?;
+        if has_users && !stage.has_logins() {
+            eprintln!(
+                "warning: authentication was off in this backup, and is off now: every client may change all keys of {keyspace}"
+            );
+        }
+        revision
     } else {
         if serving.is_some() {
             eprintln!("warning: {keyspace} does not respond, so its present keys are not saved");

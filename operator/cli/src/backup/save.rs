@@ -229,7 +229,11 @@ impl BackupRun<'_> {
 
     async fn connect(&self, reach: &Reach, name: &str) -> Result<Connected, Error> {
         let mut source = reach.source().await?.without_lost_values();
-        let (head, uid) = source.pin_tenant().await?;
+        let (head, mut uid) = source.pin_tenant().await?;
+        // After a downgrade of this member, the others still know which tenant a rollback has given the keyspace.
+        if !source.tells_tenant().await {
+            uid = reach.target()?.members.tenant_of(&head).await.or(uid);
+        }
         let folder = match &uid {
             Some(uid) => owners::claim(self.storage, name, uid, &head).await?,
             None => name.to_owned(),
