@@ -4001,12 +4001,31 @@ spec:
                     maxLength: 40
                     minLength: 1
                     type: string
-                  saveAs:
+                  force:
                     description: >-
-                      A new name in spec.storage for the backup of the replaced keys. As
-                      savedKeyspace of another restore, it undoes this one.
+                      Also replaces a keyspace whose shards are lost. Writes that no backup has are
+                      lost too.
+                    type: boolean
+                  saveAs:
+                    description: |-
+                      A new name in spec.storage for the backup of the replaced keys. As savedKeyspace of another restore, it undoes this one.
+                      It also names this order, which is spent after one attempt.
                     maxLength: 40
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  savedTenant:
+                    description: The UID of the tenant whose backup to take, if that is another one.
+                    maxLength: 27
+                    nullable: true
+                    pattern: ^[0-9a-f]{16}-[0-9]{1,10}$
+                    type: string
+                  state:
+                    description: >-
+                      The status.state of the ShardLayout. The rollback is refused if the keyspace
+                      has another.
+                    maxLength: 27
+                    nullable: true
+                    pattern: ^[0-9a-f]{16}-[0-9]{1,10}$
                     type: string
                 required:
                 - confirmKeyspace
@@ -4448,6 +4467,10 @@ spec:
       name: Max
       priority: 1
       type: integer
+    - jsonPath: .status.tenantUID
+      name: Tenant
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -4460,9 +4483,9 @@ spec:
             description: One keyspace of a cluster and how it is split into shards.
             properties:
               auth:
-                description: >-
-                  Enables authentication, with exactly these users and roles. It needs TLS. If it
-                  is removed, they stay as they are.
+                description: |-
+                  Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, these users are
+                  deleted, and authentication stays on.
                 nullable: true
                 properties:
                   roles:
@@ -4570,6 +4593,18 @@ spec:
                 required:
                 - name
                 type: object
+              deletionGraceSeconds:
+                description: |-
+                  With deletionPolicy Delete: for how long tenantUID can bring the deleted tenant back, up to 90 days. It keeps its name,
+                  port and disk space meanwhile. Not given: it is purged at once.
+                format: int32
+                maximum: 7776000.0
+                minimum: 0.0
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: spec.deletionGraceSeconds must be from 0 to 7776000, such as 86400 for a day
+                  rule: self >= 0 && self <= 7776000
               deletionPolicy:
                 default: Retain
                 description: What becomes of the keyspace when this ShardLayout is deleted.
@@ -5338,6 +5373,18 @@ spec:
                 x-kubernetes-validations:
                 - message: spec.shards must be from 1 to 1024
                   rule: self >= 1 && self <= 1024
+              tenantUID:
+                description: >-
+                  The only tenant that this layout may change or delete. It brings a deleted one
+                  back, and never creates an empty one.
+                maxLength: 27
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: >-
+                    spec.tenantUID must be a UID that `althing tenants` lists, such as
+                    5f0c1d2e3a4b6978-7
+                  rule: self.matches('^[0-9a-f]{16}-[0-9]{1,10}$')
               tls:
                 description: Client authentication (mTLS) on spec.port; by the cluster's CA if not given.
                 nullable: true
@@ -5413,11 +5460,41 @@ spec:
             description: Status of a `ShardLayout`.
             nullable: true
             properties:
+              backup:
+                description: The tenant's backups, if its cluster has a RaftBackupSchedule.
+                nullable: true
+                properties:
+                  failure:
+                    description: Why the tenant is not being saved.
+                    nullable: true
+                    type: string
+                  restorable:
+                    description: The times that can be restored.
+                    nullable: true
+                    properties:
+                      from:
+                        description: The oldest one. Only full backups report it.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      until:
+                        description: The newest one. It may stand still while no key changes.
+                        format: date-time
+                        type: string
+                    required:
+                    - until
+                    type: object
+                type: object
               bytes:
                 description: Bytes of all shards together, approximately.
                 format: int64
                 nullable: true
                 type: integer
+              clientCAs:
+                description: Digests of the keyspace's own client CAs.
+                items:
+                  type: string
+                type: array
               conditions:
                 default: []
                 description: Ready, Progressing, Degraded.
@@ -5481,6 +5558,11 @@ spec:
                   keyspace's name leads to it).
                 nullable: true
                 type: string
+              fullWithinHours:
+                description: The hours within which the quota is forecast to be used up.
+                format: int64
+                nullable: true
+                type: integer
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
@@ -5530,6 +5612,12 @@ spec:
                   applied to it.
                 nullable: true
                 type: string
+              refusedTenant:
+                description: >-
+                  The UID of a tenant that another layout had while this one claimed its
+                  keyspace. Only spec.tenantUID adopts that tenant.
+                nullable: true
+                type: string
               retainedBytes:
                 description: Bytes of history that clients have compacted, approximately.
                 format: int64
@@ -5539,6 +5627,30 @@ spec:
                 description: "Where the keyspace's revisions come from: Dense or Sequenced."
                 nullable: true
                 type: string
+              revocation:
+                description: The last removal of one of these CAs.
+                nullable: true
+                properties:
+                  applied:
+                    description: Whether all holders of the keyspace have applied that index.
+                    type: boolean
+                  clusterId:
+                    description: The cluster that the numbers belong to.
+                    type: string
+                  mapVersion:
+                    description: A version of the shard map without the CA.
+                    format: int64
+                    type: integer
+                  metaIndex:
+                    description: An index of the meta group's log that includes this version.
+                    format: int64
+                    type: integer
+                required:
+                - applied
+                - clusterId
+                - mapVersion
+                - metaIndex
+                type: object
               shards:
                 default: []
                 description: The shards, in order of their ranges; of many, those that need attention first.
@@ -5593,6 +5705,12 @@ spec:
                 description: Shards that exist and are not listed, because there are too many for one object.
                 format: int32
                 type: integer
+              state:
+                description: >-
+                  Changes with each rollback and restore. A RaftRestore names it in
+                  spec.replace.state.
+                nullable: true
+                type: string
               suggestedSplits:
                 description: >-
                   Keys at which busy shards could be split. Empty with spec.maxShards, which
@@ -5615,6 +5733,19 @@ spec:
                 x-kubernetes-list-map-keys:
                 - key
                 x-kubernetes-list-type: map
+              tenantUID:
+                description: >-
+                  The UID of the tenant that the layout had last. It stays through rollbacks and
+                  restores.
+                nullable: true
+                type: string
+              users:
+                description: >-
+                  The users of spec.auth that were applied last. They are deleted if that field
+                  is removed.
+                items:
+                  type: string
+                type: array
             type: object
         required:
         - spec
@@ -5656,7 +5787,7 @@ rules:
     verbs: [create, delete, get, list, patch, watch]
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [create, delete, get, patch]
+    verbs: [create, delete, get, list, patch, watch]
   - apiGroups: [cert-manager.io]
     resources: [certificates]
     verbs: [create, delete, get, patch]
@@ -5671,10 +5802,7 @@ rules:
     verbs: [get, list, patch, watch]
   - apiGroups: [althing.dev]
     resources: [raftbackups, raftrestores]
-    verbs: [create, delete, get, list, watch]
-  - apiGroups: [althing.dev]
-    resources: [raftrestores]
-    verbs: [patch]
+    verbs: [create, delete, get, list, patch, watch]
   - apiGroups: [althing.dev]
     resources: [raftbackupschedules]
     verbs: [list, watch]

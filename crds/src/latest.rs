@@ -1,6 +1,9 @@
 //! `ShardLayout` with all its fields. The types of the same names in the crate's root are released, and cannot grow.
 
-#![allow(unreachable_pub, reason = "the derives write `pub` items of their own into functions")]
+#![allow(
+    unreachable_pub,
+    reason = "the derives write `pub` items of their own into functions"
+)]
 
 use std::ops::{Deref, DerefMut};
 
@@ -72,6 +75,9 @@ pub struct ShardLayoutStatus {
     /// The UID of the tenant that the layout had last. It stays through rollbacks and restores.
     #[serde(default, rename = "tenantUID", skip_serializing_if = "Option::is_none")]
     pub tenant_uid: Option<String>,
+    /// The UID of a tenant that another layout had while this one claimed its keyspace. Only spec.tenantUID adopts that tenant.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_tenant: Option<String>,
     /// Changes with each rollback and restore. A RaftRestore names it in spec.replace.state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
@@ -122,7 +128,11 @@ pub struct Revocation {
 impl ShardLayout {
     /// Its metadata and the released part of its spec.
     pub(crate) fn base(&self) -> crate::ShardLayout {
-        crate::ShardLayout { metadata: self.metadata.clone(), spec: self.spec.base.clone(), status: None }
+        crate::ShardLayout {
+            metadata: self.metadata.clone(),
+            spec: self.spec.base.clone(),
+            status: None,
+        }
     }
 
     /// See [`crate::ShardLayout::observable`].
@@ -134,7 +144,11 @@ impl ShardLayout {
 
 impl From<crate::ShardLayoutSpec> for ShardLayoutSpec {
     fn from(base: crate::ShardLayoutSpec) -> Self {
-        Self { base, deletion_grace_seconds: None, tenant_uid: None }
+        Self {
+            base,
+            deletion_grace_seconds: None,
+            tenant_uid: None,
+        }
     }
 }
 
@@ -154,7 +168,10 @@ impl DerefMut for ShardLayoutSpec {
 
 impl From<crate::ShardLayoutStatus> for ShardLayoutStatus {
     fn from(base: crate::ShardLayoutStatus) -> Self {
-        Self { base, ..Self::default() }
+        Self {
+            base,
+            ..Self::default()
+        }
     }
 }
 

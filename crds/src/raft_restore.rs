@@ -136,7 +136,10 @@ impl KeyspaceReplacement {
     pub fn new(confirm_keyspace: String, save_as: String) -> Self {
         Self {
             confirm_keyspace,
-            save_as,state: None, force: false, saved_tenant: None,
+            save_as,
+            state: None,
+            force: false,
+            saved_tenant: None,
         }
     }
 }

@@ -9,8 +9,8 @@ use kube::CustomResourceExt;
 use kube::core::cel::{CompiledSchema, Validator, compile_schema};
 use serde::Serialize;
 
-use crate::raft_cluster::RaftCluster;
 use crate::latest::ShardLayout;
+use crate::raft_cluster::RaftCluster;
 use crate::validated::Problem;
 
 /// The rules of a `RaftCluster`.

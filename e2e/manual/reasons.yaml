@@ -91,7 +91,7 @@ sections:
       UpgradePending: A deletion with a grace period, or a rollback, waits until all members are upgraded.
       QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
-      KeyspaceTaken PortTaken: An older layout has this keyspace, or port.
+      KeyspaceTaken PortTaken: An older layout has this keyspace, or port. When that layout is gone, only `spec.tenantUID` adopts its tenant.
       PartitioningDiffers: The existing keyspace has another partitioning, which cannot change.
       ClientCARefused: The Secret of `spec.tls.clientCA` cannot be used.
       PortNotServed: Members do not listen on `spec.port`; another process may have it.
@@ -122,6 +122,8 @@ sections:
       CreateAuthority PrepareAuthority TrustAuthority SwitchAuthority ForgetAuthority: Create or rotate the CA.
       SignCertificates SignForKeyspace RestoreSecret: Write certificates.
       ReadLayouts PutKeyspace CloseKeyspace DropKeyspace: Manage keyspaces.
+      UndeleteTenant: A deleted tenant is brought back.
+      DeleteKeyspaceSecret DeleteKeyspaceService RedirectKeyspaceService: The Secret or Service of a tenant without a layout is deleted, or that Service follows its members.
       StartJob StopJob: Manage the Job of a backup or restore.
       AddFinalizer RemoveFinalizer: Delay deletion until cleanup is done.
       RevisionsSequenced ShardSplit ShardMerged ShardMoved ShardsChanged: An operation on shards has completed.

@@ -1187,6 +1187,12 @@ spec:
                   applied to it.
                 nullable: true
                 type: string
+              refusedTenant:
+                description: >-
+                  The UID of a tenant that another layout had while this one claimed its
+                  keyspace. Only spec.tenantUID adopts that tenant.
+                nullable: true
+                type: string
               retainedBytes:
                 description: Bytes of history that clients have compacted, approximately.
                 format: int64

@@ -199,7 +199,9 @@ spec:
           - create
           - delete
           - get
+          - list
           - patch
+          - watch
         - apiGroups:
           - cert-manager.io
           resources:
@@ -243,13 +245,8 @@ spec:
           - delete
           - get
           - list
-          - watch
-        - apiGroups:
-          - althing.dev
-          resources:
-          - raftrestores
-          verbs:
           - patch
+          - watch
         - apiGroups:
           - althing.dev
           resources:

@@ -301,12 +301,31 @@ spec:
                     maxLength: 40
                     minLength: 1
                     type: string
-                  saveAs:
+                  force:
                     description: >-
-                      A new name in spec.storage for the backup of the replaced keys. As
-                      savedKeyspace of another restore, it undoes this one.
+                      Also replaces a keyspace whose shards are lost. Writes that no backup has are
+                      lost too.
+                    type: boolean
+                  saveAs:
+                    description: |-
+                      A new name in spec.storage for the backup of the replaced keys. As savedKeyspace of another restore, it undoes this one.
+                      It also names this order, which is spent after one attempt.
                     maxLength: 40
                     pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  savedTenant:
+                    description: The UID of the tenant whose backup to take, if that is another one.
+                    maxLength: 27
+                    nullable: true
+                    pattern: ^[0-9a-f]{16}-[0-9]{1,10}$
+                    type: string
+                  state:
+                    description: >-
+                      The status.state of the ShardLayout. The rollback is refused if the keyspace
+                      has another.
+                    maxLength: 27
+                    nullable: true
+                    pattern: ^[0-9a-f]{16}-[0-9]{1,10}$
                     type: string
                 required:
                 - confirmKeyspace

@@ -49,7 +49,10 @@ pub fn told_hours(message: &str) -> Option<u64> {
 /// The hours within which the status says that a volume is full: the next [`Observed::told_hours`].
 #[must_use]
 pub fn volume_hours(observed: &Observed) -> Option<u64> {
-    let forecasts = observed.slots.values().filter_map(|slot| slot.report.as_ref()?.full_in_seconds);
+    let forecasts = observed
+        .slots
+        .values()
+        .filter_map(|slot| slot.report.as_ref()?.full_in_seconds);
     within_hours(forecasts.min()?, observed.told_hours)
 }
 

@@ -47,7 +47,10 @@ impl Files<'_> {
         let claims: Vec<LayoutClaim> = layouts.values().map(|layout| layout.claim.clone()).collect();
         let is_kept = |claim: &&LayoutClaim| {
             let layout = &layouts[&claim.layout];
-            claim.keyspace != names::DEFAULT_KEYSPACE && !layout.has_service && !layout.is_unbound()
+            claim.keyspace != names::DEFAULT_KEYSPACE
+                && !layout.has_service
+                && !layout.is_unbound()
+                && !layout.is_refused
         };
         // A Secret is read again when what it follows has changed, and otherwise seldom.
         let clients = (

@@ -1,7 +1,7 @@
 //! The Services and Secrets of tenants that no layout looks after. A Service follows its tenant's members, and both go when the
 //! tenant is purged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use althing_admin::tenants::TenantList;
@@ -91,7 +91,16 @@ fn plan<'a>(cluster: &str, objects: &'a ClusterTenants, world: &ObservedCluster,
         let is_current = service.members.as_ref() == Some(&members) && service.target_port == Some(port);
         (!is_current).then_some((name, mark, Chore::Redirect(members, port)))
     });
-    let secrets = objects.secrets.iter().filter(|(name, mark)| is_purged(name, mark));
+    // A layout of another name has replaced the tenant's CAs. Its former layout would bring a revoked certificate back.
+    let adopters = objects.layouts.values().filter(|layout| layout.has_service);
+    let adopted: BTreeSet<&String> = adopters.filter_map(|layout| layout.tenant_uid.as_ref()).collect();
+    let is_superseded = |name: &String, mark: &TenantMark| {
+        layout(name, mark).is_none() && mark.uid.as_ref().is_some_and(|uid| adopted.contains(uid))
+    };
+    let secrets = objects
+        .secrets
+        .iter()
+        .filter(|(name, mark)| is_purged(name, mark) || is_superseded(name, mark));
     services
         .chain(secrets.map(|(name, mark)| (name, mark, Chore::DeleteSecret)))
         .take(CHORES_MAX)

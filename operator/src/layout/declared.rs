@@ -14,6 +14,8 @@ use crate::watch_store::Summary;
 pub(crate) struct DeclaredLayout {
     pub(crate) claim: LayoutClaim,
     pub(crate) has_service: bool,
+    /// Its keyspace is, or was, another layout's.
+    pub(crate) is_refused: bool,
     /// From its status.
     pub(crate) tenant_uid: Option<String>,
     /// The reason of its condition `Ready`, if that is one of [`UNBOUND`] or [`NOT_CREATED`].
@@ -43,20 +45,26 @@ impl Summary for DeclaredLayout {
     type Object = DynamicObject;
 
     fn of(layout: &DynamicObject) -> Option<(String, Self)> {
-        let spec = &layout.data["spec"];
+        let (spec, status) = (&layout.data["spec"], &layout.data["status"]);
+        let is_refused = status["refusedTenant"].is_string() && spec["tenantUID"].is_null();
         let born = layout.metadata.creation_timestamp.as_ref();
         let claim = LayoutClaim {
             layout: layout.name_any(),
             uid: layout.uid().unwrap_or_default(),
-            born: born.map_or(0, |born| born.0.as_second()),
+            // It does not become the oldest when the owner is recreated.
+            born: if is_refused {
+                i64::MAX
+            } else {
+                born.map_or(0, |born| born.0.as_second())
+            },
             keyspace: spec["keyspace"].as_str().unwrap_or(names::DEFAULT_KEYSPACE).to_owned(),
             port: spec["port"].as_u64().and_then(|port| u16::try_from(port).ok()),
         };
-        let status = &layout.data["status"];
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         let ready = conditions.find(|condition| condition["type"] == "Ready");
         let summary = Self {
             claim,
+            is_refused,
             has_service: spec["service"].is_object(),
             tenant_uid: status["tenantUID"].as_str().map(str::to_owned),
             obstacle: ready.and_then(|ready| {

@@ -1,5 +1,5 @@
 //! Copies a keyspace's endpoint and client certificate into the Secrets of `spec.deliverTo`. The operator creates none of them: a
-//! namespace consents by a Secret with an annotation that names the layout.
+//! namespace consents by a Secret with an annotation that names the layout. That holds for the first tenant that is delivered there.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ use crate::error::Error;
 pub(super) async fn deliver(
     context: &Context,
     from: &str,
+    tenant: Option<&str>,
     to: &SecretDelivery,
     entries: &BTreeMap<String, ByteString>,
 ) -> Result<Result<(), String>, Error> {
@@ -38,9 +39,22 @@ pub(super) async fn deliver(
         )));
     };
     let has = |(key, value): (&String, &ByteString)| found.data.as_ref().and_then(|data| data.get(key)) == Some(value);
-    if !entries.iter().all(has) {
+    let (is_current, bound) = (
+        entries.iter().all(has),
+        found.annotations().get(names::ANNOTATION_TENANT).map(String::as_str),
+    );
+    // A restore into an empty keyspace changes the UID, and keeps the certificate.
+    if let Some(other) = bound.filter(|_| bound != tenant && !is_current) {
+        return Ok(Err(format!(
+            "Secret {name} in namespace {namespace} has the credentials of tenant {other}; only if that namespace may have this tenant's keys, run `kubectl --namespace {namespace} annotate secret {name} {}-`",
+            names::ANNOTATION_TENANT
+        )));
+    }
+    if !is_current || bound != tenant {
         // It fails if the consent was withdrawn meanwhile.
-        let patch = json!({"metadata": {"resourceVersion": found.resource_version()}, "data": entries});
+        let metadata =
+            json!({"resourceVersion": found.resource_version(), "annotations": {names::ANNOTATION_TENANT: tenant}});
+        let patch = json!({"metadata": metadata, "data": entries});
         let written = secrets
             .patch(name, &PatchParams::default(), &Patch::Merge(&patch))
             .await;

@@ -202,7 +202,8 @@ impl LayoutTurn<'_> {
         }
         let (from, mut first) = (format!("{}/{}", namespace_of(&self.raw), self.layout.name), None);
         for target in targets {
-            let outcome = delivery::deliver(self.context, &from, target, &credentials.entries).await;
+            let outcome =
+                delivery::deliver(self.context, &from, self.binding().uid(), target, &credentials.entries).await;
             first = first.or(obstacle(Reason::DeliveryRefused, outcome));
         }
         record.delivered = first.is_none().then(|| Checked::new(inputs, ()));

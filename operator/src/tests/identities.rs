@@ -229,7 +229,7 @@ async fn a_deleted_layout_stays_while_holders_that_are_cut_off_may_serve_its_ten
 
 #[tokio::test]
 async fn a_layout_that_waits_for_the_port_of_a_deleted_tenant_does_not_keep_that_from_coming_back() {
-    let mut harness = cluster(241, 1).await;
+    let mut harness = cluster(248, 1).await;
     let mut spec = json!({"port": 2479, "deletionPolicy": "Delete", "deletionGraceSeconds": 600});
     apply(&mut harness, "blue", spec.clone()).await;
     spec["tenantUID"] = uid(&harness, "blue");
@@ -247,7 +247,7 @@ async fn a_layout_that_waits_for_the_port_of_a_deleted_tenant_does_not_keep_that
 #[tokio::test]
 async fn a_restored_tenant_keeps_its_uid_and_certificate_under_a_leader_that_knows_no_uids() {
     const UID: &str = "0123456789abcdef-7";
-    let mut harness = cluster(242, 1).await;
+    let mut harness = cluster(249, 1).await;
     apply(&mut harness, "blue", json!({"port": 2479})).await;
     harness.group().layout.keyspaces.get_mut("blue").unwrap().uid = Some(UID.into());
     apply(&mut harness, "blue", json!({"port": 2479, "tenantUID": UID})).await;
@@ -256,4 +256,66 @@ async fn a_restored_tenant_keeps_its_uid_and_certificate_under_a_leader_that_kno
     rounds(&mut harness, 4).await;
     assert_ready(&harness, "blue");
     assert_eq!((way_in(&harness, "blue"), uid(&harness, "blue")), (before, json!(UID)));
+}
+
+#[tokio::test]
+async fn a_refused_layout_neither_takes_nor_deletes_the_tenant_while_its_owner_is_recreated() {
+    let mut harness = cluster(250, 1).await;
+    apply(&mut harness, "blue", json!({})).await;
+    let before = (way_in(&harness, "blue"), authorities(&harness, "blue"));
+    apply(
+        &mut harness,
+        "copy",
+        json!({"keyspace": "blue", "deletionPolicy": "Delete"}),
+    )
+    .await;
+    apply(&mut harness, "other", json!({"keyspace": "blue", "port": 2479})).await;
+    delete(&mut harness, "blue").await;
+    assert_eq!(harness.layout_condition("copy", "Ready").1, "KeyspaceTaken");
+    delete(&mut harness, "copy").await;
+    rounds(&mut harness, 3).await;
+    assert!(way_in(&harness, "other")[0].is_null());
+    harness.declare("blue", 9, json!({"keyspace": "blue", "service": {}}));
+    rounds(&mut harness, 6).await;
+    assert_ready(&harness, "blue");
+    assert_eq!((way_in(&harness, "blue"), authorities(&harness, "blue")), before);
+}
+
+#[tokio::test]
+async fn a_certificate_that_a_layout_of_another_name_has_replaced_does_not_come_back() {
+    let mut harness = cluster(251, 1).await;
+    apply(&mut harness, "blue", json!({})).await;
+    let first = authorities(&harness, "blue").unwrap();
+    for (from, to) in [("blue", "renamed"), ("renamed", "blue")] {
+        delete(&mut harness, from).await;
+        assert_eq!(apply(&mut harness, to, json!({"keyspace": "blue"})).await, "AsDeclared");
+        assert!(!authorities(&harness, "blue").unwrap().contains(&first));
+    }
+}
+
+#[tokio::test]
+async fn the_consent_of_a_namespace_does_not_pass_to_the_next_tenant_of_a_name() {
+    let mut harness = cluster(252, 1).await;
+    let consent = json!({"althing.dev/accept-from": "shop/blue"});
+    harness.foreign("secrets", json!({"metadata": {"name": "etcd", "annotations": consent}}));
+    let spec = json!({"deliverTo": [{"namespace": "shop", "secretName": "etcd"}]});
+    assert_eq!(apply(&mut harness, "blue", spec.clone()).await, "AsDeclared");
+    let first = harness.object("secrets", "etcd")["data"].clone();
+    harness.group().layout.keyspaces.remove("blue");
+    assert_eq!(apply(&mut harness, "blue", spec).await, "DeliveryRefused");
+    assert_eq!(harness.object("secrets", "etcd")["data"], first);
+    harness.edit("secrets", "etcd", |raw| raw["metadata"]["annotations"] = consent);
+    rounds(&mut harness, 3).await;
+    assert_ready(&harness, "blue");
+}
+
+#[tokio::test]
+async fn an_older_leader_is_not_asked_to_drop_what_may_be_a_tenant_in_its_grace_period() {
+    let mut harness = cluster(253, 1).await;
+    apply(&mut harness, "blue", json!({"deletionPolicy": "Delete"})).await;
+    harness.group().rows.are_old = true;
+    harness.group().rows.message = "it is frozen for a rollback, and refuses writes".into();
+    delete(&mut harness, "blue").await;
+    assert_eq!(harness.layout_condition("blue", "Ready").1, "UpgradePending");
+    assert_eq!(keyspaces(&harness), ["blue", "default"]);
 }

@@ -139,6 +139,9 @@ async fn of_two_layouts_of_one_keyspace_the_older_has_it() {
         ["second"],
         "without a finalizer it is gone at once"
     );
+    harness.edit("shardlayouts", "second", |raw| {
+        raw["spec"]["tenantUID"] = raw["status"]["refusedTenant"].clone();
+    });
     harness.settle_layout("second").await;
     assert_eq!(shards(&harness, "second"), 8);
 }

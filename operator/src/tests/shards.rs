@@ -282,7 +282,7 @@ impl Group {
                 ..RetentionStatus::default()
             }),
             shards: shards.collect(),
-            message: String::new(),
+            message: self.rows.message.clone(),
         }
     }
 

@@ -17,6 +17,8 @@ use super::shards::Keyspace;
 pub(super) struct TenantRows {
     /// The members have none of these routes.
     pub(super) are_old: bool,
+    /// What they say of every keyspace.
+    pub(super) message: String,
     pub(super) deleted: BTreeMap<String, Keyspace>,
     pub(super) orders: Vec<Order>,
     /// A member that applies nothing of the meta group.

@@ -11,7 +11,7 @@ use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
 use althing_crds::{DeletionPolicy, KeyspaceSummary, ValidatedCluster, ValidatedLayout, names};
 use althing_plan::Reason;
 use althing_plan::grace::ConditionHistory;
-use althing_plan::layout::ownership::LayoutClaim;
+use althing_plan::layout::ownership::{LayoutClaim, rivals};
 use althing_plan::layout::tenant::Binding;
 use althing_plan::layout::{
     ClusterSeen, LayoutObserved, LayoutStep, Obstacle, Seen, assess_layout, changes, keyspaces, plan, undeclared,
@@ -184,7 +184,7 @@ impl Round<'_> {
         })?;
         let observed = LayoutObserved {
             cluster: Some(self.seen),
-            claims: self.claims.clone(),
+            claims: rivals(&claim((&name.to_owned(), raw)), self.claims.iter(), &self.tenants),
             finalizer: layout.deletion_policy == DeletionPolicy::Delete,
             // Members speak plain text here.
             client_authorities: Ok(None),

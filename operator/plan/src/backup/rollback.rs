@@ -44,7 +44,10 @@ impl From<RunPlan> for RollbackPlan {
 
 fn record(state: OrderState) -> RollbackPlan {
     let message = "the order is being recorded".to_owned();
-    RollbackPlan { record: Some(state), run: RunPlan::state(RunState::Running { message }) }
+    RollbackPlan {
+        record: Some(state),
+        run: RunPlan::state(RunState::Running { message }),
+    }
 }
 
 fn release() -> RollbackPlan {
@@ -52,14 +55,22 @@ fn release() -> RollbackPlan {
 }
 
 fn failed(why: &str) -> RunPlan {
-    RunPlan::state(RunState::Failed { message: format!("{why}. {AGAIN}") })
+    RunPlan::state(RunState::Failed {
+        message: format!("{why}. {AGAIN}"),
+    })
 }
 
 impl Rollback {
     /// One of which nothing is observed yet.
     #[must_use]
     pub fn new(replace: KeyspaceReplacement, holder: String) -> Self {
-        Self { replace, holder, tenants: None, predates_restore: false, is_marked_spent: false }
+        Self {
+            replace,
+            holder,
+            tenants: None,
+            predates_restore: false,
+            is_marked_spent: false,
+        }
     }
 
     /// Decides what to do now.
@@ -70,7 +81,11 @@ impl Rollback {
         }
         let planned = self.advance(wanted, observed);
         let has_ended = matches!(planned.run.state, RunState::Complete(_) | RunState::Failed { .. });
-        if has_ended && observed.finalizer == Finalizer::Present { release() } else { planned }
+        if has_ended && observed.finalizer == Finalizer::Present {
+            release()
+        } else {
+            planned
+        }
     }
 
     /// The state of the recorded order, and whether this object holds it.
@@ -84,11 +99,17 @@ impl Rollback {
         let works = matches!(observed.job, JobSeen::Starting | JobSeen::Running { .. });
         let stays = observed.cluster.is_some_and(|cluster| !cluster.deleting);
         match (&self.tenants, self.order(wanted)) {
-            (Some(tenants), None | Some((OrderState::Open, true))) if stays && tenants.is_upgraded => record(OrderState::Failed),
+            (Some(tenants), None | Some((OrderState::Open, true))) if stays && tenants.is_upgraded => {
+                record(OrderState::Failed)
+            }
             // Only the Job can carry the order out.
             (None, _) if stays && works => {
                 let message = "the cluster does not respond, so the rollback is cancelled when the Job's pod has ended";
-                RunPlan { step: Some(RunStep::Stop), ..RunPlan::wait(Reason::Stopping, message.to_owned()) }.into()
+                RunPlan {
+                    step: Some(RunStep::Stop),
+                    ..RunPlan::wait(Reason::Stopping, message.to_owned())
+                }
+                .into()
             }
             (Some(_) | None, _) => release(),
         }
@@ -98,7 +119,11 @@ impl Rollback {
         let plain = run::plan(wanted, observed);
         let is_over = matches!(observed.job, JobSeen::Succeeded(_) | JobSeen::Failed { .. });
         // The meta group writes its first map a moment after the bootstrap.
-        let Some(tenants) = self.tenants.as_ref().filter(|all| all.named(DEFAULT_KEYSPACE).is_some()) else {
+        let Some(tenants) = self
+            .tenants
+            .as_ref()
+            .filter(|all| all.named(DEFAULT_KEYSPACE).is_some())
+        else {
             let needs_record = observed.cluster.is_some() && (is_over || plain.step.is_some());
             return if needs_record { run::no_leader(wanted) } else { plain }.into();
         };
@@ -119,7 +144,9 @@ impl Rollback {
                     RunPlan::wait(Reason::UpgradePending, message)
                 }
             },
-            (None | Some((OrderState::Open, true)), JobSeen::Absent) if refusal.is_some() => return record(OrderState::Failed),
+            (None | Some((OrderState::Open, true)), JobSeen::Absent) if refusal.is_some() => {
+                return record(OrderState::Failed);
+            }
             (None | Some((OrderState::Open, true)), JobSeen::Absent) if plain.step.is_none() => plain,
             (None, JobSeen::Absent) if observed.finalizer == Finalizer::Absent => {
                 RunPlan::step(RunStep::AddFinalizer, "deleting the rollback is to cancel it")
@@ -136,7 +163,11 @@ impl Rollback {
             (Some((OrderState::Done, true)), JobSeen::Starting | JobSeen::Succeeded(_)) => plain,
             (Some((OrderState::Done, true)), _) => RunPlan::state(RunState::Complete(Report::default())),
             (Some(_), JobSeen::Failed { message } | JobSeen::Running { trouble: Some(message) }) => failed(message),
-            (Some(_), _) => failed(refusal.as_deref().unwrap_or("the order has ended, and has changed nothing")),
+            (Some(_), _) => failed(
+                refusal
+                    .as_deref()
+                    .unwrap_or("the order has ended, and has changed nothing"),
+            ),
         };
         run.into()
     }
@@ -149,7 +180,10 @@ impl Rollback {
         } else {
             "has failed or was cancelled before"
         };
-        failed(&format!("order {} {outcome}, so this RaftRestore changes nothing", self.replace.save_as))
+        failed(&format!(
+            "order {} {outcome}, so this RaftRestore changes nothing",
+            self.replace.save_as
+        ))
     }
 
     /// Why the keyspace is not the one whose replacement a person has consented to.
@@ -158,16 +192,23 @@ impl Rollback {
         if self.is_marked_spent {
             return Some(format!("order {} has ended before", self.replace.save_as));
         }
-        let is_restoring = tenants.named(DEFAULT_KEYSPACE).is_some_and(|one| one.phase == TenantPhase::Loading);
+        let is_restoring = tenants
+            .named(DEFAULT_KEYSPACE)
+            .is_some_and(|one| one.phase == TenantPhase::Loading);
         if self.predates_restore || is_restoring {
-            return Some(format!("this rollback was declared before the restore of RaftCluster {cluster} ended"));
+            return Some(format!(
+                "this rollback was declared before the restore of RaftCluster {cluster} ended"
+            ));
         }
         let tenant = tenants.named(name);
-        let Some(tenant) = tenant.filter(|one| !matches!(one.phase, TenantPhase::Deleted | TenantPhase::Dropping)) else {
+        let Some(tenant) = tenant.filter(|one| !matches!(one.phase, TenantPhase::Deleted | TenantPhase::Dropping))
+        else {
             return Some(format!("RaftCluster {cluster} has no keyspace {name} to replace"));
         };
         let present = state_id(&tenants.cluster, tenant.keyspace_id);
         let meant = self.replace.state.as_ref().filter(|meant| **meant != present)?;
-        Some(format!("spec.replace.state is {meant}, and keyspace {name} has the state {present}"))
+        Some(format!(
+            "spec.replace.state is {meant}, and keyspace {name} has the state {present}"
+        ))
     }
 }

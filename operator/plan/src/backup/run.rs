@@ -387,14 +387,17 @@ pub fn plan_all(wanted: &Wanted, observed: &RunObserved) -> RunPlan {
 #[must_use]
 pub fn plan_test(wanted: &Wanted, observed: &RunObserved, is_tenant: bool) -> RunPlan {
     let name = &wanted.keyspace;
-    let Seen::Layout(map) = &observed.layout else { return plan(wanted, observed) };
+    let Seen::Layout(map) = &observed.layout else {
+        return plan(wanted, observed);
+    };
     if is_tenant {
         let mut without = observed.clone();
         if let Seen::Layout(map) = &mut without.layout {
             map.keyspaces.retain(|keyspace| keyspace.name != *name);
         }
         if without.job == JobSeen::Absent {
-            let message = format!("keyspace {name} is a tenant's; give the test another keyspace, or its schedule another name");
+            let message =
+                format!("keyspace {name} is a tenant's; give the test another keyspace, or its schedule another name");
             without.job = JobSeen::Failed { message };
         }
         return plan(wanted, &without);
@@ -404,8 +407,15 @@ pub fn plan_test(wanted: &Wanted, observed: &RunObserved, is_tenant: bool) -> Ru
     let is_own = observed.job == JobSeen::Absent && observed.finalizer == Finalizer::Present;
     match planned.step {
         Some(RunStep::Start) => {
-            let request = KeyspaceRequest { shards: 1, loading: true, ..KeyspaceRequest::default() };
-            RunPlan::step(RunStep::Close(Box::new(request)), format!("keyspace {name} is made for the test"))
+            let request = KeyspaceRequest {
+                shards: 1,
+                loading: true,
+                ..KeyspaceRequest::default()
+            };
+            RunPlan::step(
+                RunStep::Close(Box::new(request)),
+                format!("keyspace {name} is made for the test"),
+            )
         }
         Some(RunStep::Drop) if is_own && is_loading(&map.keyspaces, name) => {
             RunPlan::step(RunStep::Start, format!("keyspace {name} waits for its keys"))

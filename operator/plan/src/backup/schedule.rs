@@ -199,9 +199,11 @@ pub fn due(schedule: &Schedule, next_full: &dyn Fn(Duration) -> Duration, runs: 
 fn replaced(follows: bool, runs: &[RunSeen], now: Duration) -> Vec<ScheduleStep> {
     let gives_way = |run: &&RunSeen| match (&run.phase, run.work) {
         (RunPhase::Open { .. }, Work::Follow) => {
- // An adopted one may have come beside the schedule's own.
- let is_surplus = newest(runs, Work::Follow).is_some_and(|newest| newest.is_open() && newest.name != run.name);
- !follows || is_surplus || run.is_outdated || run.began + FOLLOW <= now }
+            // An adopted one may have come beside the schedule's own.
+            let is_surplus =
+                newest(runs, Work::Follow).is_some_and(|newest| newest.is_open() && newest.name != run.name);
+            !follows || is_surplus || run.is_outdated || run.began + FOLLOW <= now
+        }
         (RunPhase::Open { trouble }, Work::Backup | Work::Restore | Work::RestoreTest) => {
             run.is_outdated && trouble.is_some()
         }

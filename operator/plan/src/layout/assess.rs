@@ -110,8 +110,12 @@ pub fn assess_layout(
         }
     }
     // The shards belong to the other layout.
-    let foreign = obstacle
-        .is_some_and(|obstacle| Reason::includes(&[Reason::KeyspaceTaken, Reason::ClusterNotFound, Reason::TenantDiffers], obstacle.reason));
+    let foreign = obstacle.is_some_and(|obstacle| {
+        Reason::includes(
+            &[Reason::KeyspaceTaken, Reason::ClusterNotFound, Reason::TenantDiffers],
+            obstacle.reason,
+        )
+    });
     LayoutAssessment {
         conditions,
         table: if foreign {

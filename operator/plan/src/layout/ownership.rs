@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use althing_admin::tenants::TenantList;
+
 use super::Obstacle;
 use crate::Reason;
 
@@ -49,6 +51,18 @@ pub fn taken(layout: &str, claims: &[LayoutClaim]) -> Option<Obstacle> {
         ),
         stuck: true,
     })
+}
+
+/// The claims that compete with a layout's. None does for the port of its tenant, also of a deleted one: its clients have that address.
+pub fn rivals<'a>(
+    own: &LayoutClaim,
+    claims: impl Iterator<Item = &'a LayoutClaim>,
+    tenants: &TenantList,
+) -> Vec<LayoutClaim> {
+    let held = tenants.named(&own.keyspace).and_then(|tenant| tenant.port);
+    let is_contested = own.port.is_some() && own.port != held;
+    let competes = |other: &&LayoutClaim| other.keyspace == own.keyspace || (is_contested && other.port == own.port);
+    claims.filter(competes).cloned().collect()
 }
 
 /// Each claim, with the reason that [`taken`] gives, in one pass.

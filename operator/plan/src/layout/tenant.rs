@@ -1,11 +1,13 @@
 //! Binds a layout to a tenant. [`super::plan`] knows only the keyspace's name, which a deleted or another tenant may have.
 
+use althing_admin::conditions::{KeyspaceCondition, legacy};
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, parse_state_id, state_id};
 use althing_crds::DeletionPolicy;
 use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
+use althing_crds::names::DEFAULT_KEYSPACE;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{LayoutObserved, LayoutPlan, LayoutStep, Seen, ownership};
+use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, ownership};
 use crate::Reason;
 use crate::space::within_hours;
 
@@ -76,6 +78,21 @@ impl<'a> Binding<'a> {
             .is_some_and(|named| named.phase == TenantPhase::Live && Some(named.keyspace_id) != id)
     }
 
+    /// After a downgrade, the leader lists a tenant that was rolled back or restored under the UID of its present keyspace.
+    fn uid_of(&self, tenant: &'a TenantInfo) -> &'a str {
+        let status = self.layout.status.as_ref();
+        let known = status.filter(|status| !self.tenants.is_upgraded && status.state.as_ref() == Some(&tenant.uid));
+        known
+            .and_then(|status| status.tenant_uid.as_deref())
+            .unwrap_or(&tenant.uid)
+    }
+
+    /// The UID of [`Self::tenant`].
+    #[must_use]
+    pub fn uid(&self) -> Option<&'a str> {
+        self.tenant().map(|tenant| self.uid_of(tenant))
+    }
+
     /// The UID that the layout means, if the named tenant has another. One that is being loaded gets its UID with its keys.
     fn other_uid(&self) -> Option<&'a str> {
         let named = self.named.filter(|named| named.phase != TenantPhase::Loading)?;
@@ -90,13 +107,29 @@ impl<'a> Binding<'a> {
             .tenant_uid
             .as_deref()
             .or_else(|| survivor?.tenant_uid.as_deref());
-        meant.filter(|meant| *meant != named.uid)
+        meant.filter(|meant| *meant != self.uid_of(named))
+    }
+
+    fn taken(&self) -> Option<Obstacle> {
+        ownership::taken(
+            self.layout.metadata.name.as_deref().unwrap_or_default(),
+            &self.observed.claims,
+        )
+    }
+
+    /// Whether the named tenant was another layout's, which may only be absent for a moment.
+    fn is_refused(&self) -> bool {
+        let refused = self
+            .layout
+            .status
+            .as_ref()
+            .and_then(|status| status.refused_tenant.as_ref());
+        self.layout.spec.tenant_uid.is_none() && self.named.is_some_and(|named| Some(&named.uid) == refused)
     }
 
     fn own(&self) -> Option<&'a TenantInfo> {
-        let name = self.layout.metadata.name.as_deref().unwrap_or_default();
         self.named
-            .filter(|_| self.other_uid().is_none() && ownership::taken(name, &self.observed.claims).is_none())
+            .filter(|_| self.other_uid().is_none() && self.taken().is_none() && !self.is_refused())
     }
 
     /// The layout's tenant, unless that is deleted or does not exist yet.
@@ -175,6 +208,12 @@ impl<'a> Binding<'a> {
                 ),
                 None,
             )),
+            None if self.is_refused() => stuck(
+                Reason::KeyspaceTaken,
+                format!(
+                    "keyspace {name} is tenant {uid} of another layout, which is gone now; only if this layout's clients may have that tenant's keys, set spec.tenantUID: {uid}"
+                ),
+            ),
             None => None,
         }
     }
@@ -210,6 +249,14 @@ impl<'a> Binding<'a> {
         if self.tenants.is_upgraded {
             return delete(tenant);
         }
+        let listed = legacy::of_keyspaces(self.keyspace().map(std::slice::from_ref).unwrap_or_default());
+        if listed.of_keyspace(&spec.keyspace).contains(&KeyspaceCondition::Frozen) {
+            let message = format!(
+                "keyspace {} is frozen, or is a deleted tenant in its grace period, and an older leader cannot tell which; raise spec.version of RaftCluster {}, or set spec.deletionPolicy: Retain",
+                spec.keyspace, spec.cluster_ref.name
+            );
+            return (LayoutPlan::obstacle(Reason::UpgradePending, message, true), None);
+        }
         if grace == 0 {
             return (planned, None);
         }
@@ -225,8 +272,14 @@ impl<'a> Binding<'a> {
         let tenant = self.tenant().filter(|tenant| tenant.phase != TenantPhase::Loading);
         let forecast = tenant.and_then(|_| within_hours(self.keyspace()?.full_in_seconds?, self.observed.told_hours));
         status.full_within_hours = forecast.map(u64::cast_signed);
+        if self.taken().is_some_and(|taken| taken.reason == Reason::KeyspaceTaken)
+            && let Some(named) = self.named.filter(|named| named.name != DEFAULT_KEYSPACE)
+        {
+            status.refused_tenant = Some(named.uid.clone());
+        }
         if let Some(tenant) = tenant {
-            status.tenant_uid = Some(tenant.uid.clone());
+            status.refused_tenant = None;
+            status.tenant_uid = Some(self.uid_of(tenant).to_owned());
             status.state = Some(state_id(&self.tenants.cluster, tenant.keyspace_id));
         }
     }
