@@ -71,16 +71,16 @@ impl Site {
         (self.network.gateway(), OPERATOR_PORT).into()
     }
 
-    /// The cluster's Service leads to a member that is ready when the command starts.
+    /// The cluster's Service leads to a member that is ready when the command starts. Its name resolves without one too.
     fn command(&self, host: Option<usize>, folder: &Path) -> Command {
         let line = |ordinal, service: &str| format!("{} {}\n", self.network.address(ordinal), self.host(service));
         let peer = |ordinal| line(ordinal, &format!("{}.{CLUSTER_NAME}-peers", member_name(ordinal)));
         let mut hosts: String = self.network.ordinals().map(peer).collect();
-        hosts.extend(
-            self.endpoints(CLUSTER_NAME)
-                .into_iter()
-                .map(|ordinal| line(ordinal, CLUSTER_NAME)),
-        );
+        let mut members = self.endpoints(CLUSTER_NAME);
+        if members.is_empty() {
+            members.extend(self.network.ordinals());
+        }
+        hosts.extend(members.into_iter().map(|ordinal| line(ordinal, CLUSTER_NAME)));
         fs::write(folder.join("hosts"), hosts).unwrap();
         self.network.command(host, &folder.join("hosts"))
     }
