@@ -225,8 +225,12 @@ impl<'a> LayoutTurn<'a> {
             return None;
         }
         let status = raw.status.clone().unwrap_or_default();
+        let mut cluster = snapshot.cluster.as_ref().map(cluster_seen);
+        if let Some(cluster) = &mut cluster {
+            cluster.bootstrapped |= layout.deleting && snapshot.may_have_data;
+        }
         let observed = LayoutObserved {
-            cluster: snapshot.cluster.as_ref().map(cluster_seen),
+            cluster,
             claims: rivals(own, layouts.values().map(|other| &other.claim), &snapshot.tenants),
             finalizer: raw.finalizers().iter().any(|name| name == names::FINALIZER_KEYSPACE),
             client_authorities: Ok(None),

@@ -20,7 +20,7 @@ use crate::admin::{AdminClient, AdminError};
 use crate::context::Context;
 use crate::error::Error;
 use crate::installation::is_anothers;
-use crate::observe::{Listeners, Objects, has_tls, listeners, read};
+use crate::observe::{Listeners, Objects, has_tls, listeners, made_by_another, read};
 
 /// How long a snapshot is used, unless it took longer to make.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -41,6 +41,8 @@ pub(super) struct ClusterSnapshot {
     pub(super) anothers: bool,
     /// Whether members need a certificate of the operator that it has not read since it started.
     pub(super) unread: bool,
+    /// Whether members or retained volumes may hold keyspaces. The status of a recreated cluster does not say so yet.
+    pub(super) may_have_data: bool,
     map: Seen,
     /// Empty without the map.
     pub(super) tenants: TenantList,
@@ -125,8 +127,11 @@ impl ClusterSnapshot {
             ports.extend(map.keyspaces.iter().filter_map(|keyspace| keyspace.port));
             ports.extend(tenants.tenants.iter().filter_map(|tenant| tenant.port));
         }
+        let uid = cluster.as_ref().and_then(|cluster| cluster.metadata.uid.as_deref());
+        let has_retained = objects.claims.values().any(|claim| made_by_another(claim, uid));
         Ok(Self {
             began,
+            may_have_data: has_retained || listeners.leader.is_some(),
             expires: Instant::now() + MAX_AGE.max(began.elapsed()),
             anothers: cluster.as_ref().is_some_and(|cluster| is_anothers(context, cluster)),
             cluster,

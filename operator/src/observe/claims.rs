@@ -78,7 +78,7 @@ pub(super) fn is_evacuating(claim: &PersistentVolumeClaim) -> bool {
 }
 
 /// Whether the claim is older than this declaration of the cluster.
-pub(super) fn made_by_another(claim: &PersistentVolumeClaim, uid: Option<&str>) -> bool {
+pub(crate) fn made_by_another(claim: &PersistentVolumeClaim, uid: Option<&str>) -> bool {
     claim
         .annotations()
         .get(names::ANNOTATION_CLUSTER_UID)

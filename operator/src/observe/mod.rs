@@ -16,7 +16,7 @@ use althing_plan::{ClusterState, EnlargedVolumes};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
-pub(crate) use claims::{reached, requested};
+pub(crate) use claims::{made_by_another, reached, requested};
 pub(crate) use nodes::{Listeners, MemberAnswers, ask, meta_index};
 pub(crate) use objects::{Objects, Taken, read};
 
@@ -149,7 +149,7 @@ pub(crate) fn observe(
         .collect();
     let retained = claims
         .iter()
-        .filter(|(_, claim)| claims::made_by_another(claim, cluster.uid.as_deref()))
+        .filter(|(_, claim)| made_by_another(claim, cluster.uid.as_deref()))
         .map(|(ordinal, _)| *ordinal)
         .collect();
     let recorded = status.trial;

@@ -319,3 +319,25 @@ async fn an_older_leader_is_not_asked_to_drop_what_may_be_a_tenant_in_its_grace_
     assert_eq!(harness.layout_condition("blue", "Ready").1, "UpgradePending");
     assert_eq!(keyspaces(&harness), ["blue", "default"]);
 }
+
+#[tokio::test]
+async fn a_deletion_is_carried_out_although_its_cluster_was_recreated_without_a_status() {
+    let mut harness = cluster(209, 1).await;
+    for (name, has_pods) in [("blue", true), ("green", false)] {
+        apply(&mut harness, name, json!({"deletionPolicy": "Delete"})).await;
+        assert_eq!(keyspaces(&harness).len(), 2);
+        harness.recreate("raftclusters", "orders");
+        for (resource, name) in [("pods", "orders-0"), ("persistentvolumeclaims", "data-orders-0")] {
+            harness.edit(resource, name, |raw| raw["metadata"]["ownerReferences"] = json!([]));
+        }
+        if !has_pods {
+            harness.delete_by_force("orders-0");
+        }
+        harness.context.memory().forget("shop/orders");
+        harness.delete("shardlayouts", name);
+        harness.reconcile_layout(name).await.unwrap();
+        rounds(&mut harness, 12).await;
+        assert_eq!(keyspaces(&harness), ["default"], "{name}");
+        assert!(harness.names("shardlayouts").is_empty());
+    }
+}
