@@ -202,7 +202,7 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
         .standings()
         .get(key)
         .map(|standing| standing.condition(certificates::now()));
-    if initial::is_due(raw, answers.loading) {
+    if initial::is_due(raw, answers.loading) || initial::is_due(raw, None) {
         return None;
     }
     let seen = Seen { answers, certificates };

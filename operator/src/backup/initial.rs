@@ -27,6 +27,8 @@ use crate::ownership::has_owner;
 
 /// A keyspace that is closed so long after its restore was complete is a new one, and not an old observation.
 const COMPLETE_GRACE: Duration = Duration::from_secs(60);
+/// Of the times in Kubernetes objects.
+const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(1);
 
 const CORRECT_SOURCE: &str = "correct spec.restoreFrom";
 const NOT_RESTORED: &str = "the cluster's restore has not filled this keyspace. Name a backup in spec.restoreFrom; for an empty keyspace, \
@@ -134,10 +136,37 @@ fn cluster_restore_name(cluster: &RaftCluster) -> String {
     format!("{}-cluster", cluster.name_any())
 }
 
+/// Keeps the cluster from being ready until its restore has recorded its end. A layout or a rollback that is declared right after
+/// `Ready` would otherwise count as one of the lost cluster.
+async fn await_end(context: &Context, cluster: &RaftCluster) -> Option<Held> {
+    if !is_due(cluster, None) {
+        return None;
+    }
+    let name = cluster_restore_name(cluster);
+    let restores: Api<RaftRestore> = Api::namespaced(context.client.clone(), &namespace_of(cluster));
+    if let Ok(found) = restores.get_opt(&name).await {
+        let found = found.filter(|found| has_owner(found.owner_references(), cluster.uid().as_deref()))?;
+        let status = found.status.as_ref()?;
+        if let Some(ended) = &status.ended_at {
+            let left = Duration::try_from(Timestamp::now().duration_until(ended.0 + TIMESTAMP_RESOLUTION)).ok()?;
+            tokio::time::sleep(left.min(TIMESTAMP_RESOLUTION)).await;
+            return None;
+        }
+        if status.phase.as_deref() != Some(Reason::Running.word()) || last_trouble(&found).is_some() {
+            return None;
+        }
+    }
+    Some(Held {
+        reason: Reason::Restoring.word(),
+        message: format!("the keys are loaded, and RaftRestore {name} is about to end"),
+        passes: true,
+    })
+}
+
 /// Keeps the cluster's restore while that is due. Returns why the cluster is not ready.
 pub(crate) async fn restore_cluster(context: &Context, cluster: &RaftCluster, loading: Option<bool>) -> Option<Held> {
     if !is_due(cluster, loading) {
-        return None;
+        return await_end(context, cluster).await;
     }
     let Obstacle { reason, message, stuck } = match &cluster.spec.restore_from {
         Some(source) => {

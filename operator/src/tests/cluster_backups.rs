@@ -252,14 +252,17 @@ async fn a_tenant_that_the_restore_of_its_cluster_has_not_filled_stays_closed_al
 
     restore_from(&harness, json!({"storage": {"s3": {"bucket": "backups"}}}));
     let report = r#"{"history": "00000000000000a1", "failure": "keyspace red: damaged"}"#;
-    end(&harness, "orders-cluster-restore", "Failed", report);
     change(&harness, "default", |request| request.loading = false);
+    harness.reconcile_times(2).await;
+    assert_eq!(harness.condition("Ready"), ("False".into(), "Restoring".into()));
+    end(&harness, "orders-cluster-restore", "Failed", report);
     reconcile_restore(&mut harness, "orders-cluster", 1).await;
     assert_eq!(
         degraded(&harness, "raftrestores", "orders-cluster"),
         r#""Failed": "keyspace red: damaged""#
     );
     harness.settle().await;
+    let ready_at = k8s_openapi::jiff::Timestamp::now().strftime("%FT%TZ").to_string();
     for _ in 0..2 {
         harness.reconcile_layout("blue").await.unwrap();
         change(&harness, "blue", |request| assert!(request.loading));
@@ -280,7 +283,7 @@ async fn a_tenant_that_the_restore_of_its_cluster_has_not_filled_stays_closed_al
 
     harness.declare("later", 0, json!({"keyspace": "later"}));
     harness.edit("shardlayouts", "later", |later| {
-        later["metadata"]["creationTimestamp"] = json!("2999-01-01T00:00:00Z")
+        later["metadata"]["creationTimestamp"] = json!(ready_at)
     });
     harness.settle_layout("later").await;
     change(&harness, "later", |request| assert!(!request.loading));
