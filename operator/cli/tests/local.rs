@@ -12,6 +12,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// The longest wait for a result, on a machine that also compiles. It separates a hang from slowness.
@@ -50,6 +51,37 @@ fn node_binary() -> &'static Path {
     })
 }
 
+/// Goes on when it is dropped.
+struct PausedProcess(Pid);
+
+impl PausedProcess {
+    /// Returns when all its threads have stopped, and so have ended their writes.
+    fn new(id: u32) -> Self {
+        let paused = Self(Pid::from_raw(id.cast_signed()).unwrap());
+        kill_process(paused.0, Signal::STOP).unwrap();
+        let runs = || {
+            let threads = std::fs::read_dir(format!("/proc/{id}/task"))
+                .into_iter()
+                .flatten()
+                .flatten();
+            let mut states = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+            states.any(|status| !status.contains("State:\tT"))
+        };
+        let deadline = Instant::now() + PATIENCE;
+        while runs() {
+            assert!(Instant::now() < deadline, "process {id} does not stop");
+            std::thread::sleep(AGAIN);
+        }
+        paused
+    }
+}
+
+impl Drop for PausedProcess {
+    fn drop(&mut self) {
+        let _ = kill_process(self.0, Signal::CONT);
+    }
+}
+
 /// A folder with a supervisor. Dropping it stops the supervisor and its members.
 pub(super) struct Harness {
     dir: tempfile::TempDir,
@@ -67,9 +99,14 @@ impl Harness {
         }
     }
 
-    /// Copies another folder, as `cp -a` does.
+    /// Copies another folder, as `cp -a` does. Its supervisor and its one member pause meanwhile: a write would tear the copy.
     fn copy_of(other: &Harness) -> Harness {
+        const STARTED: &str = "started (pid ";
         let harness = Harness::new();
+        other.hears(STARTED);
+        let said = other.said.lock().unwrap().clone();
+        let (member, _) = said.rsplit_once(STARTED).unwrap().1.split_once(')').unwrap();
+        let _paused = [other.supervisor.as_ref().unwrap().id(), member.parse().unwrap()].map(PausedProcess::new);
         let copied = Command::new("cp")
             .arg("-a")
             .arg(other.dir.path().join("state"))
