@@ -3,7 +3,7 @@
 
 use crate::BackupError;
 use crate::catalog::{Point, plan_restore, saved_by};
-use crate::manifest::{Manifest, Mark, decode_json};
+use crate::manifest::{Manifest, Mark};
 use crate::storage::Storage;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -26,14 +26,8 @@ fn path(cluster: &str, name: Option<&str>) -> String {
 }
 
 async fn read(storage: &Storage, path: &str) -> Result<BTreeMap<u32, Mark>, BackupError> {
-    match storage
-        .find(path)
-        .await?
-        .map(|json| decode_json::<Checkpoints>(path, &json, FORMAT))
-    {
-        None | Some(Err(BackupError::Damaged { .. })) => Ok(BTreeMap::new()),
-        Some(found) => Ok(found?.keyspaces),
-    }
+    let found = storage.find_record::<Checkpoints>(path, FORMAT).await?;
+    Ok(found.map(|found| found.keyspaces).unwrap_or_default())
 }
 
 /// Records the newest saved points, by keyspace id. `name` is that of the backups, unless the writer saves all keyspaces.

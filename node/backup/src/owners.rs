@@ -6,7 +6,6 @@
 use crate::BackupError;
 use crate::catalog::date;
 use crate::history::DEFAULT_KEYSPACE;
-use crate::manifest::decode_json;
 use crate::source::Head;
 use crate::storage::Storage;
 use crate::work::backup::is_successor;
@@ -83,15 +82,8 @@ pub(crate) fn record_path(folder: &str, cluster: &str) -> String {
 
 async fn recorded(storage: &Storage, folder: &str, cluster: &str) -> Result<Option<String>, BackupError> {
     let path = record_path(folder, cluster);
-    let record = storage
-        .find(&path)
-        .await?
-        .map(|json| decode_json::<OwnerRecord>(&path, &json, FORMAT));
-    match record {
-        // The manifests decide then, and the next backup writes it again.
-        None | Some(Err(BackupError::Damaged { .. })) => Ok(None),
-        Some(record) => Ok(Some(record?.uid)),
-    }
+    let record = storage.find_record::<OwnerRecord>(&path, FORMAT).await?;
+    Ok(record.map(|record| record.uid))
 }
 
 /// Records whose backups a cluster writes into a folder.
@@ -191,6 +183,12 @@ impl Folder {
     /// If the storage refuses.
     pub async fn all(storage: &Storage, name: &str) -> Result<Vec<Self>, BackupError> {
         let mut folders = vec![Self::read(storage, name).await?];
+        folders.extend(Self::of_later_tenants(storage, name).await?);
+        Ok(folders)
+    }
+
+    async fn of_later_tenants(storage: &Storage, name: &str) -> Result<Vec<Self>, BackupError> {
+        let mut folders = Vec::new();
         for other in storage.siblings(name).await? {
             if other != name && name_of(&other) == name {
                 folders.push(Self::read(storage, &other).await?);
@@ -211,8 +209,8 @@ impl Folder {
         if first.histories.is_empty() || first.has_keyspace(cluster, id) {
             return Ok(Some(first).filter(|first| first.has_keyspace(cluster, id)));
         }
-        let mut all = Self::all(storage, name).await?.into_iter();
-        Ok(all.find(|folder| folder.has_keyspace(cluster, id)))
+        let mut later = Self::of_later_tenants(storage, name).await?.into_iter();
+        Ok(later.find(|folder| folder.has_keyspace(cluster, id)))
     }
 
     /// A tenant's folder, with only its own histories; `None` if it has none of this name.

@@ -10,7 +10,7 @@ pub use unreadable::UnreadableBackup;
 
 use crate::BackupError;
 use crate::catalog::{Point, plan_restore};
-use crate::manifest::{MANIFEST, Manifest};
+use crate::manifest::{MANIFEST, Manifest, decode_json};
 use bytes::Bytes;
 use cloud::Variables;
 use futures::future::join_all;
@@ -18,6 +18,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, PutOptions};
+use serde::de::DeserializeOwned;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -359,6 +360,18 @@ impl Storage {
             return Err(damaged(format!("it belongs to {own}")));
         }
         Ok(Some(manifest))
+    }
+
+    /// Reads a JSON record that its writer can make again, so a damaged one counts as absent. A newer format is an error.
+    pub(crate) async fn find_record<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        format: u32,
+    ) -> Result<Option<T>, BackupError> {
+        match self.find(path).await?.map(|json| decode_json(path, &json, format)) {
+            None | Some(Err(BackupError::Damaged { .. })) => Ok(None),
+            Some(record) => record.map(Some),
+        }
     }
 
     /// Reads an object if it is there.

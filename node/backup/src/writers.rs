@@ -4,7 +4,6 @@
 
 use crate::BackupError;
 use crate::catalog::date;
-use crate::manifest::decode_json;
 use crate::storage::Storage;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -130,12 +129,8 @@ pub(crate) async fn read(
             continue;
         }
         let path = format!("{DIRECTORY}/{name}");
-        let Some(json) = storage.find(&path).await? else {
-            continue;
-        };
-        match decode_json(&path, &json, WRITER_FORMAT) {
-            Err(BackupError::Damaged { .. }) => {}
-            record => records.push((path, record?)),
+        if let Some(record) = storage.find_record(&path, WRITER_FORMAT).await? {
+            records.push((path, record));
         }
     }
     Ok(records)

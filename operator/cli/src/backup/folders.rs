@@ -8,7 +8,7 @@ use althing_crds::names::DEFAULT_KEYSPACE;
 
 use super::args::Restore;
 
-pub(super) fn owner<'a>(list: &'a TenantList, tenant: &'a TenantInfo) -> Owner<'a> {
+fn owner<'a>(list: &'a TenantList, tenant: &'a TenantInfo) -> Owner<'a> {
     Owner::new(&tenant.uid).at(&list.cluster, tenant.keyspace_id)
 }
 
