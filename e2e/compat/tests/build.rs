@@ -24,10 +24,7 @@ impl Build {
     pub(crate) fn binary(&self, name: &str) -> PathBuf {
         let path = match self {
             Self::Current => current_binary(name),
-            Self::Release(commit) => match env::var_os("ALTHING_RELEASE_BINARIES") {
-                Some(directory) => PathBuf::from(directory).join(commit).join(name),
-                None => releases::binary(commit, name).unwrap(),
-            },
+            Self::Release(commit) => releases::binary(commit, name).unwrap(),
         };
         assert!(
             path.is_file(),
