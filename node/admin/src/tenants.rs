@@ -60,6 +60,14 @@ impl TenantList {
     pub fn named(&self, name: &str) -> Option<&TenantInfo> {
         self.tenants.iter().find(|tenant| tenant.name == name)
     }
+
+    /// An order of a keyspace's name.
+    #[must_use]
+    pub fn order(&self, keyspace: &str, id: &str) -> Option<&Order> {
+        self.orders
+            .iter()
+            .find(|order| order.keyspace == keyspace && order.id == id)
+    }
 }
 
 /// A tenant.

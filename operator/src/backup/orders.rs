@@ -24,19 +24,29 @@ use crate::observe::{leader_url, read, recorded_id};
 /// On an ended rollback that no database can record yet, with its `saveAs`. Velero keeps it.
 const ANNOTATION_SPENT: &str = "althing.dev/spent-order";
 
-/// For each ended rollback, by `namespace/name`: its UID, and the id of the cluster that has its record.
+#[derive(PartialEq, Eq)]
+struct OrderReceipt {
+    restore_uid: Option<String>,
+    /// Of the cluster that has the record.
+    cluster_id: Option<String>,
+}
+
+/// Has one entry for each ended rollback, by `namespace/name`.
 #[derive(Default)]
-pub(crate) struct RecordedOrders(Mutex<BTreeMap<String, String>>);
+pub(crate) struct RecordedOrders(Mutex<BTreeMap<String, OrderReceipt>>);
 
 impl RecordedOrders {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, OrderReceipt>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn entry<K: Run>(run: &K, cluster_id: Option<&str>) -> (String, String) {
+    fn entry<K: Run>(run: &K, cluster_id: Option<&str>) -> (String, OrderReceipt) {
         (
             format!("{}/{}", namespace_of(run), run.name_any()),
-            format!("{:?} {cluster_id:?}", run.uid()),
+            OrderReceipt {
+                restore_uid: run.uid(),
+                cluster_id: cluster_id.map(str::to_owned),
+            },
         )
     }
 

@@ -89,6 +89,7 @@ async fn the_job_gets_the_consent_and_its_final_refusal_is_not_tried_again() {
     let job = harness.object("jobs", "back-restore").to_string();
     for flag in [
         "--replace=back",
+        "--endpoint=",
         "--holder=u-foreign-back",
         &format!("--state={state}"),
         "--force",

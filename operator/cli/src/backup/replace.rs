@@ -7,7 +7,7 @@ use althing_admin::staging::FreezeRequest;
 use althing_admin::tenants::{Order, OrderState, TenantInfo, TenantList, TenantPhase, state_id};
 use althing_backup::catalog::Point;
 use althing_backup::manifest::Manifest;
-use althing_backup::owners::{self, Folder};
+use althing_backup::owners::{self, Folder, Owner};
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::AdminTarget;
@@ -62,10 +62,7 @@ pub(super) async fn roll_back(
             json!({"keyspace": keyspace}),
         ))
     };
-    if let Some(recorded) = list
-        .orders
-        .iter()
-        .find(|other| other.keyspace == keyspace && other.id == save_as)
+    if let Some(recorded) = list.order(keyspace, save_as)
         && is_done(&order, recorded)?
     {
         return done();
@@ -216,18 +213,11 @@ async fn own_folder(
     saved: Option<&Manifest>,
 ) -> Result<Folder, BackupError> {
     // An earlier release has saved and dropped that keyspace for the same order, and left a closed one in its place.
-    if let Some(dropped) = saved
+    let dropped = saved
         .and_then(|saved| saved.keyspace_id)
-        .filter(|_| tenant.phase == TenantPhase::Loading)
-    {
-        return Folder::of(
-            storage,
-            &tenant.name,
-            folders::owner(list, tenant).at(&list.cluster, dropped),
-        )
-        .await;
-    }
-    Folder::of(storage, &tenant.name, folders::owner(list, tenant)).await
+        .filter(|_| tenant.phase == TenantPhase::Loading);
+    let owner = Owner::new(&tenant.uid).at(&list.cluster, dropped.unwrap_or(tenant.keyspace_id));
+    Folder::of(storage, &tenant.name, owner).await
 }
 
 /// The keyspace that serves, with its revision. `None`: it does not respond, and the swap is forced. Wrong addresses and

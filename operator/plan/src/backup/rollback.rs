@@ -90,8 +90,7 @@ impl Rollback {
 
     /// The state of the recorded order, and whether this object holds it.
     fn order(&self, wanted: &Wanted) -> Option<(OrderState, bool)> {
-        let mut orders = self.tenants.as_ref()?.orders.iter();
-        let order = orders.find(|order| order.keyspace == wanted.keyspace && order.id == self.replace.save_as)?;
+        let order = self.tenants.as_ref()?.order(&wanted.keyspace, &self.replace.save_as)?;
         Some((order.state, order.holder == self.holder))
     }
 

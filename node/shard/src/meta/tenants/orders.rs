@@ -36,8 +36,9 @@ impl TenantMap<'_> {
         let mut change = TenantChange::default();
         match self.rows.order(keyspace, id) {
             None => {
-                let oldest = self.rows.orders().min_by_key(|order| order.version);
-                if let Some(oldest) = oldest.filter(|_| self.rows.orders().len() >= ORDERS_MAX) {
+                if self.rows.orders().len() >= ORDERS_MAX
+                    && let Some(oldest) = self.rows.orders().min_by_key(|order| order.version)
+                {
                     change.remove_order(oldest);
                 }
                 change.put_order(&OrderRecord {
