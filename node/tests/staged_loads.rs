@@ -181,6 +181,16 @@ async fn a_swap_under_writes_replaces_only_saved_ones_and_keeps_the_uid_and_lowe
         let (after, first) = (header(&blue).await, swapped["revision"].as_i64().unwrap());
         assert!(after.raft_term > saved.raft_term && after.revision >= first && first > saved.revision);
         assert!(get(&blue, "loaded").await.is_some());
+        for (path, field, count) in [
+            ("tenants", "orders", 1),
+            ("tenants?ordersOf=blue", "orders", 1),
+            ("tenants?ordersOf=", "orders", 0),
+            ("keyspaces?name=blue", "keyspaces", 1),
+            ("keyspaces?name=green", "keyspaces", 0),
+        ] {
+            let listed = call(&nodes, &format!("GET {path}"), json!({}), 200).await;
+            assert_eq!(listed[field].as_array().unwrap().len(), count, "{path}");
+        }
         assert!(eventually("it takes writes", || write(&blue)).await > first);
         assert!(
             written

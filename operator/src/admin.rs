@@ -220,9 +220,18 @@ impl AdminClient {
         self.change(Method::PUT, base, &query.path(name), Some(request)).await
     }
 
-    /// Reads the tenants from the leader whose shard map this is; `None` if it does not say.
-    pub(crate) async fn tenants(&self, base: &str, layout: &LayoutStatus) -> Option<TenantList> {
-        let url = format!("{base}{}", tenants::LIST_PATH);
+    /// Reads the tenants from the leader whose shard map this is, with the orders of one keyspace; `None` if it does not say.
+    pub(crate) async fn tenants(
+        &self,
+        base: &str,
+        layout: &LayoutStatus,
+        orders_of: Option<&str>,
+    ) -> Option<TenantList> {
+        let url = format!(
+            "{base}{}?ordersOf={}",
+            tenants::LIST_PATH,
+            orders_of.unwrap_or_default()
+        );
         match self.read(&url, self.http.get(&url), MAP_TIMEOUT).await {
             Ok(listed) => Some(listed),
             Err(AdminError::Strange { status: 404, .. }) => {

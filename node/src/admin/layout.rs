@@ -25,6 +25,7 @@ use althing_shard::tenancy;
 use althing_store::partition;
 use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
+use serde::Deserialize;
 use std::collections::BTreeSet;
 
 /// The groups, as this node sees them. Without the scheduler's reports it asks its event loop.
@@ -127,13 +128,29 @@ pub(super) async fn layout(State(context): State<Context>, Extension(viewer): Ex
     Json(layout)
 }
 
+#[derive(Deserialize)]
+pub(super) struct KeyspaceFilter {
+    name: Option<String>,
+}
+
 /// The keyspaces, as this node knows them
-#[utoipa::path(get, path = paths::KEYSPACES, responses((status = 200, description = "the keyspaces", body = KeyspaceList)))]
-pub(super) async fn keyspaces(State(context): State<Context>) -> Json<KeyspaceList> {
+#[utoipa::path(get, path = paths::KEYSPACES,
+    params(("name" = Option<String>, Query, description = "lists only this one; members of 0.1.0 list all")),
+    responses((status = 200, description = "the keyspaces", body = KeyspaceList)))]
+pub(super) async fn keyspaces(
+    State(context): State<Context>,
+    Query(filter): Query<KeyspaceFilter>,
+) -> Json<KeyspaceList> {
     let shard_map = context.shard_maps.current();
-    Json(KeyspaceList {
-        keyspaces: view_of(&context, &shard_map.state, &shard_map.tenants, observe(&context).await).keyspaces(),
-    })
+    let view = view_of(&context, &shard_map.state, &shard_map.tenants, observe(&context).await);
+    let keyspaces = match filter.name {
+        Some(name) => {
+            let found = view.state.keyspace(&name).filter(|(id, _)| !view.hidden.contains(id));
+            Vec::from_iter(found.map(|(id, record)| view.keyspace(id, record)))
+        }
+        None => view.keyspaces(),
+    };
+    Json(KeyspaceList { keyspaces })
 }
 
 pub(super) async fn keyspace_status(

@@ -17,7 +17,8 @@ use althing_shard::meta::tenants::{
     OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRows, TenantState,
 };
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,19 +115,30 @@ fn order(record: &OrderRecord) -> Order {
     order
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct OrderFilter {
+    orders_of: Option<String>,
+}
+
 /// The tenants with their UIDs, also deleted ones, and the orders to roll them back
-#[utoipa::path(get, path = LIST_PATH, responses(
+#[utoipa::path(get, path = LIST_PATH,
+    params(("ordersOf" = Option<String>, Query, description = "lists only the orders of this keyspace; none if it is empty")), responses(
     (status = 200, description = "as of now", body = TenantList),
     (status = 503, description = "no quorum in time", body = Problem),
 ))]
-pub(super) async fn tenants(State(context): State<Context>) -> Result<Json<TenantList>, ApiError> {
+pub(super) async fn tenants(
+    State(context): State<Context>,
+    Query(filter): Query<OrderFilter>,
+) -> Result<Json<TenantList>, ApiError> {
     let present = context.present_map().await?;
     let (map, mut list) = (context.tenants(&present), TenantList::default());
     list.cluster = format!("{:016x}", context.cluster());
     (list.version, list.is_upgraded) = (present.state.version, map.is_upgraded());
     list.tenants = map.tenants().map(|(id, ..)| info(map, id)).collect();
     list.tenants.sort_by(|a, b| a.name.cmp(&b.name));
-    list.orders = present.tenants.orders().map(order).collect();
+    let is_wanted = |order: &&OrderRecord| filter.orders_of.as_ref().is_none_or(|name| *name == order.keyspace);
+    list.orders = present.tenants.orders().filter(is_wanted).map(order).collect();
     Ok(Json(list))
 }
 

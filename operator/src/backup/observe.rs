@@ -118,7 +118,7 @@ pub(super) async fn observe<K: Run>(context: &Context, raw: &K, wanted: &Wanted)
     if let Some(cluster) = cluster.as_ref().filter(|_| needs_map) {
         let objects = read(&context.client, cluster).await?;
         leader = leader_url(&admin, cluster, &objects).await;
-        (layout, tenants) = read_tenants(&admin, leader.as_deref()).await;
+        (layout, tenants) = read_tenants(&admin, leader.as_deref(), Some(&wanted.keyspace)).await;
         if wanted.work == Work::RestoreTest && job == JobSeen::Absent {
             free_bytes = least_free(&admin, &objects).await;
         }

@@ -120,7 +120,7 @@ pub(super) async fn record_ended<K: Run>(context: &Context, raw: &K) -> Result<b
         }
         let admin = context.admin(&format!("{namespace}/{name}"));
         let leader = leader_url(&admin, cluster, &read(&context.client, cluster).await?).await;
-        let (_, tenants) = read_tenants(&admin, leader.as_deref()).await;
+        let (_, tenants) = read_tenants(&admin, leader.as_deref(), None).await;
         if let Some((leader, tenants)) = leader.zip(tenants.filter(|tenants| tenants.is_upgraded)) {
             let is_done = raw.run_status().and_then(|status| status.phase.as_deref()) == Some(COMPLETE);
             record(

@@ -274,7 +274,7 @@ async fn layout(context: &Context, cluster: Option<&RaftCluster>) -> Result<(See
     let admin = context.admin(&format!("{}/{name}", namespace_of(cluster)));
     let objects = read(&context.client, cluster).await?;
     let leader = leader_url(&admin, cluster, &objects).await;
-    let (mut seen, tenants) = read_tenants(&admin, leader.as_deref()).await;
+    let (mut seen, tenants) = read_tenants(&admin, leader.as_deref(), None).await;
     let tenants = tenants.unwrap_or_default();
     if let Seen::Layout(map) = &mut seen {
         for test in tenants.tenants.iter().filter(|tenant| tenant.temporary) {

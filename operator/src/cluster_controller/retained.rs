@@ -118,7 +118,7 @@ pub(super) async fn keep(
         return;
     }
     // An object may be younger than the observed list.
-    let (_, Some(tenants)) = read_tenants(&world.admin, world.leader()).await else {
+    let (_, Some(tenants)) = read_tenants(&world.admin, world.leader(), None).await else {
         return;
     };
     let namespace = namespace(cluster);

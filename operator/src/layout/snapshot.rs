@@ -114,7 +114,7 @@ impl ClusterSnapshot {
             Some(cluster) => listeners(&admin, cluster, &objects).await,
             None => Listeners::default(),
         };
-        let (map, tenants) = read_tenants(&admin, listeners.leader.as_deref()).await;
+        let (map, tenants) = read_tenants(&admin, listeners.leader.as_deref(), None).await;
         let tenants = tenants.unwrap_or_default();
         let conditions = match (&map, &listeners.leader) {
             (Seen::Layout(map), Some(url)) => admin.keyspace_conditions(url, map).await,
@@ -213,12 +213,16 @@ pub(crate) fn cluster_seen(cluster: &RaftCluster) -> ClusterSeen {
 }
 
 /// Reads the shard map and then the tenants from the leader: both, or neither.
-pub(crate) async fn read_tenants(admin: &AdminClient, leader: Option<&str>) -> (Seen, Option<TenantList>) {
+pub(crate) async fn read_tenants(
+    admin: &AdminClient,
+    leader: Option<&str>,
+    orders_of: Option<&str>,
+) -> (Seen, Option<TenantList>) {
     let seen = shard_map(admin, leader).await;
     let (Seen::Layout(map), Some(url)) = (&seen, leader) else {
         return (seen, None);
     };
-    match admin.tenants(url, map).await {
+    match admin.tenants(url, map, orders_of).await {
         Some(tenants) => (seen, Some(tenants)),
         None => (Seen::NoLeader, None),
     }

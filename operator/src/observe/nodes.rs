@@ -231,11 +231,13 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
         (Some(_) | None, Some(_) | None) => None,
     };
     let (listed, mut tenants) = match (&layout, leader.and_then(|(ordinal, _)| url_of(ordinal))) {
-        (Some(layout), Some(url)) => futures::join!(admin.keyspace_conditions(url, layout), admin.tenants(url, layout)),
+        (Some(layout), Some(url)) => {
+            futures::join!(admin.keyspace_conditions(url, layout), admin.tenants(url, layout, None))
+        }
         (Some(_) | None, Some(_) | None) => (Conditions::default(), None),
     };
     if let Some(tenants) = &mut tenants {
-        (tenants.version, tenants.orders) = (0, Vec::new());
+        tenants.version = 0;
     }
     MemberAnswers {
         conditions,

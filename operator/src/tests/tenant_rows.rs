@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use althing_admin::ProblemReason;
 use althing_admin::tenants::{self, DeletionRequest, Order, OrderState, RevocationRequest, TenantList, TenantPhase};
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::{get, post, put};
@@ -71,8 +71,12 @@ fn serve(here: &Here, respond: impl FnOnce(&mut Group) -> Answer) -> Answer {
     }
 }
 
-async fn list(State(here): State<Here>) -> Answer {
-    serve(&here, |group| Ok(Json(group.tenants()).into_response()))
+async fn list(State(here): State<Here>, Query(query): Query<BTreeMap<String, String>>) -> Answer {
+    serve(&here, |group| {
+        let mut list = group.tenants();
+        list.orders.retain(|order| order.keyspace == query["ordersOf"]);
+        Ok(Json(list).into_response())
+    })
 }
 
 async fn delete(State(here): State<Here>, Path(uid): Path<String>, Json(request): Json<DeletionRequest>) -> Answer {

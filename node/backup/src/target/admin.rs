@@ -74,6 +74,11 @@ impl AdminTarget {
         path.replace("{name}", &self.keyspace)
     }
 
+    /// Lists this keyspace alone, or all at members of 0.1.0.
+    fn list_path(&self) -> String {
+        format!("{}?name={}", paths::KEYSPACES, self.keyspace)
+    }
+
     /// Asks one member after another, until one does it or the refusal stays.
     async fn call(&self, method: http::Method, path: &str, body: &Bytes) -> Result<Bytes, BackupError> {
         let answer = self.members.call(&method, path, body, STALE_TIME).await;
@@ -135,12 +140,12 @@ impl AdminTarget {
     /// # Errors
     /// If no member answers.
     pub async fn status(&self) -> Result<Option<KeyspaceStatus>, BackupError> {
-        let answer = self.call(http::Method::GET, paths::KEYSPACES, &Bytes::new()).await?;
+        let answer = self.call(http::Method::GET, &self.list_path(), &Bytes::new()).await?;
         if let Some(status) = self.find(&answer)? {
             return Ok(Some(status));
         }
         // A member that has just joined may not have heard of it, and a keyspace that exists keeps its settings.
-        let answers = self.members.all(paths::KEYSPACES).await;
+        let answers = self.members.all(&self.list_path()).await;
         Ok(answers.iter().find_map(|answer| self.find(answer).ok().flatten()))
     }
 
@@ -236,7 +241,7 @@ impl AdminTarget {
         let served = async {
             while !self
                 .members
-                .all(paths::KEYSPACES)
+                .all(&self.list_path())
                 .await
                 .iter()
                 .all(|answer| self.is_served(answer, id))

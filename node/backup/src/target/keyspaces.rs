@@ -48,7 +48,8 @@ impl Members {
 
     /// The UID of a keyspace's tenant, if any member knows UIDs.
     pub async fn tenant_of(&self, head: &Head) -> Option<String> {
-        let list: TenantList = serde_json::from_slice(&self.fastest(&Method::GET, LIST_PATH).await?).ok()?;
+        let list: TenantList =
+            serde_json::from_slice(&self.fastest(&Method::GET, &format!("{LIST_PATH}?ordersOf=")).await?).ok()?;
         let mut tenants = list.tenants.into_iter();
         let found = tenants.find(|tenant| list.cluster == head.cluster && Some(tenant.keyspace_id) == head.keyspace_id);
         found.map(|tenant| tenant.uid)

@@ -28,6 +28,8 @@ pub(super) const STALE_TIME: Duration = Duration::from_secs(4);
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
 /// The longest one: shorter than an election takes.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// For how long a member that may hang is the only one asked: a small part of the time between two renewals of a load.
+const HEDGE_DELAY: Duration = Duration::from_millis(200);
 
 type Reload = Arc<dyn Fn() -> Option<Tls> + Send + Sync>;
 
@@ -35,13 +37,14 @@ fn client(tls: &Tls) -> Result<reqwest::Client, BackupError> {
     tls.http_client(direct().connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))
 }
 
-/// The members of a cluster. Without `Debug`: they are called with a private key.
+/// The members of a cluster. Clones share their connections. Without `Debug`: they are called with a private key.
+#[derive(Clone)]
 pub struct Members {
-    http: Mutex<reqwest::Client>,
+    http: Arc<Mutex<reqwest::Client>>,
     reload: Option<Reload>,
-    urls: Vec<String>,
+    urls: Arc<[String]>,
     /// The member that did the last call.
-    last: AtomicUsize,
+    last: Arc<AtomicUsize>,
 }
 
 /// Why no member has done a call.
@@ -115,10 +118,10 @@ impl Members {
     /// If the certificates cannot be used.
     pub fn new(urls: Vec<String>, tls: &Tls) -> Result<Self, BackupError> {
         Ok(Self {
-            http: Mutex::new(client(tls)?),
+            http: Arc::new(Mutex::new(client(tls)?)),
             reload: None,
             urls: urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect(),
-            last: AtomicUsize::new(0),
+            last: Arc::default(),
         })
     }
 
@@ -171,14 +174,24 @@ impl Members {
         }
     }
 
-    /// Asks all members at once, so that one that hangs delays nothing. Returns the first success.
+    /// Asks the member that did the last call, and all others if that refuses or hesitates. Returns the first success.
     pub(super) async fn fastest(&self, method: &Method, path: &str) -> Option<Bytes> {
-        let body = Bytes::new();
-        let asked = Vec::from_iter(
-            self.urls
-                .iter()
-                .map(|url| Box::pin(self.exchange(method, url, path, &body))),
-        );
+        let (body, last) = (&Bytes::new(), self.last.load(Ordering::Relaxed));
+        let ask = |member: usize| {
+            Box::pin(async move {
+                let answer = self.exchange(method, &self.urls[member], path, body).await?;
+                self.last.store(member, Ordering::Relaxed);
+                Ok::<_, Refusal>(answer)
+            })
+        };
+        self.urls.get(last)?;
+        let mut first = ask(last);
+        let mut asked = match tokio::time::timeout(HEDGE_DELAY, &mut first).await {
+            Ok(Ok(answer)) => return Some(answer),
+            Ok(Err(_)) => Vec::new(),
+            Err(_) => vec![first],
+        };
+        asked.extend((0..self.urls.len()).filter(|member| *member != last).map(ask));
         if asked.is_empty() {
             return None;
         }
@@ -246,5 +259,23 @@ impl Members {
             Err(_) if status == http::StatusCode::NOT_FOUND => Err(Refusal::NoRoute { url }),
             Err(_) => Err(silent(format!("its answer is {status}; is it the admin port?"))),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_that_hangs_is_passed_over_and_the_one_that_answers_is_asked_first_from_then_on() {
+        let bind = async || tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (hung, healthy) = (bind().await, bind().await);
+        let urls = [&hung, &healthy].map(|listener| format!("http://{}", listener.local_addr().unwrap()));
+        let router = axum::Router::new().fallback(async || "here");
+        tokio::spawn(axum::serve(healthy, router).into_future());
+        let members = Members::new(urls.to_vec(), &Tls::default()).unwrap();
+        let answer = tokio::time::timeout(CALL_TIMEOUT / 2, members.clone().fastest(&Method::GET, "/")).await;
+        assert_eq!(answer.unwrap().unwrap(), "here");
+        assert_eq!(members.last.load(Ordering::Relaxed), 1);
     }
 }

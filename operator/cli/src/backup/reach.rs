@@ -1,6 +1,7 @@
 //! Finds the members that a command means, and connects to them.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use althing_admin::KeyspaceRequest;
@@ -52,6 +53,8 @@ pub(super) struct Reach {
     /// The host name that chooses the keyspace; without it, the address chooses.
     host: Option<String>,
     certificates: Certificates,
+    /// The connections to the admin ports, which all keyspaces of a command share, and the certificates that they were made with.
+    admin_pool: Arc<Mutex<Option<(Tls, Admins)>>>,
     /// `NAME:PASSWORD`.
     pub(super) user: Option<String>,
 }
@@ -77,6 +80,10 @@ pub(crate) fn tls(
         },
         host,
     })
+}
+
+fn is_same(one: &Tls, other: &Tls) -> bool {
+    one.authorities == other.authorities && one.identity == other.identity
 }
 
 /// Certificates whose files may be renewed while a command runs.
@@ -135,6 +142,7 @@ impl Reach {
         Ok(Reach {
             clients,
             admins,
+            admin_pool: Arc::default(),
             as_admin: false,
             host: Some(keyspace.clone()).filter(|keyspace| keyspace != DEFAULT_KEYSPACE),
             keyspace,
@@ -151,6 +159,7 @@ impl Reach {
         Ok(Reach {
             clients: args.from.split(',').map(str::to_owned).collect(),
             admins: Vec::new(),
+            admin_pool: Arc::default(),
             as_admin: false,
             keyspace: DEFAULT_KEYSPACE.to_owned(),
             host: None,
@@ -192,11 +201,7 @@ impl Reach {
     pub(super) fn renewal(&self) -> impl Future<Output = ()> {
         let used = self.certificates.current();
         async move {
-            while self
-                .certificates
-                .reread()
-                .is_none_or(|tls| tls.authorities == used.authorities && tls.identity == used.identity)
-            {
+            while self.certificates.reread().is_none_or(|tls| is_same(&tls, &used)) {
                 tokio::time::sleep(CERTIFICATE_POLL).await;
             }
         }
@@ -211,17 +216,14 @@ impl Reach {
     pub(super) async fn source(&self) -> Result<EtcdSource, Error> {
         let (address, channel) = healthiest(&self.clients, |address| self.connect(address)).await?;
         let mut source = EtcdSource::new(channel, address.to_owned());
-        let _ = tokio::time::timeout(OPTIONAL_TIMEOUT, source.exempt(&self.target()?.members)).await;
+        let members = self.admin_ports()?;
+        let _ = tokio::time::timeout(OPTIONAL_TIMEOUT, source.exempt(&members)).await;
         let source = match &self.host {
             Some(keyspace) => source.of_keyspace(keyspace)?,
             None => source,
         };
         if self.as_admin {
-            match source
-                .clone()
-                .with_admin(self.target()?.members, self.keyspace.clone())
-                .await
-            {
+            match source.clone().with_admin(members, self.keyspace.clone()).await {
                 Ok(source) => return Ok(source),
                 // Members of an earlier release give none, and a keyspace without users needs none.
                 Err(error) if self.user.is_none() => {
@@ -250,12 +252,22 @@ impl Reach {
             .map_err(|error| cause(&error))
     }
 
+    fn admin_ports(&self) -> Result<Admins, Error> {
+        let current = self.certificates.current();
+        let mut pool = self.admin_pool.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, members)) = pool.as_ref().filter(|(used, _)| is_same(used, &current)) {
+            return Ok(members.clone());
+        }
+        let certificates = self.certificates.clone();
+        let members = Admins::new(self.admins.clone(), &current)?.reloading(move || certificates.reread());
+        *pool = Some((current, members.clone()));
+        Ok(members)
+    }
+
     /// The keyspace to load.
     pub(super) fn target(&self) -> Result<AdminTarget, Error> {
-        let certificates = self.certificates.clone();
         Ok(AdminTarget {
-            members: Admins::new(self.admins.clone(), &certificates.current())?
-                .reloading(move || certificates.reread()),
+            members: self.admin_ports()?,
             keyspace: self.keyspace.clone(),
             request: KeyspaceRequest {
                 shards: 1,
@@ -297,6 +309,7 @@ QQClzaJAGn/ZaoEAIhhqmHcePsrwX47knmp/p3pDV8NL+kkqj15WA2uMQ7CTdRqd
                 as_admin: false,
                 clients: Vec::new(),
                 admins: Vec::new(),
+                admin_pool: Arc::default(),
                 keyspace: String::new(),
                 host: None,
                 user: None,
