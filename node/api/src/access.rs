@@ -95,10 +95,12 @@ impl Gate {
         self.clients.counts(self.logins.keyspace(), request.extensions())
     }
 
-    /// Whether clients with this common name may use the keyspace at all. Those whose name has a keyspace use that one alone.
+    /// Whether clients with this common name may use the keyspace at all. Those whose name has a keyspace use that one alone,
+    /// and not for another tenant than their certificate names.
     pub(crate) fn is_open_to(&self, common_name: &CommonName) -> bool {
         let name = common_name.as_str();
-        user_and_keyspace(name).is_none() || self.keyspace.user_of(name).is_some()
+        let is_own_tenant = || common_name.tenant().is_none_or(|uid| self.keyspace.has_tenant(uid));
+        user_and_keyspace(name).is_none() || (self.keyspace.user_of(name).is_some() && is_own_tenant())
     }
 
     /// Refuses a client whose certificate is for another keyspace, whatever else it shows, and one that says that it means
@@ -559,6 +561,10 @@ impl Auth for Guarded {
 
     fn user_of<'n>(&self, common_name: &'n str) -> Option<&'n str> {
         self.0.keyspace.user_of(common_name)
+    }
+
+    fn has_tenant(&self, uid: &str) -> bool {
+        self.0.keyspace.has_tenant(uid)
     }
 
     fn certificates_log_in(&self) -> bool {

@@ -9,13 +9,24 @@ use std::sync::{Arc, OnceLock};
 /// Requests over the JSON gateway have it too: the gateway runs in this process, so the certificate is the client's own. (etcd's gateway is a
 /// client with the server's certificate, and there the name means nothing.)
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CommonName(Arc<str>);
+pub struct CommonName(Arc<CertificateSubject>);
+
+#[derive(PartialEq, Eq, Debug)]
+struct CertificateSubject {
+    common_name: String,
+    tenant: Option<String>,
+}
 
 impl CommonName {
     /// The name, which is not empty.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.0.common_name
+    }
+
+    /// The UID of the only tenant that the certificate opens.
+    pub(crate) fn tenant(&self) -> Option<&str> {
+        self.0.tenant.as_deref()
     }
 }
 
@@ -49,12 +60,22 @@ impl ClientCertificate {
 
     /// Notes that a certificate was shown and verified, with its common name if it has one.
     pub fn verified(&self, common_name: Option<&str>) {
+        self.verified_for(common_name, None);
+    }
+
+    /// As [`Self::verified`], for one that may name a tenant's UID. That counts only beside a common name with a keyspace.
+    pub fn verified_for(&self, common_name: Option<&str>, tenant: Option<String>) {
         let name = common_name.unwrap_or_default();
         let name = match &self.keyspace {
             Some(keyspace) if user_and_keyspace(name).is_none() => format!("{name}@{keyspace}"),
             Some(_) | None => name.to_owned(),
         };
-        let common_name = (!name.is_empty()).then(|| CommonName(name.into()));
+        let common_name = (!name.is_empty()).then(|| {
+            CommonName(Arc::new(CertificateSubject {
+                common_name: name,
+                tenant,
+            }))
+        });
         // A connection has one handshake.
         let _ = self.common_name.set(common_name);
     }

@@ -371,7 +371,12 @@ pub trait Auth: Send + Sync + 'static {
         Some(common_name)
     }
 
-    /// Whether that user is logged in by the certificate alone. If not, a certificate only limits the keyspace.
+    /// Whether a certificate that names this UID may open the keyspace.
+    fn has_tenant(&self, _uid: &str) -> bool {
+        true
+    }
+
+    /// Whether the user that it names is logged in by the certificate alone. If not, a certificate only limits the keyspace.
     fn certificates_log_in(&self) -> bool {
         true
     }

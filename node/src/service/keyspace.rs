@@ -353,6 +353,12 @@ impl Auth for RoutedKeyspace {
         user_in(&record.name, common_name)
     }
 
+    fn has_tenant(&self, uid: &str) -> bool {
+        // A keyspace of an older leader has no row, and no UID that would last.
+        let map = self.layer.shard_maps.current();
+        map.tenants.get(self.id).is_none_or(|tenant| tenant.has_had(uid))
+    }
+
     fn certificates_log_in(&self) -> bool {
         self.member.certificates_log_in
     }

@@ -98,6 +98,15 @@ impl Authority {
         })
     }
 
+    /// For a client of one tenant.
+    pub(crate) fn client_of(&self, user: &str, uid: &str) -> Identity {
+        self.sign(user, |params| {
+            params
+                .distinguished_name
+                .push(DnType::OrganizationalUnitName, format!("althing-tenant:{uid}"));
+        })
+    }
+
     /// For a client, some years ago.
     pub(crate) fn former_client(&self) -> Identity {
         self.sign("root", |params| {

@@ -4,6 +4,7 @@ use super::pki::{Authority, Client, write};
 use super::{Member, alone, greet};
 use crate::support::eventually;
 use crate::support::http1::http_request;
+use althing_admin::tenants::TenantList;
 use serde_json::json;
 
 /// The port that all keyspaces share.
@@ -16,19 +17,24 @@ const BLUE: u16 = 2479;
 /// Clients of its own have one connection at a time.
 const GREEN: u16 = 2579;
 
-/// Makes a keyspace, as the operator does.
-async fn declare(member: &Member, operator: &Client, name: &str, wanted: &str) {
-    let request = http_request("PUT", &format!("/v1/keyspaces/{name}"), wanted);
+/// Repeats a call of the admin API until it succeeds, and returns the body.
+async fn call(member: &Member, operator: &Client, method: &str, path: &str, body: &str) -> String {
+    let request = http_request(method, path, body);
     let request = request.replacen("\r\n\r\n", "\r\ncontent-type: application/json\r\n\r\n", 1);
-    eventually(&format!("{name} is declared"), || async {
+    eventually(&format!("{method} {path} succeeds"), || async {
         let answer = operator.ask(&member.host, ADMIN, &request).await;
         if answer.starts_with("HTTP/1.1 200") {
-            Ok(())
+            Ok(answer.split_once("\r\n\r\n").unwrap().1.to_owned())
         } else {
             Err(answer)
         }
     })
-    .await;
+    .await
+}
+
+/// Makes a keyspace, as the operator does.
+async fn declare(member: &Member, operator: &Client, name: &str, wanted: &str) {
+    call(member, operator, "PUT", &format!("/v1/keyspaces/{name}"), wanted).await;
 }
 
 /// Waits until a client writes there. A port opens a moment after its keyspace was made, and may count a connection a moment
@@ -94,6 +100,33 @@ async fn a_tenants_certificate_opens_its_own_keyspace_and_no_other() {
         let answer = client.ask(host, port, &request).await;
         let expected = format!("HTTP/1.1 {status}");
         assert!(answer.starts_with(&expected), "{name} at {port}: {answer}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenants_certificate_does_not_open_the_next_tenant_of_its_name() {
+    let ours = Authority::new("ours");
+    let member = alone(&ours).await;
+    let operator = Client::new(&[&ours], Some(&ours.member(&member.host)));
+    let create = async || {
+        declare(&member, &operator, "blue", &format!(r#"{{"shards":1,"port":{BLUE}}}"#)).await;
+        let list: TenantList = serde_json::from_str(&call(&member, &operator, "GET", "/v1/tenants", "").await).unwrap();
+        let client = Client::new(
+            &[&ours],
+            Some(&ours.client_of("root@blue", &list.named("blue").unwrap().uid)),
+        );
+        opens(&member, &client, BLUE).await;
+        client
+    };
+    let first = create().await;
+    call(&member, &operator, "DELETE", "/v1/keyspaces/blue", "").await;
+    let second = create().await;
+    let range = http_request("POST", "/v3/kv/range", r#"{"key":"aw=="}"#).replacen("host: localhost", "host: blue", 1);
+    for port in [BLUE, SHARED] {
+        for (client, status) in [(&first, "HTTP/1.1 403"), (&second, "HTTP/1.1 200")] {
+            let answer = client.ask(&member.host, port, &range).await;
+            assert!(answer.starts_with(status), "at {port}: {answer}");
+        }
     }
 }
 

@@ -20,3 +20,6 @@ pub use handshake::{signature_schemes, verify_tls12_signature, verify_tls13_sign
 pub use key::certified_key;
 pub use refusal::explain;
 pub use revocation::RevocationList;
+
+/// An organizational unit that begins so, and goes on with a UID, confines a client's certificate to that tenant.
+pub const TENANT_UNIT_PREFIX: &str = "althing-tenant:";

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use althing_crds::{ValidatedCluster, names};
 use althing_plan::certificates::Holder;
+use althing_tls::TENANT_UNIT_PREFIX;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, date_time_ymd,
@@ -67,23 +68,23 @@ pub(super) fn certificate(
         }
         Holder::Clients => vec![ExtendedKeyUsagePurpose::ClientAuth],
     };
-    let user = common_name(cluster, holder);
-    sign(cluster, &user, hosts(cluster, holder), usages, authority, now)
+    let subject = name(cluster, &common_name(cluster, holder));
+    sign(cluster, subject, hosts(cluster, holder), usages, authority, now)
 }
 
 /// The same for the clients of a keyspace. Members read the keyspace from the name (`check_keyspace` in
-/// `node/api/src/access.rs`), so it opens no other one.
+/// `node/api/src/access.rs`), so it opens no other one, and by `tenant` not the next one of that name.
 pub(super) fn keyspace_certificate(
     cluster: &ValidatedCluster,
     keyspace: &str,
+    tenant: &str,
     authority: &Pair,
     now: Duration,
 ) -> Result<Option<Pair>, rcgen::Error> {
-    let (user, usages) = (
-        format!("{CLIENT}@{keyspace}"),
-        vec![ExtendedKeyUsagePurpose::ClientAuth],
-    );
-    sign(cluster, &user, Vec::new(), usages, authority, now)
+    let mut subject = name(cluster, &format!("{CLIENT}@{keyspace}"));
+    subject.push(DnType::OrganizationalUnitName, format!("{TENANT_UNIT_PREFIX}{tenant}"));
+    let usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    sign(cluster, subject, Vec::new(), usages, authority, now)
 }
 
 /// The common name of the CAs that [`revocable_certificate`] makes.
@@ -114,7 +115,7 @@ pub(super) fn revocable_certificate(
 
 fn sign(
     cluster: &ValidatedCluster,
-    common_name: &str,
+    subject: DistinguishedName,
     hosts: Vec<String>,
     usages: Vec<ExtendedKeyUsagePurpose>,
     authority: &Pair,
@@ -129,7 +130,7 @@ fn sign(
     };
     let issuer = Issuer::new(authority_params(cluster), key);
     let mut params = CertificateParams::new(hosts)?;
-    params.distinguished_name = name(cluster, common_name);
+    params.distinguished_name = subject;
     params.use_authority_key_identifier_extension = true;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = usages;
@@ -273,7 +274,7 @@ mod tests {
         assert_eq!(flaw(&operator, &authorities, NOW), None);
         // Members have `--peer-allowed-hosts` with this name.
         assert!(has_hosts(&operator[0], &["orders.shop.svc".to_owned()]));
-        let tenant = keyspace_certificate(&cluster, "blue", &authority, NOW)
+        let tenant = keyspace_certificate(&cluster, "blue", "00000000000000aa-2", &authority, NOW)
             .unwrap()
             .unwrap();
         for client in [make(Holder::Clients), tenant] {

@@ -171,7 +171,7 @@ impl Files<'_> {
         let before = present.as_ref().and_then(|files| files.clients.pair.as_ref());
         let pair = match before.filter(|pair| self.is_like_clients(pair)) {
             Some(pair) => Some(pair.clone()),
-            None => self.sign_for(&claim.keyspace)?.or_else(|| before.cloned()),
+            None => self.sign_for(&mark)?.or_else(|| before.cloned()),
         };
         let wanted = KeyspaceFiles {
             endpoint: format!(
@@ -207,13 +207,14 @@ impl Files<'_> {
     }
 
     /// Makes a certificate of the authority that has signed that of the cluster's clients. `None` if there is no such
-    /// authority, or if its key is lost: another one takes over then.
-    fn sign_for(&self, keyspace: &str) -> Result<Option<Pair>, Error> {
+    /// authority, or if its key is lost: another one takes over then. Also `None` until the tenant has its UID.
+    fn sign_for(&self, mark: &TenantMark) -> Result<Option<Pair>, Error> {
+        let Some(tenant) = &mark.uid else { return Ok(None) };
         let theirs = self.clients.pair.as_ref().and_then(|pair| self.judged(pair));
         let Some(authority) = theirs.and_then(|theirs| self.key_of(&theirs.by).ok()) else {
             return Ok(None);
         };
-        let made = issue::keyspace_certificate(self.cluster, keyspace, authority, now());
+        let made = issue::keyspace_certificate(self.cluster, &mark.keyspace, tenant, authority, now());
         self.made(made).map(Some)
     }
 }

@@ -387,7 +387,10 @@ impl<'a> LayoutTurn<'a> {
                 message: "the members do not have the keyspace's new client CAs yet".to_owned(),
                 stuck: false,
             });
-            missing = missing.or(self.retire_users(record).await).or(pending);
+            missing = missing
+                .or(self.retire_users(record).await)
+                .or(pending)
+                .or_else(|| self.awaited_secret());
         }
         let assessment = self.judge(
             &planned,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use althing_admin::KeyspaceState;
-use althing_crds::{KeyspaceAuth, names};
+use althing_crds::{CertificateSource, KeyspaceAuth, names};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
 
@@ -113,6 +113,30 @@ impl LayoutTurn<'_> {
             None
         };
         users.or(service).or(delivery)
+    }
+
+    /// Without a Service, the cluster's turn signs the certificate, once the status has the tenant's UID. The layout becomes ready
+    /// only then.
+    pub(super) fn awaited_secret(&self) -> Option<Obstacle> {
+        let tls = self.snapshot.valid.as_ref()?.tls.as_ref()?;
+        let gets_one = tls.source == CertificateSource::Operator
+            && self.raw.spec.service.is_none()
+            && self.layout.port.is_some()
+            && self.layout.keyspace != names::DEFAULT_KEYSPACE;
+        let mut conditions = self.status.conditions.iter();
+        if !gets_one || conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True") {
+            return None;
+        }
+        let name = names::keyspace_secret(&self.layout.name);
+        let marks = self.context.secrets.of(&namespace_of(&self.raw), &self.layout.cluster);
+        marks.is_none_or(|marks| marks.get(&name) != Some(&self.mark())).then(|| Obstacle {
+            reason: Reason::CertificatePending.word(),
+            message: format!(
+                "Secret {name} has no certificate for this tenant yet; if that lasts, see the conditions of RaftCluster {}",
+                self.layout.cluster
+            ),
+            stuck: false,
+        })
     }
 
     /// Deletes the users of a `spec.auth` that was removed. Authentication stays on, or they would need no password.

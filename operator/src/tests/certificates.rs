@@ -120,6 +120,12 @@ async fn the_clients_of_a_keyspace_have_its_address_and_a_certificate_that_names
     harness.declare("without-port", 0, json!({"keyspace": "events"}));
     harness.declare("whole", 0, json!({"port": 2579}));
     harness.settle().await;
+    for _ in 0..8 {
+        harness.reconcile_layout("blue").await.expect("a reconciliation");
+    }
+    assert_eq!(harness.layout_condition("blue", "Ready").1, "CertificatePending");
+    harness.settle().await;
+    harness.settle_layout("blue").await;
     let expected = ["blue-keyspace", "orders-ca", "orders-client", "orders-members"];
     assert_eq!(harness.names("secrets"), expected);
     let secret = harness.object("secrets", "blue-keyspace");
@@ -127,7 +133,8 @@ async fn the_clients_of_a_keyspace_have_its_address_and_a_certificate_that_names
     assert_eq!((owners.len(), &owners[0]["uid"]), (2, &json!("u-blue")));
     let first = entries(&secret);
     assert_eq!(first["endpoint"], b"https://orders.shop.svc:2479");
-    assert!(names(&first, "root@tenant"));
+    let uid = harness.object("shardlayouts", "blue")["status"]["tenantUID"].clone();
+    assert!(names(&first, "root@tenant") && names(&first, &format!("althing-tenant:{}", uid.as_str().unwrap())));
     meet(&harness, 89, Some(&first)).await;
     for _ in 0..3 {
         harness.reconcile(true).await.expect("a reconciliation");
@@ -157,8 +164,12 @@ async fn the_clients_of_a_keyspace_have_its_address_and_a_certificate_that_names
     harness.edit("shardlayouts", "blue", |raw| {
         raw["metadata"]["uid"] = json!("u-later");
         raw["spec"]["keyspace"] = json!("other");
+        raw["status"] = json!({});
     });
-    harness.reconcile_times(2).await;
+    harness.group().layout.keyspaces.remove("tenant");
+    for _ in 0..8 {
+        harness.reconcile_all().await;
+    }
     let secret = harness.object("secrets", "blue-keyspace");
     assert_eq!(secret["metadata"]["ownerReferences"][0]["uid"], "u-later");
     assert!(names(&entries(&secret), "root@other"));

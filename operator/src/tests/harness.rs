@@ -298,6 +298,9 @@ impl Harness {
             if current && self.layout_condition(name, "Ready") == ("True".into(), "AsDeclared".into()) {
                 return;
             }
+            if layout["spec"]["service"].is_null() && self.layout_condition(name, "Ready").1 == "CertificatePending" {
+                self.reconcile(false).await.expect("a reconciliation");
+            }
         }
         panic!("the layout does not settle: {:#}", self.object("shardlayouts", name));
     }

@@ -1,5 +1,6 @@
 //! The common name in a certificate. rustls and webpki have no use for it, and etcd's users are known by it.
 
+use althing_tls::TENANT_UNIT_PREFIX;
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, BmpString, Class, DerParser, FromDer, SequenceIterator, Tag};
 
@@ -21,6 +22,13 @@ pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Result<Option<Str
     }
     let mut names = subject.iter_common_name();
     names.try_fold(None, |_, name| text(name.attr_value()).map(Some).ok_or(Unreadable))
+}
+
+/// The UID of the tenant that a certificate's subject names.
+pub(super) fn tenant_uid(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let mut units = certificate.subject().iter_organizational_unit();
+    units.find_map(|unit| Some(text(unit.attr_value())?.strip_prefix(TENANT_UNIT_PREFIX)?.to_owned()))
 }
 
 /// A subject is a sequence of sets of attributes.

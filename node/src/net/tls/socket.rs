@@ -12,7 +12,7 @@
 
 use crate::net::port_log::PortLog;
 use crate::net::socket::{DetachedSocket, Socket};
-use crate::net::tls::common_name::common_name;
+use crate::net::tls::common_name::{common_name, tenant_uid};
 use althing_api::ClientCertificate;
 use rustls::Connection as Session;
 use socket2::SockRef;
@@ -185,7 +185,7 @@ impl TlsSocket {
                 if let Some([certificate, ..]) = shared.session.peer_certificates() {
                     // One whose name cannot be read has not come this far.
                     let name = common_name(certificate).ok().flatten();
-                    self.certificate.verified(name.as_deref());
+                    self.certificate.verified_for(name.as_deref(), tenant_uid(certificate));
                 }
             }
             Err(error) => {

@@ -129,6 +129,7 @@ impl<'a> TenantMap<'a> {
     pub fn tenant(self, id: KeyspaceId) -> TenantRecord {
         self.rows.get(id).cloned().unwrap_or_else(|| TenantRecord {
             uid: format!("{:016x}-{id}", self.cluster),
+            first_uid: None,
             term_floor: 0,
             temporary: false,
             state: TenantState::Live,
@@ -225,7 +226,7 @@ impl<'a> TenantMap<'a> {
         tenant.temporary |= temporary && present.is_none();
         if let Some(uid) = uid.filter(|_| spec.loading) {
             self.check_uid(uid, present)?;
-            uid.clone_into(&mut tenant.uid);
+            tenant.adopt(uid, present.is_some());
         }
         if present.is_none() || tenant != self.tenant(id) {
             change.put_tenant(id, Some(&tenant));

@@ -22,6 +22,9 @@ const PLATFORM: &str = "tenants/platform";
 pub struct TenantRecord {
     /// The cluster id and the id of the tenant's first keyspace.
     pub uid: String,
+    /// The UID that its empty keyspace had before a restore brought this tenant into it. Certificates may name that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) first_uid: Option<String>,
     /// Is added to the Raft term that clients see.
     pub term_floor: u64,
     /// Whether it exists only for a restore test.
@@ -30,6 +33,22 @@ pub struct TenantRecord {
     pub state: TenantState,
     /// The revision with which its staged load has ended; 0 before that, and without one.
     pub loaded_revision: i64,
+}
+
+impl TenantRecord {
+    /// Whether credentials for this UID are the tenant's.
+    #[must_use]
+    pub fn has_had(&self, uid: &str) -> bool {
+        self.uid == uid || self.first_uid.as_deref() == Some(uid)
+    }
+
+    /// Takes the UID of a restored tenant. `existed`: clients may have credentials for the present one.
+    pub(super) fn adopt(&mut self, uid: &str, existed: bool) {
+        let before = std::mem::replace(&mut self.uid, uid.to_owned());
+        if existed && before != uid {
+            self.first_uid.get_or_insert(before);
+        }
+    }
 }
 
 /// What a keyspace is to its tenant.

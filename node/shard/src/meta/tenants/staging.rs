@@ -156,6 +156,7 @@ impl<'a> TenantMap<'a> {
         let wanted = if let Some(replaced) = spec.replaces {
             TenantRecord {
                 uid: tenant.uid,
+                first_uid: tenant.first_uid,
                 temporary: tenant.temporary,
                 ..
             } = self.tenant(replaced);
@@ -164,7 +165,9 @@ impl<'a> TenantMap<'a> {
             let created = self.state.put_keyspace(name, &spec.layout)?.keyspaces.remove(&id);
             created.flatten().expect("invariant: a new name gets the next id")
         };
-        tenant.uid = spec.uid.clone().unwrap_or(tenant.uid);
+        if let Some(uid) = &spec.uid {
+            tenant.adopt(uid, spec.replaces.is_some());
+        }
         self.check_uid(&tenant.uid, spec.replaces)?;
         let hidden = KeyspaceRecord {
             name: load_name(id),

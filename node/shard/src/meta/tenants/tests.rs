@@ -68,6 +68,31 @@ impl Meta {
 }
 
 #[test]
+fn credentials_for_an_empty_keyspace_stay_good_through_a_restore_into_it_and_a_rollback() {
+    const RESTORED: &str = "00000000000000aa-9";
+    let mut meta = Meta::new();
+    for (replaces, uid) in [(BLUE, Some(RESTORED.to_owned())), (LOAD, None)] {
+        let (load, spec) = (
+            KeyspaceId(replaces.0 + 1),
+            LoadSpec {
+                uid,
+                order: None,
+                ..rollback(replaces, "")
+            },
+        );
+        meta.run(|map| map.stage(&spec, |_| false));
+        meta.run(|map| map.end_load(load, 7));
+        meta.run(|map| map.freeze(load, false));
+        meta.run(|map| map.close(load));
+        let closed = ClosedShards::All(meta.0.keyspaces[&replaces].frozen.unwrap());
+        meta.run(|map| map.swap(load, closed));
+        let tenant = meta.map().tenant(load);
+        assert_eq!(tenant.uid, RESTORED);
+        assert!(tenant.has_had(UID) && tenant.has_had(RESTORED) && !tenant.has_had("00000000000000c1-3"));
+    }
+}
+
+#[test]
 fn a_swap_keeps_uid_and_present_settings_and_spends_its_order_for_the_names_next_tenant_too() {
     let (mut meta, closed) = Meta::closed();
     let edited = KeyspaceSpec {
