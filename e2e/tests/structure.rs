@@ -21,6 +21,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("althing-bolt", &[]),
     ("althing-tls", &[]),
     ("althing-exposition", &[]),
+    ("althing-otlp", &["althing-admin"]),
     ("althing-wal", &["althing-raft"]),
     ("althing-kv", &["althing-raft", "althing-slots"]),
     ("althing-store", &["althing-raft", "althing-kv", "althing-fsync"]),
@@ -72,6 +73,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "althing-insight",
             "althing-api",
             "althing-tls",
+            "althing-otlp",
         ],
     ),
     ("althing-lincheck", &[]),
@@ -97,6 +99,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "althing-admin",
             "althing-tls",
             "althing-exposition",
+            "althing-otlp",
         ],
     ),
     // As a client of the members: `althing kv`.
@@ -428,7 +431,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
     ("net", &["config"]),
     ("node_info", &[]),
     ("runtime", &["log_output"]),
-    ("telemetry", &["clock", "config", "log_output"]),
+    ("telemetry", &["config", "log_output"]),
     ("setup", &["clock", "config", "memory_limit", "node_info", "telemetry"]),
     ("storage", &["clock", "config", "setup", "telemetry"]),
     (

@@ -88,12 +88,6 @@ impl Clock {
         Instant::now() + left
     }
 
-    /// The wall clock at a moment of this process, good enough for traces.
-    #[must_use]
-    pub(crate) fn wall_of(&self, moment: Instant) -> SystemTime {
-        self.started_at + moment.saturating_duration_since(self.started)
-    }
-
     /// Seconds since 1970 that never jump: the wall clock of the start, and the time since, suspends included. The wall clock may have been
     /// set since.
     #[must_use]

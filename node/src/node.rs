@@ -300,7 +300,10 @@ impl Node {
         let boot = draw().map_err(VolumeError::from)?;
         let net = Workers::start(threads_wanted().max(config.raft_threads)).map_err(NodeError::Thread)?;
         let node = ports.node_info(identity.member(), &config);
-        let setup = Setup::new(config, clock, node);
+        let setup = Setup {
+            tracer,
+            ..Setup::new(config, clock, node)
+        };
         let disk = Arc::new(VolumeStatus::measured(&setup));
         tracing::info!(
             member = %setup.node.me, name = setup.config.name, version = env!("CARGO_PKG_VERSION"),
@@ -330,14 +333,7 @@ impl Node {
             PeerThreads::new(workers.collect(), setup.config.raft_threads),
         );
         let rpc = Arc::clone(&transport.rpc);
-        let platform = Member::new(
-            &setup,
-            &replicas,
-            Arc::clone(&steps),
-            rpc,
-            Arc::clone(&disk),
-            tracer.clone(),
-        );
+        let platform = Member::new(&setup, &replicas, Arc::clone(&steps), rpc, Arc::clone(&disk), boot);
         let layer = RequestLayer::new(platform.clone(), boot);
         let peer_service = PeerService::start(&layer, &transport.rpc, Arc::clone(&setup.requests));
         let scheduler = Scheduler::new(&layer, Limits::PRODUCTION);
@@ -395,7 +391,7 @@ impl Node {
                 origins: setup.config.cors.clone(),
             },
             (
-                Arc::new(RequestObserver::new(Arc::clone(&setup.metrics), tracer)),
+                Arc::new(RequestObserver::new(Arc::clone(&setup.metrics), setup.tracer.clone())),
                 Arc::clone(&setup.metrics),
             ),
             client_slots,
@@ -413,6 +409,7 @@ impl Node {
             scheduler: Arc::clone(&scheduler),
             layer: Arc::clone(&layer),
             shard_maps: Arc::clone(&shard_maps),
+            tracer: setup.tracer.clone(),
             renewals: Arc::default(),
             clients: client_uses,
             looks: Arc::default(),
@@ -551,7 +548,15 @@ impl Node {
 
     /// Has the node's metrics exported over OTLP, for as long as the node runs.
     pub fn export_metrics(&self, telemetry: &Telemetry) {
-        telemetry.export_metrics(&self.member.scraper);
+        // The exporter outlives the node.
+        let (scraper, maps) = (
+            Arc::downgrade(&self.member.scraper),
+            Arc::downgrade(&self.layer.shard_maps),
+        );
+        telemetry.export_metrics(Arc::clone(&self.member.scraper.metrics), move || {
+            let (scraper, map) = (scraper.upgrade(), maps.upgrade().map(|maps| maps.current()));
+            async move { scraper?.text(map?).await }
+        });
     }
 
     /// Goes down in order. Takes at most about the sum of the timeouts for the handover and for clients' requests, and the last sync.

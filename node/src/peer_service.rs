@@ -3,6 +3,7 @@
 use crate::diagnostics::descriptions::{Describer, Question};
 use crate::integrity::{IntegrityRequest, IntegrityService};
 use crate::platform::member::{LocalService, Member};
+use crate::platform::trace_header::TracedCall;
 use crate::platform::{RequestLayer, member_call};
 use crate::transport::rpc::ANSWER_BYTES_MAX;
 use crate::transport::rpc::{RpcClient, RpcHandler};
@@ -11,12 +12,14 @@ use althing_raft::ids::MemberId;
 use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::Replicas;
 use althing_routing::replica_service::ReplicaService;
+use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Share;
 use althing_routing::tenants::memory::{MemoryAccount, MemoryUse, result_bytes};
 use althing_shard::load::RequestReservoir;
 use althing_store::CommandResult;
 use async_trait::async_trait;
 use bytes::Bytes;
+use opentelemetry::trace::{FutureExt, SpanKind};
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -41,17 +44,14 @@ impl RpcHandler for PeerService {
         if body.is_empty() {
             return Bytes::new();
         }
-        let request = ShardRequest::decode(body);
-        let is_read = matches!(request, Ok(ShardRequest::Read { .. }));
-        let reply = match request {
-            Ok(ask) => self.reply(ask).await,
-            Err(error) => {
-                tracing::warn!(%from, %error, "a request of a member cannot be read; is its version newer?");
-                ShardResponse::Failure(KeyspaceError::Stopped)
+        match TracedCall::decode(&body) {
+            None => self.answer_request(from, body).await,
+            Some((parent, TracedCall::Request(body))) => self.answer_request(from, body).with_context(parent).await,
+            Some((parent, TracedCall::Entry(group, command))) => {
+                self.layer.platform.follow_entry(parent, group, command, None);
+                Bytes::new()
             }
-        };
-        let encoded = self.encode(reply, is_read).await;
-        encoded.unwrap_or_else(|refusal| ShardResponse::Failure(refusal).encode())
+        }
     }
 }
 
@@ -81,6 +81,10 @@ impl LocalService for PeerService {
         let layer = Arc::clone(&self.layer);
         self.while_awaited(async move { layer.answer(ask).await }).await
     }
+
+    fn shard_map(&self) -> Arc<ShardMap> {
+        self.layer.shard_maps.last_found()
+    }
 }
 
 impl PeerService {
@@ -102,6 +106,23 @@ impl PeerService {
         rpc.answer_by(&service);
         layer.platform.answer_here_by(&service);
         service
+    }
+
+    async fn answer_request(&self, from: MemberId, body: Bytes) -> Bytes {
+        let request = ShardRequest::decode(body);
+        let is_read = matches!(request, Ok(ShardRequest::Read { .. }));
+        let reply = match request {
+            Ok(ask) => match self.layer.platform.call_span(&ask, SpanKind::Server, from) {
+                Some(span) => self.reply(ask).with_context(span).await,
+                None => self.reply(ask).await,
+            },
+            Err(error) => {
+                tracing::warn!(%from, %error, "a request of a member cannot be read; is its version newer?");
+                ShardResponse::Failure(KeyspaceError::Stopped)
+            }
+        };
+        let encoded = self.encode(reply, is_read).await;
+        encoded.unwrap_or_else(|refusal| ShardResponse::Failure(refusal).encode())
     }
 
     /// Encodes a response, and counts it until it is sent. Only a read can still be refused.

@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::config::memory::Budgets;
 use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
+use crate::telemetry::Tracer;
 use crate::telemetry::metrics::Metrics;
 use althing_shard::load::RequestReservoir;
 use std::sync::{Arc, Mutex};
@@ -17,6 +18,7 @@ pub(crate) struct Setup {
     pub(crate) memory_limit: Arc<MemoryLimit>,
     pub(crate) clock: Clock,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) tracer: Tracer,
     pub(crate) node: Arc<NodeInfo>,
     /// A sample of what clients ask for, for the scheduler.
     pub(crate) requests: Arc<Mutex<RequestReservoir>>,
@@ -32,6 +34,7 @@ impl Setup {
             config: Arc::new(config),
             clock,
             metrics: Arc::new(Metrics::new(node.me.to_string())),
+            tracer: Tracer::default(),
             node: Arc::new(node),
             requests: Arc::default(),
         }

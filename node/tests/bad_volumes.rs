@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// A library that holds back every write and sync while the file `FROZEN` exists.
+/// A library that holds back every write and sync while the file `FROZEN` exists. While `SLOW` exists, each sync takes longer than
+/// all earlier ones of its thread together.
 const FREEZER: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -19,8 +20,12 @@ static void thawed(void) {
     if (!frozen && !(frozen = getenv("FROZEN"))) return;
     while (access(frozen, F_OK) == 0) usleep(10000);
 }
+static void slowed(void) {
+    static __thread unsigned seconds = 1;
+    if (getenv("SLOW") && access(getenv("SLOW"), F_OK) == 0) sleep(seconds *= 2);
+}
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
-int fdatasync(int fd) { thawed(); return REAL(fdatasync)(fd); }
+int fdatasync(int fd) { thawed(); slowed(); return REAL(fdatasync)(fd); }
 int fsync(int fd) { thawed(); return REAL(fsync)(fd); }
 ssize_t pwrite(int fd, const void *data, size_t size, off_t at) { thawed(); return REAL(pwrite)(fd, data, size, at); }
 ssize_t pwrite64(int fd, const void *data, size_t size, off64_t at) { thawed(); return REAL(pwrite64)(fd, data, size, at); }
@@ -32,7 +37,7 @@ ssize_t pwritev(int fd, const struct iovec *data, int count, off_t at) { thawed(
 const SECONDS_MAX: u64 = 20;
 
 /// Builds the library.
-fn freezer(dir: &Path) -> PathBuf {
+pub(crate) fn freezer(dir: &Path) -> PathBuf {
     let (source, library) = (dir.join("freezer.c"), dir.join("freezer.so"));
     std::fs::write(&source, FREEZER).unwrap();
     let output = Command::new("cc")

@@ -47,5 +47,6 @@ mod telemetry;
 mod tenants;
 mod three;
 mod tls;
+mod traces;
 mod volumes;
 mod watch;

@@ -5,11 +5,14 @@ use althing_api::pb::etcdserverpb::RangeRequest;
 use axum::Router;
 use bytes::Bytes;
 use http::{HeaderMap, Uri};
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use prost::Message;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
@@ -50,12 +53,40 @@ async fn start_collector(directory: &Path) -> (String, Exports) {
     (url, exports)
 }
 
-fn attribute<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a str> {
+pub(crate) fn attribute<'a>(attributes: &'a [KeyValue], key: &str) -> Option<&'a str> {
     let value = attributes.iter().find(|one| one.key == key)?.value.as_ref()?;
     let Some(Value::StringValue(text)) = &value.value else {
         return None;
     };
     Some(text)
+}
+
+/// The names of an export, and its series as in `/metrics`. A histogram is its count.
+fn series_of(export: Bytes) -> (BTreeSet<String>, BTreeSet<String>) {
+    let (mut names, mut series) = (BTreeSet::new(), BTreeSet::new());
+    let mut export = ExportMetricsServiceRequest::decode(export).unwrap();
+    for metric in export.resource_metrics.remove(0).scope_metrics.remove(0).metrics {
+        let (suffix, points): (_, Vec<_>) = match metric.data.unwrap() {
+            Data::Gauge(data) => ("", data.data_points.into_iter().map(|point| point.attributes).collect()),
+            Data::Sum(data) => ("", data.data_points.into_iter().map(|point| point.attributes).collect()),
+            Data::Histogram(data) => (
+                "_count",
+                data.data_points.into_iter().map(|point| point.attributes).collect(),
+            ),
+            Data::ExponentialHistogram(_) | Data::Summary(_) => panic!("{} has another type", metric.name),
+        };
+        for point in points {
+            let labels = Vec::from_iter(
+                point
+                    .iter()
+                    .map(|one| format!("{}={:?}", one.key, attribute(&point, &one.key).unwrap())),
+            );
+            let line = format!("{}{suffix}{{{}}}", metric.name.replace('.', "_"), labels.join(","));
+            assert!(series.insert(line.replace("{}", "")), "{line} comes twice");
+        }
+        names.insert(metric.name);
+    }
+    (names, series)
 }
 
 async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics_path: &str) {
@@ -119,15 +150,47 @@ async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics
         let names = ["service.name", "service.instance.id", "team"].map(|key| attribute(&resource.attributes, key));
         assert_eq!(names, ["orders", "a-0", "shop"].map(Some));
     }
-    eventually("metrics arrive", || async {
-        let found = exports
+    let names = eventually("an export has the series of /metrics", || async {
+        let last = exports
             .lock()
             .unwrap()
             .iter()
-            .position(|(path, _)| path.ends_with(metrics_path));
-        found.ok_or("none yet".to_owned())
+            .rfind(|(path, _)| path.ends_with(metrics_path))
+            .cloned();
+        let (names, sent) = series_of(last.ok_or("none yet")?.1);
+        let page = node
+            .metrics()
+            .await
+            .replace("althing_proposals_pending", "althing_shard_proposals_pending");
+        let is_series = |line: &&str| {
+            (line.starts_with("althing_") || line.starts_with("process_"))
+                && !line.contains("_bucket{")
+                && !line.contains("_seconds_sum")
+        };
+        let served = page
+            .lines()
+            .filter(is_series)
+            .map(|line| line.rsplit_once(' ').unwrap().0);
+        let served = served
+            .chain(["althing_proposals_pending", "althing_proposals_applied"])
+            .map(str::to_owned)
+            .collect();
+        let differing = Vec::from_iter(sent.symmetric_difference(&served));
+        differing.is_empty().then_some(names).ok_or(format!("{differing:?}"))
     })
     .await;
+    assert_eq!(
+        Vec::from_iter(names.iter().filter_map(|name| name.strip_prefix("althing."))),
+        [
+            "groups",
+            "groups.leaderless",
+            "groups.led",
+            "proposals.applied",
+            "proposals.pending",
+            "volume.free_bytes",
+            "wal.bytes"
+        ]
+    );
     assert!(node.terminate().success());
 }
 
@@ -156,4 +219,38 @@ async fn a_member_with_unusable_variables_warns_and_serves() {
     assert!(node.terminate().success());
     let log = std::fs::read_to_string(node.log_path()).unwrap();
     assert!(log.contains("tls.key has no certificate"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_export_logs_its_cause_once_by_either_protocol() {
+    let files = tempfile::tempdir().unwrap();
+    let (untrusted, _) = start_collector(files.path()).await;
+    let closed = format!("http://{}:4317", crate::support::loopback());
+    for (url, cause) in [(closed, "Connection refused"), (untrusted, "invalid peer certificate")] {
+        for protocol in ["grpc", "http/protobuf"] {
+            let mut node = Node::prepare(
+                "a-0",
+                tempfile::tempdir().unwrap(),
+                &["--otlp-endpoint", &url, "--trace-sample-ratio", "1"],
+            );
+            node.run_command(
+                node.command()
+                    .env("OTEL_EXPORTER_OTLP_PROTOCOL", protocol)
+                    .env("OTEL_BSP_SCHEDULE_DELAY", "50")
+                    .env("OTEL_METRIC_EXPORT_INTERVAL", "50"),
+            );
+            node.bootstrap().await;
+            for signal in ["traces", "metrics"] {
+                node.put("k", "v").await.unwrap();
+                crate::support::logs::has(&node.log_path(), &format!("cannot export {signal}")).await;
+            }
+            assert!(node.terminate().success());
+            let log = std::fs::read_to_string(node.log_path()).unwrap();
+            let lines = Vec::from_iter(log.lines().filter(|line| line.contains("cannot export")));
+            assert!(
+                lines.len() == 2 && lines.iter().all(|line| line.contains(cause)),
+                "{protocol}: {lines:#?}"
+            );
+        }
+    }
 }

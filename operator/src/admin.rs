@@ -368,7 +368,10 @@ impl AdminClient {
             url: url.to_owned(),
             reason,
         };
-        let response = request.timeout(limit).send().await.map_err(describe).map_err(silent)?;
+        let response = crate::telemetry::send(request.timeout(limit))
+            .await
+            .map_err(describe)
+            .map_err(silent)?;
         let status = response.status();
         let body = read_body(response, MAX_ANSWER).await.map_err(silent)?;
         if status.is_success() {

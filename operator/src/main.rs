@@ -47,6 +47,7 @@ mod secret_watch;
 mod serve;
 mod served;
 mod settings;
+mod telemetry;
 mod tenant_mark;
 #[cfg(test)]
 mod tests;
@@ -95,7 +96,9 @@ async fn main() -> ExitCode {
         }));
         fail::FailScenario::setup()
     });
-    match run::run(settings).await {
+    let outcome = run::run(settings).await;
+    telemetry::stop();
+    match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(%error, "the operator ends with an error");

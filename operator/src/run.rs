@@ -95,6 +95,8 @@ pub(crate) async fn run(settings: Settings) -> Result<(), RunError> {
     let (stop, stopped) = watch::channel(false);
     let mut registry = Registry::default();
     let metrics = Metrics::new(&mut registry);
+    let registry = Arc::new(registry);
+    crate::telemetry::start(&settings, Arc::clone(&registry));
     let listener = serve::listen(settings.listen)
         .await
         .map_err(|source| RunError::Listen {

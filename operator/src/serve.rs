@@ -31,7 +31,7 @@ pub(crate) async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> 
 /// Serves until `shutdown` ends. A replica that waits for the lease counts as ready, because it can take over.
 pub(crate) async fn serve(
     listener: TcpListener,
-    registry: Registry,
+    registry: Arc<Registry>,
     health: Health,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
@@ -40,12 +40,12 @@ pub(crate) async fn serve(
         .await
 }
 
-fn router(registry: Registry, health: Health) -> Router {
+fn router(registry: Arc<Registry>, health: Health) -> Router {
     Router::new()
         .route("/healthz", get(move || async move { alive(&health) }))
         .route("/readyz", get(|| async { "ok" }))
         .route("/metrics", get(metrics))
-        .with_state(Arc::new(registry))
+        .with_state(registry)
 }
 
 fn alive(health: &Health) -> (StatusCode, String) {

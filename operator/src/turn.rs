@@ -1,4 +1,4 @@
-//! What reconciliations of all kinds have in common: a time limit, their metrics, longer and longer pauses while they fail, and
+//! What reconciliations of all kinds have in common: a time limit, their metrics and traces, longer and longer pauses while they fail, and
 //! a status at their end.
 
 use std::fmt::Debug;
@@ -19,6 +19,7 @@ use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, ErrorAction, RECONCILE_TIMEOUT, within};
 use crate::events;
 use crate::health::RARELY;
+use crate::telemetry::ReconcileTrace;
 
 /// The key of an object's failures.
 pub(crate) fn key<K: Resource<DynamicType = ()>>(guarded: &DeserializeGuard<K>) -> String {
@@ -33,7 +34,10 @@ pub(crate) async fn run<K: Resource<DynamicType = ()>>(
     reconciliation: impl Future<Output = Result<Action, Error>>,
 ) -> Result<Action, Error> {
     let started = Instant::now();
-    let outcome = within(RECONCILE_TIMEOUT, reconciliation).await;
+    let trace = ReconcileTrace::begin(&K::kind(&()), namespace_of(guarded), guarded.name_any());
+    // Boxed, or each wrapper would put another copy of this large future on the stack.
+    let outcome = within(RECONCILE_TIMEOUT, trace.around(Box::pin(reconciliation))).await;
+    trace.end(outcome.as_ref().err());
     let word = outcome.as_ref().map_or_else(Error::word, |_| "ok");
     context.metrics.reconciled(&K::kind(&()), word, started.elapsed());
     if outcome.is_ok() {

@@ -23,7 +23,7 @@
 //! ```
 //!
 //! Little-endian. Commands are as in the log. A witness is `member u64 | term u64`: the member that asks, and the latest
-//! term of the group that it knows.
+//! term of the group that it knows. The tags from 240 on are the node's, for the context of a trace.
 
 pub use crate::forwarding::message::RequestBatch;
 use crate::forwarding::message::{BatchKind, decode_responses, encode_responses};

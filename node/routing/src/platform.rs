@@ -418,6 +418,11 @@ pub trait Platform: Env + Rpc + Replicas + Lifecycle + Clone + 'static {
     /// ([`Task::is_long`]).
     fn spawn(&self, task: Task<Self>);
 
+    /// Whether the request that runs now is traced. It is then forwarded alone, so that its call can carry the trace.
+    fn is_traced(&self) -> bool {
+        false
+    }
+
     /// Whether this member is short of CPU. Its requests then wait for each other, and share messages.
     fn is_busy(&self) -> bool {
         false

@@ -94,7 +94,7 @@ impl ShardMap {
     }
 
     /// Whether the releases of all these members have a feature level.
-    pub(crate) fn supports<'a>(&self, needed: FeatureLevel, members: impl IntoIterator<Item = &'a MemberId>) -> bool {
+    pub fn supports<'a>(&self, needed: FeatureLevel, members: impl IntoIterator<Item = &'a MemberId>) -> bool {
         let level = |member| self.state.members.get(member).map(|record| record.features);
         members.into_iter().all(|member| level(member) >= Some(needed))
     }

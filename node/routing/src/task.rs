@@ -159,6 +159,15 @@ impl<P: Platform> Task<P> {
         )
     }
 
+    /// Whether it works only for the request that began it, and so belongs to its trace.
+    #[must_use]
+    pub fn serves_one_request(&self) -> bool {
+        matches!(
+            self.0,
+            Work::Transaction { .. } | Work::Propose { .. } | Work::Stamp { .. } | Work::Part { .. }
+        )
+    }
+
     /// Does the work. Rare kinds are boxed, so that the frequent ones have small futures.
     pub async fn run(self) {
         match self.0 {

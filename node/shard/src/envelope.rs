@@ -103,6 +103,21 @@ impl Envelope {
     }
 }
 
+/// The boot and the request that proposed a command.
+pub type CommandId = (BootNonce, u64);
+
+/// Which command an entry has, and its stamp. Unlike [`Envelope::decode`], it needs no share of the bytes.
+#[must_use]
+pub fn identify(entry: &[u8]) -> Option<(CommandId, Option<Revision>)> {
+    let (version, fields) = entry.split_first()?;
+    let [_proposer, nonce, sequence, rest @ ..] = fields.as_chunks().0 else {
+        return None;
+    };
+    let id = (BootNonce(u64::from_le_bytes(*nonce)), u64::from_le_bytes(*sequence));
+    let stamp = rest.first().filter(|_| *version == STAMPED);
+    Some((id, stamp.map(|stamp| Revision(i64::from_le_bytes(*stamp)))))
+}
+
 /// The keys that an enveloped command writes; all keys if it cannot be decoded. For
 /// [`althing_raft::io::Config::footprint`].
 #[must_use]

@@ -28,6 +28,7 @@ mod splits;
 mod staging;
 pub(crate) mod tenant_upkeep;
 mod tenants;
+mod trace;
 mod why;
 
 use crate::clock::Clock;
@@ -36,6 +37,7 @@ use crate::join::Joiner;
 use crate::net::accept::Acceptor;
 use crate::platform::{RequestLayer, Scheduler, ShardMapCache};
 use crate::service::local_member::LocalMember;
+use crate::telemetry::Tracer;
 use crate::transport::Transport;
 use access::Caller;
 use althing_admin::load::{BODY_BYTES_MAX, BOOTSTRAP_LOADING_PATH, TOKEN_PATH, USERS_BYTES_MAX};
@@ -58,6 +60,7 @@ use std::sync::Arc;
 pub(crate) struct Context {
     pub(crate) member: Arc<LocalMember>,
     pub(crate) clock: Clock,
+    pub(crate) tracer: Tracer,
     pub(crate) joiner: Arc<Joiner>,
     /// Asks which member lives at an address.
     pub(crate) transport: Arc<Transport>,
@@ -161,6 +164,7 @@ fn router(context: Context) -> Router {
         .route(paths::MEMORY, get(memory::memory))
         .route(paths::OVERVIEW, get(overview::overview))
         .route(paths::ACTIVITY, get(activity::activity))
+        .route_layer(from_fn_with_state(context.tracer.clone(), trace::join))
         .with_state(context)
         .layer(access)
 }

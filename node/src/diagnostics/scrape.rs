@@ -12,12 +12,12 @@ use crate::replica::handle::ReplicaHandle;
 use crate::setup::Setup;
 use crate::storage::groups::{Groups, Store};
 use crate::storage::volume_status::VolumeStatus;
+use crate::telemetry::Fold;
 use crate::telemetry::metrics::{Keyspace, MemoryPart, Metrics, Shard, ShardPeer};
-use crate::telemetry::{Fold, MetricsSource};
 use althing_api::OneLook;
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
-use althing_routing::group_status::{GroupCounts, GroupStatus};
+use althing_routing::group_status::GroupStatus;
 use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Tenants;
 use althing_shard::map::{KeyspaceId, RouteTable};
@@ -51,16 +51,6 @@ pub(crate) struct Scraper {
     pages: OneLook<Option<Arc<str>>>,
     /// When the next page may be written.
     rested: Mutex<Option<Instant>>,
-}
-
-impl MetricsSource for Scraper {
-    fn metrics(&self) -> &Metrics {
-        &self.metrics
-    }
-
-    fn count_groups(&self) -> GroupCounts {
-        self.status.count()
-    }
 }
 
 impl Scraper {

@@ -2,6 +2,7 @@
 
 mod lifecycle;
 mod memory;
+mod traces;
 
 pub(crate) use lifecycle::start_born;
 
@@ -37,10 +38,12 @@ use althing_routing::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Platform, PlatformEvent, ReplicaError, Replicas, Rpc,
     TxnAnswer,
 };
+use althing_routing::shard_map::ShardMap;
 use althing_routing::task::Task;
 use althing_routing::tenants::Tenants;
 use althing_routing::tenants::memory::MemoryUse;
 use althing_routing::watch::Feeds;
+use althing_shard::envelope::BootNonce;
 use althing_shard::load::MemberCapacity;
 use althing_shard::map::Work;
 use althing_shard::{Done, Event, Refusal};
@@ -48,6 +51,7 @@ use althing_store::ops::{KeyRange, Range, Txn};
 use althing_store::{ChangeQuery, CommandResult, HashQuery, Locks, RangeAnswer, SledStore, StoreError};
 use async_trait::async_trait;
 use bytes::Bytes;
+use opentelemetry::trace::{FutureExt, SpanKind};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -75,6 +79,9 @@ pub(crate) fn largest_command(segment_bytes: u64) -> usize {
 pub(crate) trait LocalService: Send + Sync + 'static {
     /// Answers one.
     async fn reply(&self, ask: ShardRequest) -> ShardResponse;
+
+    /// The map that it last routed by.
+    fn shard_map(&self) -> Arc<ShardMap>;
 }
 
 /// This member, as its request layer uses it. Clones are cheap.
@@ -99,6 +106,8 @@ struct Inner {
     /// Weak, because it may well ask others.
     here: OnceLock<Weak<dyn LocalService>>,
     tracer: Tracer,
+    boot: BootNonce,
+    followed_entries: Arc<Semaphore>,
     volume: Arc<VolumeStatus>,
     memory_limit: Arc<MemoryLimit>,
     command_bytes_max: usize,
@@ -117,7 +126,7 @@ impl Member {
         steps: Arc<ReplicaSteps>,
         rpc: Arc<RpcClient>,
         volume: Arc<VolumeStatus>,
-        tracer: Tracer,
+        boot: u64,
     ) -> Self {
         if let Some(bytes) = setup.config.quota_bytes {
             replicas.tenants.assume_default_quota(bytes);
@@ -138,7 +147,9 @@ impl Member {
             metrics: Arc::clone(&setup.metrics),
             clock: setup.clock,
             here: OnceLock::new(),
-            tracer,
+            tracer: setup.tracer.clone(),
+            boot: BootNonce(boot),
+            followed_entries: Arc::new(Semaphore::new(traces::FOLLOWED_ENTRIES_MAX)),
             volume,
             memory_limit: Arc::clone(&setup.memory_limit),
             command_bytes_max: largest_command(setup.config.wal_segment_bytes),
@@ -166,8 +177,12 @@ impl Member {
         } else {
             CallKind::Prompt
         };
-        let answer = self.0.rpc.call(member, kind, request.encode(), timeout).await;
-        let answer = answer.map_err(|error| no_answer(&error))?;
+        let span = self.call_span(request, SpanKind::Client, member);
+        let body = self.encode_call(request, span.as_ref(), member);
+        let answer = self.0.rpc.call(member, kind, body, timeout).await;
+        let answer = answer
+            .inspect_err(|error| traces::mark_failed(span.as_ref(), error))
+            .map_err(|error| no_answer(&error))?;
         Ok(member_call::decode(answer).await?)
     }
 
@@ -293,6 +308,11 @@ impl Rpc for Member {
             // What it waits for here is noted where it waits.
             let here = self.0.here.get().and_then(Weak::upgrade);
             let here = here.ok_or_else(|| no_answer(&RpcError::Stopped))?;
+            let _span = if let ShardRequest::Stamp { group, .. } = &request {
+                self.stage_span("sequencer", *group)
+            } else {
+                None
+            };
             let reply = tokio::time::timeout(timeout.min(CALL_TIMEOUT_MAX), here.reply(request)).await;
             return reply.map_err(|_| no_answer(&RpcError::Timeout(member)));
         }
@@ -369,12 +389,14 @@ impl Replicas for Member {
         let _counted = self.0.metrics.pending(group.0);
         let answer = {
             let _proposes = wait_for(WaitPlace::Quorum);
-            self.0.replicas.propose(group, command).await
+            let announce = |request| self.announce_command(group, request);
+            self.0.replicas.propose(group, command, announce).await
         };
         match answer {
             Ok(Answer::Applied(result, timeline)) => {
                 self.count(group, Outcome::applied);
                 self.explain(&timeline);
+                self.add_command_spans(group, &timeline);
                 Ok((result, timeline))
             }
             Ok(Answer::Host(Err(refusal))) => {
@@ -411,10 +433,8 @@ impl Replicas for Member {
         }
     }
 
-    fn trace(&self, timeline: &Timeline) {
-        let sync_of = |write| self.0.replicas.sync_of(write);
-        self.0.tracer.follow(self.0.clock, timeline, sync_of);
-    }
+    /// `propose` has done that, also for the commands of other members.
+    fn trace(&self, _timeline: &Timeline) {}
 
     async fn catch_up(&self, group: GroupId, footprint: Footprint) -> Result<(), ReplicaError> {
         // Users still log in, to save keys that the survivors lack.
@@ -422,6 +442,7 @@ impl Replicas for Member {
             self.refuse_if_superseded().await?;
         }
         let _confirms = wait_for(WaitPlace::Quorum);
+        let _span = self.stage_span("read index", group);
         self.0.replicas.catch_up(group, footprint).await
     }
 
@@ -521,9 +542,15 @@ impl Platform for Member {
     fn spawn(&self, task: Task<Self>) {
         if task.is_long() {
             self.0.runtime.spawn(task.run());
+        } else if task.serves_one_request() && self.is_traced() {
+            tokio::spawn(task.run().with_context(traces::current_parent()));
         } else {
             tokio::spawn(task.run());
         }
+    }
+
+    fn is_traced(&self) -> bool {
+        self.0.tracer.of_request().is_some()
     }
 
     fn is_busy(&self) -> bool {

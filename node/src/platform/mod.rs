@@ -4,6 +4,7 @@ pub(crate) mod member;
 pub(crate) mod member_call;
 mod read_turns;
 pub(crate) mod revision_client;
+pub(crate) mod trace_header;
 
 use member::Member;
 

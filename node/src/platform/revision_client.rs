@@ -3,7 +3,7 @@
 use crate::platform::RequestLayer;
 use crate::replica::handle::ReplicaHandle;
 use althing_raft::ids::GroupId;
-use althing_shard::AllocationId;
+use althing_shard::{AllocationId, Event};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 
@@ -28,7 +28,12 @@ impl RevisionClient {
     pub(crate) fn allocate(&self, group: GroupId, allocation: AllocationId, count: u32) {
         let (replicas, layer) = (Arc::clone(&self.replicas), Arc::clone(&self.layer));
         self.runtime.spawn(async move {
-            replicas.tell(layer.allocate(group, allocation, count).await);
+            let asked = layer.platform.tracing_instant();
+            let event = layer.allocate(group, allocation, count).await;
+            if let (Some(asked), Event::Stamped { first: Some(first), .. }) = (asked, &event) {
+                layer.platform.note_allocation(group, *first, count, asked);
+            }
+            replicas.tell(event);
         });
     }
 }

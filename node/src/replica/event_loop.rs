@@ -151,6 +151,9 @@ impl<O: Outbound> IoLayer for Io<'_, O> {
 
     fn write(&mut self, token: WriteToken, writes: Vec<GroupWrite>) {
         let token = log_token(self.number, token);
+        if let Some(tracer) = self.shared.tracer.active() {
+            tracer.entries.note_write(token, &writes, self.shared.clock.instant());
+        }
         self.shared.wal.push(WalJob::Write { token, writes });
     }
 

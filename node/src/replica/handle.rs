@@ -175,14 +175,22 @@ impl ReplicaHandle {
     ///
     /// # Errors
     /// If the event loop's queue is full or the node goes down.
-    pub(crate) async fn propose(&self, group: GroupId, command: Bytes) -> Result<Answer, ReplicaError> {
+    pub(crate) async fn propose(
+        &self,
+        group: GroupId,
+        command: Bytes,
+        on_request: impl FnOnce(RequestId),
+    ) -> Result<Answer, ReplicaError> {
         let deadline = self.deadline();
         let place = self.commands_of.take(group);
-        let propose = |request| Event::Propose {
-            request,
-            group,
-            command,
-            deadline,
+        let propose = |request| {
+            on_request(request);
+            Event::Propose {
+                request,
+                group,
+                command,
+                deadline,
+            }
         };
         self.ask(propose, place.limit()).await
     }
@@ -472,7 +480,7 @@ mod tests {
         let (none, _reads) = refused(GROUP_REQUESTS_RESERVED, || read(QUIET));
         assert_eq!(none, 0);
 
-        let put = |group| handle.propose(group, Bytes::from_static(b"put"));
+        let put = |group| handle.propose(group, Bytes::from_static(b"put"), drop);
         let (some, waiting) = refused(REQUESTS_MAX + 5, || put(BUSY));
         assert!(some >= 5, "{some}");
         let (none, _waiting) = refused(GROUP_REQUESTS_RESERVED, || put(QUIET));

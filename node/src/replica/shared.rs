@@ -13,6 +13,7 @@ use crate::replica::pending::PendingRequests;
 use crate::replica::thread_load::ThreadLoad;
 use crate::setup::Setup;
 use crate::storage::groups::Groups;
+use crate::telemetry::Tracer;
 use crate::telemetry::metrics::Metrics;
 use althing_raft::ids::MemberId;
 use althing_routing::group_status::GroupStatus;
@@ -31,6 +32,7 @@ pub(crate) struct Shared {
     pub(super) me: MemberId,
     pub(super) clock: Clock,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) tracer: Tracer,
     pub(super) load: Arc<ThreadLoad>,
     pub(super) event_loops: Arc<EventLoops>,
     /// The log writer's mailbox.
@@ -71,6 +73,7 @@ impl Shared {
             me,
             clock,
             metrics: Arc::clone(&setup.metrics),
+            tracer: setup.tracer.clone(),
             event_loops: host,
             load: Arc::default(),
             wal: Arc::default(),

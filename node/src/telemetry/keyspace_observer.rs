@@ -1,8 +1,8 @@
 //! Measures the latency and the failures of one keyspace's requests. Its series exist from its first request on, so a member has none
 //! for keyspaces whose clients connect elsewhere.
 
-use crate::telemetry::export::is_failure;
 use crate::telemetry::metrics::{Keyspace, Metrics};
+use crate::telemetry::request_observer::is_failure;
 use althing_api::Observer;
 use http::HeaderMap;
 use prometheus_client::metrics::counter::Counter;
@@ -74,7 +74,9 @@ impl Observer for KeyspaceObserver {
     }
 
     fn span(&self, method: &'static str, headers: &HeaderMap) -> Span {
-        self.member.span(method, headers)
+        let span = self.member.span(method, headers);
+        span.record("althing.keyspace", self.labels.keyspace.as_str());
+        span
     }
 }
 

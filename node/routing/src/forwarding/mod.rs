@@ -90,7 +90,7 @@ impl<P: Platform> RequestForwarder<P> {
     }
 
     fn makes_batches(&self) -> bool {
-        self.platform.is_busy() || Arc::strong_count(&self.under_way) > CONCURRENT_MIN
+        (self.platform.is_busy() || Arc::strong_count(&self.under_way) > CONCURRENT_MIN) && !self.platform.is_traced()
     }
 
     /// `None`: nothing has happened, and the request must go alone.

@@ -75,8 +75,10 @@ impl FeatureLevel {
     pub const FREEZE: Self = Self(3);
     /// Members know the [rows of tenants](crate::meta::tenants), and compact a shard that is being loaded.
     pub const TENANTS: Self = Self(4);
+    /// A call between members may begin with the context of a trace.
+    pub const TRACES: Self = Self(5);
     /// That of this release.
-    pub const CURRENT: Self = Self::TENANTS;
+    pub const CURRENT: Self = Self::TRACES;
 
     fn is_first(&self) -> bool {
         *self == Self::default()

@@ -1,43 +1,57 @@
 //! What the flags and OpenTelemetry's environment variables say of the export. Pure.
 //!
-//! As the specification asks, an empty variable is not set, and an invalid one is a warning: a member starts all the same.
-//! The SDK itself reads the variables for headers, compression, batches, intervals, limits and the resource.
+//! As the specification asks, an empty variable is not set, and an invalid one is a warning: a process starts all the same.
+//! The SDK itself reads the variables for the resource, and for the headers, compression, batches and limits of traces.
 
-use http::Uri;
+use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use percent_encoding::percent_decode_str;
 use std::time::Duration;
 
 /// The specification's default for one export.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Between two exports of metrics. With the specification's minute, the alerts would have no rates, and take members for silent.
+const INTERVAL: Duration = Duration::from_secs(15);
 
 /// Where one signal goes, and how.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct CollectorSettings {
+pub(crate) struct CollectorSettings {
     /// For HTTP, with the signal's path.
-    pub(super) url: String,
+    pub(crate) url: String,
     /// Otherwise protobuf over HTTP.
-    pub(super) is_grpc: bool,
-    pub(super) timeout: Duration,
-    pub(super) ca_file: Option<String>,
-    pub(super) certificate_file: Option<String>,
-    pub(super) key_file: Option<String>,
+    pub(crate) is_grpc: bool,
+    pub(crate) timeout: Duration,
+    pub(crate) ca_file: Option<String>,
+    pub(crate) certificate_file: Option<String>,
+    pub(crate) key_file: Option<String>,
 }
 
 /// Which requests are traced.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) struct SamplerSettings {
-    pub(super) ratio: f64,
+pub(crate) struct SamplerSettings {
+    pub(crate) ratio: f64,
     /// Whether a caller's decision comes before the ratio.
-    pub(super) follows_parent: bool,
+    pub(crate) follows_parent: bool,
+    /// Whether `traceparent` is read and sent.
+    pub(crate) propagates: bool,
+}
+
+/// How metrics are sent.
+pub(crate) struct MetricSettings {
+    pub(crate) interval: Duration,
+    pub(crate) headers: HeaderMap,
+    pub(crate) compresses: bool,
+    /// Whether counters and histograms have only their increase since the last export.
+    pub(crate) sends_deltas: bool,
 }
 
 /// Reads the variables, and notes what is wrong with them.
-pub(super) struct OtelVariables<'a> {
-    pub(super) lookup: &'a dyn Fn(&str) -> Option<String>,
-    pub(super) warnings: Vec<String>,
+pub(crate) struct OtelVariables<'a> {
+    pub(crate) lookup: &'a dyn Fn(&str) -> Option<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl OtelVariables<'_> {
-    pub(super) fn get(&self, name: &str) -> Option<String> {
+    pub(crate) fn get(&self, name: &str) -> Option<String> {
         let value = (self.lookup)(name)?;
         Some(value.trim().to_owned()).filter(|value| !value.is_empty())
     }
@@ -58,7 +72,7 @@ impl OtelVariables<'_> {
     }
 
     /// Whether a variable with a list has an item; `None` if it is not set.
-    pub(super) fn lists(&self, name: &str, item: &str) -> Option<bool> {
+    fn lists(&self, name: &str, item: &str) -> Option<bool> {
         Some(
             self.get(name)?
                 .split(',')
@@ -73,7 +87,7 @@ impl OtelVariables<'_> {
     }
 
     /// Where `TRACES` or `METRICS` go; `None`: nowhere. `flag` takes the place of `OTEL_EXPORTER_OTLP_ENDPOINT`.
-    pub(super) fn collector(&mut self, signal: &str, flag: Option<&str>) -> Option<CollectorSettings> {
+    pub(crate) fn collector(&mut self, signal: &str, flag: Option<&str>) -> Option<CollectorSettings> {
         let exporter = format!("OTEL_{signal}_EXPORTER");
         let is_asked_for = self.lists(&exporter, "otlp") == Some(true);
         let is_none = |value: &str| (value == "none").then_some(());
@@ -111,21 +125,45 @@ impl OtelVariables<'_> {
             ));
             return None;
         }
-        let timeout = self.parsed(&self.option(signal, "TIMEOUT"), "milliseconds above 0", |value| {
-            value.parse::<u32>().ok().filter(|millis| *millis > 0)
-        });
+        let timeout = self.parsed(&self.option(signal, "TIMEOUT"), "milliseconds above 0", milliseconds);
         Some(CollectorSettings {
             url,
             is_grpc,
-            timeout: timeout.map_or(TIMEOUT, |millis| Duration::from_millis(millis.into())),
+            timeout: timeout.unwrap_or(TIMEOUT),
             ca_file: self.get(&self.option(signal, "CERTIFICATE")),
             certificate_file: self.get(&self.option(signal, "CLIENT_CERTIFICATE")),
             key_file: self.get(&self.option(signal, "CLIENT_KEY")),
         })
     }
 
-    /// The sampler that the variables name, or else a parent-based one with the member's own ratio.
-    pub(super) fn sampler(&mut self, own_ratio: f64) -> SamplerSettings {
+    pub(crate) fn metrics(&mut self) -> MetricSettings {
+        let (name, mut headers) = (self.option("METRICS", "HEADERS"), HeaderMap::new());
+        for item in self.get(&name).unwrap_or_default().split_terminator(',') {
+            match header(item) {
+                Some((name, value)) => drop(headers.insert(name, value)),
+                None => self
+                    .warnings
+                    .push(format!("an item of {name} is ignored: it must be NAME=VALUE")),
+            }
+        }
+        let compresses = self.parsed(&self.option("METRICS", "COMPRESSION"), "gzip or none", |value| {
+            matches!(value, "gzip" | "none").then_some(value == "gzip")
+        });
+        let temporality = "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE";
+        let sends_deltas = self.parsed(temporality, "cumulative, delta or lowmemory", |value| {
+            matches!(value, "cumulative" | "delta" | "lowmemory").then_some(value == "delta")
+        });
+        let interval = self.parsed("OTEL_METRIC_EXPORT_INTERVAL", "milliseconds above 0", milliseconds);
+        MetricSettings {
+            interval: interval.unwrap_or(INTERVAL),
+            headers,
+            compresses: compresses == Some(true),
+            sends_deltas: sends_deltas == Some(true),
+        }
+    }
+
+    /// The sampler that the variables name, or else a parent-based one with the process's own ratio.
+    pub(crate) fn sampler(&mut self, own_ratio: f64) -> SamplerSettings {
         let expected = "always_on, always_off or traceidratio, with or without parentbased_";
         let named = self.parsed("OTEL_TRACES_SAMPLER", expected, |value| {
             let root = value.strip_prefix("parentbased_");
@@ -146,25 +184,21 @@ impl OtelVariables<'_> {
         SamplerSettings {
             ratio: ratio.unwrap_or(1.0),
             follows_parent,
+            propagates: self.lists("OTEL_PROPAGATORS", "tracecontext").unwrap_or(true),
         }
     }
 }
 
-/// The resource attributes in the address of a member in Kubernetes, `POD.CLUSTER-peers.NAMESPACE.svc`. A variable from the
-/// operator or the chart would be lost when users set their own `OTEL_RESOURCE_ATTRIBUTES`.
-pub(super) fn kubernetes_attributes(address: &str) -> Vec<(&'static str, &str)> {
-    let labels: Vec<&str> = address.split(['.', ':']).collect();
-    let [pod, service, namespace, "svc", ..] = labels[..] else {
-        return Vec::new();
-    };
-    // The standalone chart has the second name.
-    let cluster = service.strip_suffix("-peers").or(service.strip_suffix("-headless"));
-    vec![
-        ("k8s.pod.name", pod),
-        ("k8s.namespace.name", namespace),
-        ("althing.cluster.name", cluster.unwrap_or(service)),
-        ("service.namespace", namespace),
-    ]
+fn milliseconds(text: &str) -> Option<Duration> {
+    let millis: u32 = text.parse().ok()?;
+    (millis > 0).then(|| Duration::from_millis(millis.into()))
+}
+
+fn header(item: &str) -> Option<(HeaderName, HeaderValue)> {
+    let (name, value) = item.split_once('=')?;
+    let mut value = HeaderValue::from_bytes(&Vec::from_iter(percent_decode_str(value.trim()))).ok()?;
+    value.set_sensitive(true);
+    Some((name.trim().parse().ok()?, value))
 }
 
 #[cfg(test)]
@@ -221,20 +255,23 @@ mod tests {
             ("xray", "", 0.05, true, 1),
         ] {
             let variables = format!("OTEL_TRACES_SAMPLER={sampler} OTEL_TRACES_SAMPLER_ARG={argument}");
-            let expected = (SamplerSettings { ratio, follows_parent }, warnings);
+            let expected = (
+                SamplerSettings {
+                    ratio,
+                    follows_parent,
+                    propagates: true,
+                },
+                warnings,
+            );
             assert_eq!(read(&variables, |variables| variables.sampler(0.05)), expected);
         }
     }
 
     #[test]
-    fn only_an_address_in_kubernetes_names_a_cluster() {
-        for address in [
-            "a-0.a-peers.shop.svc:2380",
-            "a-0.a-headless.shop.svc.cluster.local:2380",
-        ] {
-            let values = kubernetes_attributes(address).into_iter().map(|(_, value)| value);
-            assert_eq!(values.collect::<Vec<_>>(), ["a-0", "shop", "a", "shop"]);
-        }
-        assert_eq!(kubernetes_attributes("10.0.0.1:2380"), []);
+    fn a_header_is_decoded_and_never_quoted_in_a_warning() {
+        let variables = "*HEADERS=other=1 *METRICS_HEADERS=a=b%20c=,secret *COMPRESSION=gzip";
+        let ((settings, warnings), _) = read(variables, |variables| (variables.metrics(), variables.warnings.clone()));
+        assert!(settings.compresses && settings.headers.len() == 1 && settings.headers["a"] == "b c=");
+        assert!(warnings.len() == 1 && !warnings[0].contains("secret"), "{warnings:?}");
     }
 }

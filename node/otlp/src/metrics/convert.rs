@@ -1,0 +1,365 @@
+//! Turns one page after another into OTLP's metrics, in batches that a collector accepts. Pure.
+
+use super::page::{self, MetricKind, Number, SeriesValue};
+use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
+use opentelemetry_proto::tonic::metrics::v1::metric::Data;
+use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
+use opentelemetry_proto::tonic::metrics::v1::{
+    AggregationTemporality, DataPointFlags, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint, Sum,
+};
+use std::collections::BTreeMap;
+
+/// A quarter of what the Collector takes by default over gRPC.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// More than the times, the value and the framing of a point or a metric take.
+const OVERHEAD_BYTES: usize = 64;
+/// For how long the end of a series is repeated while exports fail. Prometheus ends it by itself then.
+const ENDED_NANOS_MAX: u64 = 300_000_000_000;
+
+struct SeriesState {
+    /// As the last page that had it says.
+    total: SeriesValue,
+    /// What is sent, if that is only the increase.
+    delta: Option<SeriesValue>,
+    /// Since when it counts.
+    start: u64,
+    /// The time of that page.
+    seen: u64,
+}
+
+impl SeriesState {
+    fn advance(&mut self, total: SeriesValue, now: u64, sends_deltas: bool) {
+        let before = std::mem::replace(&mut self.total, total);
+        // A tenant's counters begin anew when its keyspace is replaced.
+        let is_reset = self.total.number.float() < before.number.float();
+        if is_reset || sends_deltas {
+            self.start = self.seen;
+        }
+        self.seen = now;
+        self.delta = (sends_deltas && !is_reset).then(|| {
+            let buckets = self.total.buckets.iter().zip(before.buckets);
+            SeriesValue {
+                number: match (self.total.number, before.number) {
+                    (Number::Integer(total), Number::Integer(before)) => Number::Integer(total - before),
+                    (total, before) => Number::Float(total.float() - before.float()),
+                },
+                buckets: buckets.map(|(total, before)| total.saturating_sub(before)).collect(),
+            }
+        });
+    }
+}
+
+struct FamilyState {
+    help: String,
+    kind: MetricKind,
+    bounds: Vec<f64>,
+    /// By their labels.
+    series: BTreeMap<String, SeriesState>,
+}
+
+/// Remembers the last page. A series that it had and the next lacks is marked as ended, or Prometheus would show it for five more minutes.
+pub(super) struct PageConverter {
+    families: BTreeMap<String, FamilyState>,
+    /// The time of the last page, in nanoseconds since 1970.
+    now: u64,
+    sends_deltas: bool,
+}
+
+impl PageConverter {
+    pub(super) fn new(now: u64, sends_deltas: bool) -> Self {
+        Self {
+            families: BTreeMap::new(),
+            now,
+            sends_deltas,
+        }
+    }
+
+    /// Returns the metrics of each request.
+    pub(super) fn convert(&mut self, pages: &[&str], renamed: &[(&str, &str)], now: u64) -> Vec<Vec<Metric>> {
+        let start = std::mem::replace(&mut self.now, now);
+        for family in pages.iter().flat_map(|page| page::families(page)) {
+            let other_name = renamed.iter().find(|(name, _)| *name == family.name);
+            let name = other_name.map_or(family.name, |(_, name)| name).to_owned();
+            let known = self.families.entry(name).or_insert_with(|| FamilyState {
+                help: family.help.to_owned(),
+                kind: family.kind,
+                bounds: family.bounds,
+                series: BTreeMap::new(),
+            });
+            let sends_deltas = self.sends_deltas && family.kind != MetricKind::Gauge;
+            for (labels, total) in family.series {
+                match known.series.get_mut(labels) {
+                    Some(series) => series.advance(total, now, sends_deltas),
+                    None => drop(known.series.insert(
+                        labels.to_owned(),
+                        SeriesState {
+                            total,
+                            delta: None,
+                            start,
+                            seen: now,
+                        },
+                    )),
+                }
+            }
+        }
+        let batches = self.batches();
+        self.forget_older(ENDED_NANOS_MAX);
+        batches
+    }
+
+    /// The collector has heard which series have ended.
+    pub(super) fn forget_ended(&mut self) {
+        self.forget_older(0);
+    }
+
+    fn forget_older(&mut self, nanos: u64) {
+        for family in self.families.values_mut() {
+            family
+                .series
+                .retain(|_, series| series.seen.abs_diff(self.now) <= nanos);
+        }
+    }
+
+    fn batches(&self) -> Vec<Vec<Metric>> {
+        let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (name, family) in &self.families {
+            let mut left = family.series.iter().peekable();
+            while left.peek().is_some() {
+                bytes += OVERHEAD_BYTES + name.len() + family.help.len();
+                let fitting = std::iter::from_fn(|| {
+                    left.next_if(|(labels, series)| {
+                        let has_room = bytes < BATCH_BYTES_MAX;
+                        bytes += OVERHEAD_BYTES + 2 * labels.len() + 16 * series.total.buckets.len();
+                        has_room
+                    })
+                });
+                let fitting = Vec::from_iter(fitting);
+                batch.extend((!fitting.is_empty()).then(|| self.metric(name, family, &fitting)));
+                if bytes >= BATCH_BYTES_MAX {
+                    batches.push(std::mem::take(&mut batch));
+                    bytes = 0;
+                }
+            }
+        }
+        batches.extend((!batch.is_empty()).then_some(batch));
+        batches
+    }
+
+    fn metric(&self, name: &str, family: &FamilyState, series: &[(&String, &SeriesState)]) -> Metric {
+        let aggregation_temporality = if self.sends_deltas {
+            AggregationTemporality::Delta
+        } else {
+            AggregationTemporality::Cumulative
+        }
+        .into();
+        let numbers = || {
+            series
+                .iter()
+                .map(|(labels, series)| self.number(labels, series))
+                .collect()
+        };
+        let data = match family.kind {
+            MetricKind::Gauge => Data::Gauge(Gauge { data_points: numbers() }),
+            MetricKind::Counter => Data::Sum(Sum {
+                data_points: numbers(),
+                aggregation_temporality,
+                is_monotonic: true,
+            }),
+            MetricKind::Histogram => Data::Histogram(Histogram {
+                data_points: series
+                    .iter()
+                    .map(|(labels, series)| self.histogram(labels, series, &family.bounds))
+                    .collect(),
+                aggregation_temporality,
+            }),
+        };
+        Metric {
+            name: name.to_owned(),
+            description: family.help.clone(),
+            data: Some(data),
+            ..Metric::default()
+        }
+    }
+
+    /// The value to send, which an ended series lacks, and the flags that say so.
+    fn present<'a>(&self, series: &'a SeriesState) -> (Option<&'a SeriesValue>, u32) {
+        if series.seen == self.now {
+            (Some(series.delta.as_ref().unwrap_or(&series.total)), 0)
+        } else {
+            (None, DataPointFlags::NoRecordedValueMask as u32)
+        }
+    }
+
+    fn number(&self, labels: &str, series: &SeriesState) -> NumberDataPoint {
+        let (value, flags) = self.present(series);
+        NumberDataPoint {
+            attributes: attributes(labels),
+            start_time_unix_nano: series.start,
+            time_unix_nano: self.now,
+            exemplars: Vec::new(),
+            flags,
+            value: value.map(|value| match value.number {
+                Number::Integer(value) => Value::AsInt(value),
+                Number::Float(value) => Value::AsDouble(value),
+            }),
+        }
+    }
+
+    fn histogram(&self, labels: &str, series: &SeriesState, bounds: &[f64]) -> HistogramDataPoint {
+        let (value, flags) = self.present(series);
+        // Prometheus ends only the sum and the buckets that a point has.
+        let bucket_counts = value.map_or_else(|| vec![0; bounds.len() + 1], |value| value.buckets.clone());
+        HistogramDataPoint {
+            attributes: attributes(labels),
+            start_time_unix_nano: series.start,
+            time_unix_nano: self.now,
+            count: bucket_counts.iter().sum(),
+            sum: Some(value.map_or(0.0, |value| value.number.float())),
+            bucket_counts,
+            explicit_bounds: bounds.to_vec(),
+            flags,
+            ..HistogramDataPoint::default()
+        }
+    }
+}
+
+fn attributes(labels: &str) -> Vec<KeyValue> {
+    let attribute = |(name, value): (&str, String)| KeyValue {
+        key: name.to_owned(),
+        value: Some(AnyValue {
+            value: Some(any_value::Value::StringValue(value)),
+        }),
+        ..KeyValue::default()
+    };
+    page::labels(labels).map(attribute).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use prometheus_client::metrics::family::Family;
+    use prometheus_client::metrics::{counter, gauge, histogram};
+    use prometheus_client::registry::{self, Registry};
+    use prost::Message;
+    use std::sync::atomic::AtomicU64;
+
+    type Labels = [(&'static str, String); 2];
+
+    fn labels(keyspace: &str) -> Labels {
+        [("keyspace", keyspace.to_owned()), ("kind", "put".to_owned())]
+    }
+
+    fn page(metric: &(impl registry::Metric + Clone)) -> String {
+        let (mut registry, mut page) = (Registry::default(), String::new());
+        registry.register("calls", "Calls", metric.clone());
+        prometheus_client::encoding::text::encode(&mut page, &registry).unwrap();
+        page
+    }
+
+    fn histograms() -> Family<Labels, histogram::Histogram> {
+        Family::new_with_constructor(|| histogram::Histogram::new([0.5, 2.0]))
+    }
+
+    fn only(batches: Vec<Vec<Metric>>) -> (String, Data) {
+        let [metric] = batches.concat().try_into().unwrap();
+        (metric.name, metric.data.unwrap())
+    }
+
+    #[test]
+    fn a_histogram_keeps_its_buckets_and_any_label_value() {
+        let (family, odd) = (histograms(), "a\"} \\n,b=\n\u{e9}");
+        family.get_or_create(&labels("z")).observe(1.0);
+        for value in [0.25, 0.5, 9.0] {
+            family.get_or_create(&labels(odd)).observe(value);
+        }
+        let (name, Data::Histogram(found)) = only(PageConverter::new(1, false).convert(&[&page(&family)], &[], 2))
+        else {
+            panic!("no histogram")
+        };
+        let [point, other] = &found.data_points[..] else {
+            panic!("{found:?}")
+        };
+        assert_eq!((name.as_str(), point.count, point.sum), ("calls", 3, Some(9.75)));
+        assert_eq!([&point.bucket_counts[..], &other.bucket_counts], [[2, 0, 1], [0, 1, 0]]);
+        assert_eq!(point.explicit_bounds, [0.5, 2.0]);
+        let found = point
+            .attributes
+            .iter()
+            .map(|one| (one.key.as_str(), one.value.clone().unwrap().value.unwrap()));
+        assert!(found.eq(labels(odd).map(|(name, value)| (name, any_value::Value::StringValue(value)))));
+    }
+
+    #[test]
+    fn a_gauge_may_be_infinite_and_have_another_name() {
+        let gauge = gauge::Gauge::<f64, AtomicU64>::default();
+        gauge.set(f64::INFINITY);
+        let (name, Data::Gauge(found)) =
+            only(PageConverter::new(1, false).convert(&[&page(&gauge)], &[("calls", "all.calls")], 2))
+        else {
+            panic!("no gauge")
+        };
+        assert_eq!(
+            (name.as_str(), found.data_points[0].value),
+            ("all.calls", Some(Value::AsDouble(f64::INFINITY)))
+        );
+    }
+
+    #[test]
+    fn a_counter_says_since_when_it_counts_and_its_end_is_repeated_until_it_has_arrived() {
+        for (sends_deltas, second) in [(false, (0, Some(8))), (true, (1, Some(3)))] {
+            let mut converter = PageConverter::new(0, sends_deltas);
+            let steps = [
+                (Some(5), (0, Some(5))),
+                (Some(8), second),
+                (Some(2), (2, Some(2))),
+                (None, (2, None)),
+                (None, (2, None)),
+            ];
+            for (now, (total, (start, value))) in (1..).zip(steps) {
+                let family = Family::<Labels, counter::Counter>::default();
+                if let Some(total) = total {
+                    family.get_or_create(&labels("blue")).inc_by(total);
+                }
+                let (name, Data::Sum(found)) = only(converter.convert(&[&page(&family)], &[], now)) else {
+                    panic!("no sum")
+                };
+                let point = &found.data_points[0];
+                assert_eq!(
+                    (name.as_str(), point.flags),
+                    ("calls_total", u32::from(total.is_none()))
+                );
+                assert_eq!(
+                    (point.start_time_unix_nano, point.value),
+                    (start, value.map(Value::AsInt)),
+                    "at {now}"
+                );
+            }
+            converter.forget_ended();
+            assert!(converter.convert(&[], &[], 9).is_empty());
+        }
+    }
+
+    #[test]
+    fn more_series_than_one_request_may_have_all_arrive_in_small_ones() {
+        const SERIES: usize = 30_000;
+        let family = histograms();
+        (0..SERIES).for_each(|tenant| family.get_or_create(&labels(&format!("{tenant:063}"))).observe(1.0));
+        let batches = PageConverter::new(1, false).convert(&[&page(&family)], &[], 2);
+        let sizes = Vec::from_iter(
+            batches
+                .iter()
+                .map(|batch| batch.iter().map(Message::encoded_len).sum::<usize>()),
+        );
+        assert!(
+            sizes.iter().sum::<usize>() > 4 << 20 && sizes.iter().all(|size| *size <= BATCH_BYTES_MAX),
+            "{sizes:?}"
+        );
+        let points = batches.into_iter().flatten().map(|metric| {
+            let Some(Data::Histogram(found)) = metric.data else {
+                panic!("no histogram")
+            };
+            found.data_points.len()
+        });
+        assert_eq!(points.sum::<usize>(), SERIES);
+    }
+}

@@ -1,0 +1,94 @@
+//! The context of a trace in a call between members. Only members with `FeatureLevel::TRACES` get one. Pure.
+//!
+//! ```text
+//! call := Request (240) : context | ask (`althing_routing::message`)
+//!         Entry (241)   : context | group u64 | boot u64 | request u64; not answered
+//! context := trace id, 16 bytes | span id, 8 bytes
+//! ```
+
+use althing_raft::ids::GroupId;
+use althing_shard::envelope::{BootNonce, CommandId};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use opentelemetry::Context;
+use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags, TraceState};
+
+const REQUEST: u8 = 240;
+const ENTRY: u8 = 241;
+
+/// What belongs to a trace.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum TracedCall {
+    /// This encoded request.
+    Request(Bytes),
+    /// The entry of this command, which Raft brings.
+    Entry(GroupId, CommandId),
+}
+
+impl TracedCall {
+    pub(crate) fn encode(&self, parent: &Context) -> Bytes {
+        let (mut bytes, span) = (BytesMut::new(), parent.span());
+        bytes.put_u8(if matches!(self, Self::Request(_)) {
+            REQUEST
+        } else {
+            ENTRY
+        });
+        bytes.put_slice(&span.span_context().trace_id().to_bytes());
+        bytes.put_slice(&span.span_context().span_id().to_bytes());
+        match self {
+            Self::Request(request) => bytes.put_slice(request),
+            Self::Entry(group, (boot, request)) => [group.0, boot.0, *request]
+                .into_iter()
+                .for_each(|number| bytes.put_u64_le(number)),
+        }
+        bytes.freeze()
+    }
+
+    /// With its parent; `None` for any other call.
+    pub(crate) fn decode(body: &Bytes) -> Option<(Context, Self)> {
+        let tag = body.first().filter(|tag| matches!(**tag, REQUEST | ENTRY))?;
+        let mut rest = body.slice(1..);
+        let (trace, span) = (rest.try_get_u128().ok()?, rest.try_get_u64().ok()?);
+        let parent = SpanContext::new(trace.into(), span.into(), TraceFlags::SAMPLED, true, TraceState::NONE);
+        let call = if *tag == REQUEST {
+            Self::Request(rest)
+        } else {
+            let mut number = || rest.try_get_u64_le().ok();
+            Self::Entry(GroupId(number()?), (BootNonce(number()?), number()?))
+        };
+        Some((Context::new().with_remote_span_context(parent), call))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use althing_routing::message::ShardRequest;
+
+    #[test]
+    fn a_call_keeps_its_parent_and_neither_a_part_of_it_nor_a_plain_request_is_taken_for_one() {
+        let span = SpanContext::new(
+            0x0102.into(),
+            0x0304.into(),
+            TraceFlags::SAMPLED,
+            true,
+            TraceState::NONE,
+        );
+        let (parent, plain) = (
+            Context::new().with_remote_span_context(span.clone()),
+            ShardRequest::Control(Bytes::from(vec![b' '; 99])).encode(),
+        );
+        let entry = TracedCall::Entry(GroupId(1), (BootNonce(2), 3));
+        for call in [TracedCall::Request(plain.clone()), entry.clone()] {
+            let (found, decoded) = TracedCall::decode(&call.encode(&parent)).unwrap();
+            assert_eq!((found.span().span_context(), &decoded), (&span, &call));
+            assert!(ShardRequest::decode(call.encode(&parent)).is_err());
+        }
+        let whole = entry.encode(&parent);
+        assert!(
+            (0..whole.len())
+                .map(|end| whole.slice(..end))
+                .chain([plain])
+                .all(|bytes| TracedCall::decode(&bytes).is_none())
+        );
+    }
+}
