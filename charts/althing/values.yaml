@@ -61,6 +61,14 @@ log:
   format: json  # json or text
   filter: info  # a tracing filter, such as info or debug
 
+# Where the operator sends its own metrics and traces. Members have spec.telemetry.otlp of their RaftCluster.
+telemetry:
+  otlp:
+    endpoint: ""  # URL of a collector, such as http://otel-collector.monitoring:4317; empty: nothing is sent
+    protocol: grpc  # grpc or http/protobuf
+    headersSecretName: ""  # a Secret whose entry `headers` has NAME=VALUE pairs, separated by commas
+    caSecretName: ""  # a Secret with the collector's CA in ca.crt; empty: public CAs
+
 # Further environment variables of the operator, as a list of {name, value}.
 extraEnv: []
 
@@ -81,10 +89,10 @@ monitoring:
   serviceMonitor:
     enabled: false  # scrape the operator and the members
     interval: 15s  # scrape interval
-    labels: {}  # extra labels
+    labels: {}  # extra labels; kube-prometheus-stack needs {release: ITS_RELEASE}
   prometheusRule:
     enabled: false  # install the alerts
-    labels: {}  # extra labels
+    labels: {}  # extra labels; kube-prometheus-stack needs {release: ITS_RELEASE}
     # Address at which you serve the files of `docs/runbooks`, for links from alerts and dashboards. Without it, they name the
     # runbook's page in the manual.
     runbookBaseUrl: ""

@@ -1,3 +1,5 @@
+{{- /* After `helm upgrade --reuse-values` from a release without these values, they have no defaults. */ -}}
+{{- $otlp := (.Values.telemetry).otlp | default dict -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -63,6 +65,19 @@ spec:
             {{- end }}
             - {name: ALTHING_LOG_FORMAT, value: {{ .Values.log.format | quote }}}
             - {name: RUST_LOG, value: {{ .Values.log.filter | quote }}}
+            {{- if $otlp.endpoint }}
+            - {name: OTEL_EXPORTER_OTLP_ENDPOINT, value: {{ $otlp.endpoint | quote }}}
+            - {name: OTEL_EXPORTER_OTLP_PROTOCOL, value: {{ $otlp.protocol | default "grpc" | quote }}}
+            - name: OTEL_RESOURCE_ATTRIBUTES
+              value: service.namespace=$(POD_NAMESPACE),service.instance.id=$(POD_NAME),k8s.namespace.name=$(POD_NAMESPACE),k8s.pod.name=$(POD_NAME),k8s.deployment.name={{ include "althing.name" . }}
+            {{- end }}
+            {{- with $otlp.headersSecretName }}
+            - name: OTEL_EXPORTER_OTLP_HEADERS
+              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: headers, optional: true}}
+            {{- end }}
+            {{- if $otlp.caSecretName }}
+            - {name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: /etc/althing-otlp/ca.crt}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -79,6 +94,13 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+      {{- with $otlp.caSecretName }}
+          volumeMounts:
+            - {name: otlp-ca, mountPath: /etc/althing-otlp, readOnly: true}
+      volumes:
+        - name: otlp-ca
+          secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}], optional: true}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
       {{- end }}
