@@ -10,7 +10,7 @@ export function asker(url, { from, to, variables }, { templating }) {
 
   /** The series of a query, each with its labels as `metric`, and pairs of time and value as `values`. */
   async function ask({ expr, instant }, step) {
-    const known = { ...variables, ...all, __interval: `${step}s` };
+    const known = { ...variables, ...all, __interval: `${step}s`, __range: `${to - from}s` };
     const query = expr.replace(/\$(\w+)/g, (_, name) => known[name]);
     const [path, times] = instant ? ['query', { time: to }] : ['query_range', { start: from, end: to, step }];
     const answer = await fetch(`${url}/api/v1/${path}`, { method: 'POST', body: new URLSearchParams({ query, ...times }) });
@@ -19,11 +19,12 @@ export function asker(url, { from, to, variables }, { templating }) {
     return data.result.map(({ metric, value, values }) => ({ metric, values: values ?? [value] }));
   }
 
-  /** For each query of a panel its series. */
-  async function panel({ title, targets = [] }) {
+  /** For each query of a panel its series. Only a graph that says why may have none. */
+  async function panel({ title, type, fieldConfig, targets = [] }) {
     const answers = await Promise.all(targets.map(target => ask(target, finest)));
     const empty = targets.find((_, at) => answers[at].length === 0);
-    if (empty) throw new Error(`the panel "${title}" has no data for ${empty.expr}`);
+    const saysWhy = type === 'timeseries' && fieldConfig.defaults.noValue;
+    if (empty && !saysWhy) throw new Error(`the panel "${title}" has no data for ${empty.expr}`);
     return answers;
   }
 

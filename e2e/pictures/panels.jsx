@@ -36,6 +36,10 @@ function mark(plot, marks) {
 }
 
 function Graph({ panel, frames, width, height, picture }) {
+  if (frames.length === 0) {
+    const style = { width, height, display: 'grid', placeItems: 'center', color: theme.colors.text.secondary };
+    return <div style={style}>{panel.fieldConfig.defaults.noValue}</div>;
+  }
   const [from, to] = [dateTime(picture.from * 1000), dateTime(picture.to * 1000)];
   const range = { from, to, raw: { from, to } };
   return (
@@ -52,8 +56,8 @@ function Graph({ panel, frames, width, height, picture }) {
 
 function Stat({ panel, frames, width, height }) {
   const field = frames[0].fields[1];
-  const { colorMode, graphMode } = panel.options;
-  return <BigValue value={field.display(field.values[0])} {...{ width, height, theme, colorMode, graphMode }} textMode="value" justifyMode="center" />;
+  const { colorMode, graphMode, text } = panel.options;
+  return <BigValue value={field.display(field.values[0])} {...{ width, height, theme, colorMode, graphMode, text }} textMode="value" justifyMode="center" />;
 }
 
 function Rows({ panel, frames, width, height }) {

@@ -1,12 +1,30 @@
 groups:
   - name: althing-availability
     rules:
+      # Lets dashboards tell "no alerts" from "no rules".
+      - record: althing:rules_loaded
+        expr: vector(1)
+      # Members and operators that push, and have missed four exports. Prometheus returns their last values for five minutes, so
+      # alerts that these would hide or prolong leave them out.
+      - record: althing:silent
+        expr: |
+          time() - max by (job, instance) (timestamp(althing_member_info) or timestamp(althing_operator_leader)) > 60
+          unless on (job, instance) up
+      # A silent member has no series here, like a pod without an address: it may have been removed on purpose.
+      - record: althing:member_up
+        expr: |
+          max by (namespace, althing_cluster, pod) (up{job="althing"})
+          or group by (namespace, althing_cluster, pod) (althing_member_info{althing_cluster!=""} unless on (job, instance) althing:silent)
       # A restart of a node, or pulling a large image, takes less than five minutes.
+      # If all members are gone, only the operator knows that the cluster was not deleted.
       - alert: AlthingMemberDown
         expr: |
-          max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners)
-            - count by (namespace, althing_cluster) (up{job="althing"} == 1) > 0
-          or count by (namespace, althing_cluster) (up{job="althing"} == 0)
+          max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners unless on (job, instance) althing:silent)
+            - count by (namespace, althing_cluster) (althing:member_up == 1) > 0
+          or count by (namespace, althing_cluster) (althing:member_up == 0)
+          or max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 0
+            and on (namespace, althing_cluster) max_over_time(althing:member_up[1d]) > 0
+            unless on (namespace, althing_cluster) althing:member_up
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -20,25 +38,25 @@ groups:
       # The only member that labels a shard may be cut off from a leader that the operator sees.
       - alert: AlthingNoLeader
         expr: |
-          max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0
-            unless on (namespace, althing_cluster) min by (namespace, althing_cluster) (label_join(althing_keyspace_available, "althing_cluster", "", "name")) == 1
-          or label_replace(max by (namespace, althing_cluster) (up{job="althing"}) == 0, "shard", "(all)", "", "")
+          max by (namespace, althing_cluster, shard) (althing_raft_has_leader unless on (job, instance) althing:silent) == 0
+            unless on (namespace, althing_cluster) min by (namespace, althing_cluster) (label_join(althing_keyspace_available unless on (job, instance) althing:silent, "althing_cluster", "", "name")) == 1
+          or label_replace(max by (namespace, althing_cluster) (althing:member_up) == 0, "shard", "(all)", "", "")
           or label_replace(
             max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="QuorumHealthy",status="False"}, "althing_cluster", "", "name")) > 0
-              unless on (namespace, althing_cluster) up{job="althing"},
+              unless on (namespace, althing_cluster) althing:member_up,
             "shard", "(all)", "", ""
           )
           or label_replace(
             max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="QuorumHealthy",status="False"}, "althing_cluster", "", "name")) > 0
-              and count by (namespace, althing_cluster) (up{job="althing"} == 1) < max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners or althing_raft_voters)
-              unless on (namespace, althing_cluster) max by (namespace, althing_cluster, shard) (althing_raft_has_leader) == 0,
+              and count by (namespace, althing_cluster) (althing:member_up == 1) < max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners or althing_raft_voters)
+              unless on (namespace, althing_cluster) max by (namespace, althing_cluster, shard) (althing_raft_has_leader unless on (job, instance) althing:silent) == 0,
             "shard", "(unknown)", "", ""
           )
           or label_replace(
             max by (namespace, althing_cluster) (label_join(althing_cluster_condition{type="Available",status="Unknown"}, "althing_cluster", "", "name")) > 0
               and max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 0
-              and max by (namespace, althing_cluster) (max_over_time(up{job="althing"}[1d])) > 0
-              unless on (namespace, althing_cluster) up{job="althing"},
+              and max by (namespace, althing_cluster) (max_over_time(althing:member_up[1d])) > 0
+              unless on (namespace, althing_cluster) althing:member_up,
             "shard", "(all)", "", ""
           )
         for: 30s
@@ -50,7 +68,7 @@ groups:
           dashboard_url: "GRAFANA/d/althing-shards?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
       - alert: AlthingKeyspaceDown
         expr: |
-          max by (namespace, althing_cluster, keyspace) (label_join(althing_keyspace_available, "althing_cluster", "", "name")) == 0
+          max by (namespace, althing_cluster, keyspace) (label_join(althing_keyspace_available unless on (job, instance) althing:silent, "althing_cluster", "", "name")) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -60,7 +78,7 @@ groups:
           dashboard_url: "GRAFANA/d/althing-keyspaces?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-keyspace={{ $labels.keyspace }}"
       - alert: AlthingShardsWithoutLeader
         expr: |
-          max by (namespace, althing_cluster, pod) (althing_groups_leaderless) > 0
+          max by (namespace, althing_cluster, pod) (althing_groups_leaderless unless on (job, instance) althing:silent) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -71,13 +89,13 @@ groups:
       # The operator knows the weakest shard. The count of members works without the operator.
       - alert: AlthingQuorumAtRisk
         expr: |
-          count by (namespace, althing_cluster) (up{job="althing"} == 1)
-            <= floor(max by (namespace, althing_cluster) (althing_raft_voters) / 2) + 1
+          count by (namespace, althing_cluster) (althing:member_up == 1)
+            <= floor(max by (namespace, althing_cluster) (althing_raft_voters unless on (job, instance) althing:silent) / 2) + 1
           and (
-            max by (namespace, althing_cluster) (althing_raft_voters) > 2
+            max by (namespace, althing_cluster) (althing_raft_voters unless on (job, instance) althing:silent) > 2
             or max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 2
           )
-          or min by (namespace, althing_cluster) (label_join(althing_cluster_members_spare, "althing_cluster", "", "name")) < 1
+          or min by (namespace, althing_cluster) (label_join(althing_cluster_members_spare unless on (job, instance) althing:silent, "althing_cluster", "", "name")) < 1
             and max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 2
         for: 5m
         labels: {severity: critical}
@@ -90,9 +108,9 @@ groups:
       - alert: AlthingMembersMissing
         expr: |
           (max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) <= 9)
-            - max by (namespace, althing_cluster) (althing_raft_voters) > 0
+            - max by (namespace, althing_cluster) (althing_raft_voters unless on (job, instance) althing:silent) > 0
           or (max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared, "althing_cluster", "", "name")) > 9)
-            - max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners) > 0
+            - max by (namespace, althing_cluster) (althing_raft_voters + althing_raft_learners unless on (job, instance) althing:silent) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -234,7 +252,7 @@ groups:
           summary: "{{ if $labels.keyspace }}Keyspace {{ $labels.keyspace }} of {{ $labels.namespace }}/{{ $labels.althing_cluster }} reaches its quota{{ else }}The volume of {{ $labels.namespace }}/{{ $labels.pod }} is full{{ end }} in {{ $value | humanizeDuration }}"
           description: "This forecast assumes the growth of the last hours. When it is full, puts are refused with `database space exceeded`; reads, deletions and compactions go on."
           runbook_url: RUNBOOKS/AlthingFullSoon.md
-          dashboard_url: "GRAFANA/d/althing-cluster?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}"
+          dashboard_url: "GRAFANA/d/althing-{{ if $labels.keyspace }}keyspaces{{ else }}cluster{{ end }}?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}{{ with $labels.keyspace }}&var-keyspace={{ . }}{{ end }}"
       # Large responses of one keyspace begin to wait at half of their budget.
       # One keyspace gets at most three quarters of the key index.
       - alert: AlthingMemoryAlmostFull
@@ -250,7 +268,7 @@ groups:
           dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
       - alert: AlthingWritesRefused
         expr: |
-          max by (namespace, althing_cluster, keyspace) (althing_writes_refused) > 0
+          max by (namespace, althing_cluster, keyspace) (althing_writes_refused unless on (job, instance) althing:silent) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -287,7 +305,10 @@ groups:
       # operator.
       - alert: AlthingOperatorNotLeading
         expr: |
-          max by (namespace, service) (althing_operator_leader{namespace="OPERATOR_NAMESPACE",service="OPERATOR_SERVICE"}) < 1
+          max by (namespace, service) (
+            althing_operator_leader{namespace="OPERATOR_NAMESPACE",service="OPERATOR_SERVICE"} unless on (job, instance) althing:silent
+            or 0 * althing_operator_leader{namespace="OPERATOR_NAMESPACE",service="OPERATOR_SERVICE"}
+          ) < 1
           or absent(althing_operator_leader{namespace="OPERATOR_NAMESPACE",service="OPERATOR_SERVICE"})
         for: 2m
         labels: {severity: warning}

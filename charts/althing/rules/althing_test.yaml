@@ -288,7 +288,7 @@ tests:
               summary: "Keyspace orders of n/c reaches its quota in 4h 0m 0s"
               description: *full-soon
               runbook_url: RUNBOOKS/AlthingFullSoon.md
-              dashboard_url: GRAFANA/d/althing-cluster?var-namespace=n&var-cluster=c
+              dashboard_url: GRAFANA/d/althing-keyspaces?var-namespace=n&var-cluster=c&var-keyspace=orders
   - name: an operator that is gone, or that does not lead, is reported, although another installation is well
     interval: 15s
     input_series:

@@ -1,8 +1,10 @@
 //! One cluster. Below its health, the rows follow a request from the client to the disk and back.
 
 use super::dashboard::{Dashboard, Row, closed, golden_signals, open};
-use super::panel::{Look, Unit, baseline, graph, heatmap, stat, table};
-use super::{CLUSTER, MARKS, NAMESPACE, NONE_IS_BETTER, NONE_IS_NEEDED, PLAIN};
+use super::forecast::{extrapolation, forecast};
+use super::panel::{Look, Rank, Unit, baseline, graph, heatmap, stat, table};
+use super::subject::{CLUSTER, NAMESPACE, banner};
+use super::{MARKS, NONE_IS_BETTER, NONE_IS_NEEDED, PLAIN};
 
 /// The 99th percentile of the time of reads and writes.
 const P99: &str = "histogram_quantile(0.99, sum by (le) (rate(althing_grpc_request_duration_seconds_bucket{CLUSTER,REQUESTS}[RATE])))";
@@ -15,6 +17,10 @@ pub(super) fn dashboard() -> Dashboard {
         description: "One RaftCluster: whether it is healthy, and where its requests wait. The rows follow a request from the client to the disk and back.",
         variables: &[NAMESPACE, CLUSTER],
         marks: &MARKS,
+        banner: banner(
+            "althing_member_info{CLUSTER}",
+            "No data: no member of this cluster reports",
+        ),
         rows: vec![
             signals(),
             health(),
@@ -76,7 +82,7 @@ fn signals() -> Row {
         graph(
             "Saturation",
             Unit::Share,
-            "How much of each limited resource is used, at the member that uses most of it. The disk of the log is busy while it writes. For the CPU, it is the share of the requests that the member could serve, as it forecasts itself.",
+            "How much of each limited resource is used, at the member that uses most of it. The disk of the log is busy while it writes. For the CPU, it is the share of the requests that the member could serve, as it forecasts itself. Without a quota or that forecast, there is no such line.",
             &[
                 (
                     "max(rate(althing_wal_fsync_duration_seconds_sum{CLUSTER}[RATE]))",
@@ -86,17 +92,18 @@ fn signals() -> Row {
                     "1 - min(althing_volume_free_bytes{CLUSTER} / althing_volume_size_bytes{CLUSTER})",
                     "volume",
                 ),
-                ("max(althing_keyspace_quota_used_ratio{CLUSTER})", "quota"),
+                ("max(althing_keyspace_quota_used_ratio{CLUSTER}) > 0", "quota"),
                 (
                     "max(althing_client_connections{CLUSTER} / althing_client_connections_max{CLUSTER})",
                     "connections",
                 ),
                 (
-                    "max(sum by (pod) (rate(althing_grpc_requests_total{CLUSTER}[RATE])) / max by (pod) (althing_client_requests_max{CLUSTER}))",
+                    "max(sum by (pod) (rate(althing_grpc_requests_total{CLUSTER}[RATE])) / max by (pod) (althing_client_requests_max{CLUSTER} < Inf))",
                     "CPU",
                 ),
             ],
         )
+        .if_empty("No member reports")
         .reaches(1.0)
         .runbook("AlthingSaturated")
         .see("members"),
@@ -110,8 +117,8 @@ fn health() -> Row {
             stat(
                 "Members missing",
                 Unit::Count,
-                "Declared members that do not respond.",
-                r#"max(althing_cluster_members_declared{DECLARED}) - (count(up{job="althing",CLUSTER} == 1) or vector(0))"#,
+                "Declared members that fail their scrape, or have sent nothing for a minute.",
+                r#"max(althing_cluster_members_declared{DECLARED}) - (count(group by (pod) (up{job="althing",CLUSTER} == 1 or timestamp(althing_member_info{CLUSTER}) IS_RECENT)) or vector(0))"#,
                 NONE_IS_NEEDED,
             )
             .runbook("AlthingMemberDown")
@@ -171,7 +178,7 @@ fn health() -> Row {
                 r#"max(time() - (althing_backup_newest_timestamp_seconds{DECLARED,work="Backup"} > 0)) or 0 * count(althing_backup_newest_timestamp_seconds{DECLARED}) - 1"#,
                 PLAIN,
             )
-            .word(-1, "none")
+            .word(-1, "no backup", "red")
             .runbook("AlthingBackupFailing")
             .see("operator")
             .sized(3, 4),
@@ -179,9 +186,10 @@ fn health() -> Row {
                 "Alerts",
                 Unit::Count,
                 "Alerts that fire for this cluster, if its Prometheus has the chart's rules.",
-                r#"count(ALERTS{CLUSTER,alertstate="firing"}) or vector(0)"#,
+                r#"count(ALERTS{CLUSTER,alertstate="firing"}) or 0 * count(althing:rules_loaded)"#,
                 NONE_IS_BETTER,
             )
+            .if_unknown("no rules")
             .sized(3, 4),
             table(
                 "Members",
@@ -295,6 +303,8 @@ fn clients() -> Row {
                 "Watches of clients, by keyspace.",
                 &[("sum by (keyspace) (althing_keyspace_watches{CLUSTER})", "{{keyspace}}")],
             )
+            .top(Rank::HighestPeak)
+            .lines_open_keyspace()
             .see("keyspaces"),
         ],
     )
@@ -418,22 +428,16 @@ fn state() -> Row {
                 &[("max by (pod) (althing_apply_lag{CLUSTER})", "{{pod}}")],
             )
             .runbook("AlthingApplyLag"),
-            graph(
-                "Full in",
-                Unit::Seconds,
-                "Forecast of the time until a member's volume or a keyspace's quota is full. There is none beyond 30 days, or while the members have too little history.",
-                &[
-                    (
-                        r#"min by (pod) (althing_volume_full_in_seconds{CLUSTER}) < 2592000 or on () label_replace(vector(2592000), "pod", "no forecast", "", "")"#,
-                        "volume: {{pod}}",
-                    ),
-                    (
-                        r#"min by (keyspace) (althing_keyspace_full_in_seconds{CLUSTER}) < 2592000 or on () label_replace(vector(2592000), "keyspace", "no forecast", "", "")"#,
-                        "quota: {{keyspace}}",
-                    ),
-                ],
+            forecast("Quota", "min by (keyspace) (althing_keyspace_full_in_seconds{CLUSTER})", "{{keyspace}}")
+                .lines_open_keyspace()
+                .see("keyspaces"),
+            forecast("Volume", "min by (pod) (althing_volume_full_in_seconds{CLUSTER})", "{{pod}}").sized(12, 8),
+            extrapolation(
+                "Volume",
+                "1 - min by (pod) (althing_volume_free_bytes{CLUSTER} / althing_volume_size_bytes{CLUSTER})",
+                "{{pod}}",
             )
-            .runbook("AlthingFullSoon"),
+            .sized(12, 8),
         ],
     )
 }

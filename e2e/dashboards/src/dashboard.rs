@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::panel::{Panel, datasource, uid};
+use super::subject::Variable;
 use super::words::fill;
 
 /// Columns of Grafana's grid.
@@ -11,14 +12,9 @@ const GRID: usize = 24;
 /// The version of the format. Newer releases of Grafana convert it when they read it.
 const SCHEMA_VERSION: u32 = 39;
 
-/// What people choose at the top of a dashboard.
-pub(super) struct Variable {
-    pub(super) name: &'static str,
-    pub(super) label: &'static str,
-    pub(super) query: &'static str,
-    /// Whether several may be chosen; then all are at first.
-    pub(super) several: bool,
-}
+const TAG: &str = "althing";
+/// Of the dashboards that can show several clusters.
+const MULTI_CLUSTER_TAG: &str = "althing-multi-cluster";
 
 /// Events that are marked in all panels. The query gives a number above zero at each of them.
 pub(super) struct Mark {
@@ -43,6 +39,7 @@ pub(super) struct Dashboard {
     pub(super) description: &'static str,
     pub(super) variables: &'static [Variable],
     pub(super) marks: &'static [Mark],
+    pub(super) banner: Panel,
     pub(super) rows: Vec<Row>,
 }
 
@@ -70,26 +67,6 @@ pub(super) fn closed(title: &'static str, panels: Vec<Panel>) -> Row {
     }
 }
 
-impl Variable {
-    fn json(&self) -> Value {
-        let query = json!({"query": fill(self.query), "refId": self.name});
-        let mut variable = json!({
-            "name": self.name, "type": "query", "label": self.label, "datasource": datasource(), "query": query,
-            // Each time the dashboard's time changes; in the order of the alphabet.
-            "refresh": 2, "sort": 1,
-        });
-        if self.several {
-            variable["multi"] = json!(true);
-            variable["includeAll"] = json!(true);
-            variable["allValue"] = json!(".*");
-            variable["current"] = json!({"text": "All", "value": "$__all"});
-            // In the order of the numbers in them: shard 10 comes after shard 9.
-            variable["sort"] = json!(3);
-        }
-        variable
-    }
-}
-
 impl Mark {
     fn json(&self) -> Value {
         json!({
@@ -112,11 +89,17 @@ impl Dashboard {
             .chain(self.variables.iter().map(Variable::json))
             .collect();
         let marks: Vec<Value> = self.marks.iter().map(Mark::json).collect();
+        let is_multi_cluster = self.variables.iter().all(|variable| variable.several);
+        let tags: &[&str] = if is_multi_cluster {
+            &[TAG, MULTI_CLUSTER_TAG]
+        } else {
+            &[TAG]
+        };
         json!({
             "uid": uid(self.name),
             "title": self.title,
             "description": self.description,
-            "tags": ["althing"],
+            "tags": tags,
             "schemaVersion": SCHEMA_VERSION,
             "version": 1,
             "editable": true,
@@ -127,8 +110,8 @@ impl Dashboard {
             "timezone": "browser",
             "annotations": {"list": marks},
             "links": [
-                // All others, with the same time and the same variables.
-                {"title": "Althing", "type": "dashboards", "tags": ["althing"], "asDropdown": false, "includeVars": true,
+                // The others that can take its variables: a dashboard of one cluster cannot take "All".
+                {"title": "Althing", "type": "dashboards", "tags": [tags.last()], "asDropdown": false, "includeVars": true,
                     "keepTime": true, "targetBlank": false, "icon": "external link", "url": "", "tooltip": ""},
                 {"title": "Runbooks", "type": "link", "url": "RUNBOOKS", "icon": "doc", "targetBlank": true},
             ],
@@ -139,7 +122,7 @@ impl Dashboard {
 
     /// Rows and panels with ids and places.
     fn panels(&self) -> Vec<Value> {
-        let (mut placed, mut id, mut top) = (Vec::new(), 1, 0);
+        let (mut placed, mut id, mut top) = (Vec::new(), 1, self.banner.height);
         for row in &self.rows {
             let mut header = json!({
                 "id": id, "type": "row", "title": row.title, "collapsed": !row.is_open,
@@ -158,6 +141,7 @@ impl Dashboard {
                 top += 1;
             }
         }
+        placed.insert(0, self.banner.at(id, 0, 0));
         placed
     }
 }
@@ -205,6 +189,7 @@ mod tests {
             description: "",
             variables: &[],
             marks: &[],
+            banner: panel(24, 2),
             rows: vec![
                 open("a", vec![panel(12, 4), panel(8, 6), panel(8, 5)]),
                 closed("b", vec![panel(24, 8), panel(6, 8)]),
@@ -216,18 +201,19 @@ mod tests {
         assert_eq!(
             places(panels),
             [
-                [1, 0, 0],
-                [2, 0, 1],
-                [3, 12, 1],
-                [4, 0, 7],
-                [5, 0, 12],
-                [8, 0, 13],
-                [9, 0, 14]
+                [10, 0, 0],
+                [1, 0, 2],
+                [2, 0, 3],
+                [3, 12, 3],
+                [4, 0, 9],
+                [5, 0, 14],
+                [8, 0, 15],
+                [9, 0, 16]
             ]
         );
-        assert_eq!(places(&panels[4]["panels"]), [[6, 0, 13], [7, 0, 21]]);
+        assert_eq!(places(&panels[5]["panels"]), [[6, 0, 15], [7, 0, 23]]);
         assert_eq!(
-            (&panels[0]["collapsed"], &panels[4]["collapsed"]),
+            (&panels[1]["collapsed"], &panels[5]["collapsed"]),
             (&json!(false), &json!(true))
         );
     }

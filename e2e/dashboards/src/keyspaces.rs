@@ -1,25 +1,31 @@
 //! The keyspaces of one cluster, and so its tenants: which one asks for much, and which one is at a limit.
 
-use super::dashboard::{Dashboard, Row, Variable, golden_signals, open};
-use super::panel::{Look, Unit, graph, table};
-use super::{CLUSTER, MARKS, NAMESPACE};
+use super::MARKS;
+use super::dashboard::{Dashboard, Row, golden_signals, open};
+use super::forecast::{extrapolation, forecast};
+use super::panel::{Look, Panel, Rank, Unit, graph, table};
+use super::subject::{CLUSTER, NAMESPACE, Variable, banner};
 
 const KEYSPACE: Variable = Variable {
     name: "keyspace",
-    label: "Keyspace",
-    query: "label_values(althing_keyspace_backup_timestamp_seconds{DECLARED}, keyspace)",
+    title: "Keyspace",
+    label: "keyspace",
+    series: "last_over_time(althing_writes_refused{CLUSTER}[$__range]) or last_over_time(althing_keyspace_backup_timestamp_seconds{DECLARED}[$__range])",
     several: true,
 };
 
 const QUOTA_USED: &str = "max by (keyspace) (althing_keyspace_quota_used_ratio{KEYSPACES})";
 const AVAILABLE: &str = r#"min by (keyspace) (althing_keyspace_available{DECLARED,keyspace=~"$keyspace"})"#;
 const LATENCY: &str = "histogram_quantile(0.99, sum by (keyspace, le) (rate(althing_keyspace_request_duration_seconds_bucket{KEYSPACES}[RATE])))";
+const TRAFFIC: &str = "sum by (keyspace) (rate(althing_keyspace_requests_total{KEYSPACES}[RATE]))";
 const FAILED: &str = "sum by (keyspace) (rate(althing_keyspace_failed_total{KEYSPACES}[RATE]))";
 const REFUSED: &str = "sum by (keyspace) (rate(althing_keyspace_refused_total{KEYSPACES}[RATE]))";
 
-/// A graph of a thousand lines shows nothing.
-fn highest(query: &str) -> String {
-    format!("topk(10, {query})")
+/// The same in all graphs, because it determines a keyspace's colour.
+const LEGEND: &str = "{{keyspace}}";
+
+fn highest(title: &str, unit: Unit, description: &str, query: &str) -> Panel {
+    graph(title, unit, description, &[(query, LEGEND)]).top(Rank::HighestPeak)
 }
 
 pub(super) fn dashboard() -> Dashboard {
@@ -29,46 +35,48 @@ pub(super) fn dashboard() -> Dashboard {
         description: "The keyspaces of a cluster. Each may belong to another tenant.",
         variables: &[NAMESPACE, CLUSTER, KEYSPACE],
         marks: &MARKS,
+        banner: banner(
+            "althing_writes_refused{KEYSPACES}",
+            "No data: no member reports the chosen keyspaces",
+        ),
         rows: vec![signals(), list(), usage()],
     }
 }
 
 fn signals() -> Row {
-    golden_signals([
-        graph(
+    let signals = [
+        highest(
             "Latency",
             Unit::Seconds,
-            "Latency of reads and writes: 99th percentile, of the ten slowest keyspaces. The admin page lists slow requests with their keys.",
-            &[(&highest(LATENCY), "{{keyspace}}")],
+            "Latency of reads and writes: 99th percentile. The admin page lists slow requests with their keys.",
+            LATENCY,
         )
         .see("cluster"),
-        graph(
+        highest(
             "Traffic",
             Unit::RequestsPerSecond,
-            "Client requests of the ten busiest keyspaces at all members, refused requests included.",
-            &[(
-                &highest("sum by (keyspace) (rate(althing_keyspace_requests_total{KEYSPACES}[RATE]))"),
-                "{{keyspace}}",
-            )],
+            "Client requests at all members, refused requests included.",
+            TRAFFIC,
         ),
-        graph(
-            "Errors and throttling",
+        highest(
+            "Errors",
             Unit::RequestsPerSecond,
-            "Requests that failed because the cluster was unavailable or too slow, and what was refused because the keyspace was at a limit.",
-            &[(&highest(FAILED), "{{keyspace}} failed"), (&highest(REFUSED), "{{keyspace}} throttled")],
+            "Requests that failed because the cluster was unavailable or too slow.",
+            FAILED,
         )
-        .runbook("AlthingKeyspaceDown")
-        .runbook("AlthingKeyspaceLimited"),
-        graph(
+        .runbook("AlthingKeyspaceDown"),
+        highest(
             "Saturation: quota used",
             Unit::Share,
-            "Share of its quota that each keyspace holds. At the dashed line it refuses puts. A keyspace without a quota stays at zero.",
-            &[(&highest(QUOTA_USED), "{{keyspace}}")],
+            "Share of its quota that each keyspace holds. At the dashed line it refuses puts.",
+            &format!("{QUOTA_USED} > 0"),
         )
+        .if_empty("No keyspace is known to use a quota")
         .limit(1.0)
         .runbook("AlthingFullSoon")
         .runbook("AlthingWritesRefused"),
-    ])
+    ];
+    golden_signals(signals.map(Panel::lines_open_keyspace))
 }
 
 fn list() -> Row {
@@ -77,7 +85,7 @@ fn list() -> Row {
         vec![
             table(
                 "Keyspaces",
-                "The busiest first. The age of a backup is infinite if no schedule has saved the keyspace.",
+                "The busiest first. Only the backups of schedules count.",
                 &[("keyspace", "Keyspace")],
                 &[
                     ("Available", Look::YesNo, AVAILABLE),
@@ -90,15 +98,15 @@ fn list() -> Row {
                     (
                         "Requests",
                         Look::Number(Unit::RequestsPerSecond),
-                        "sum by (keyspace) (rate(althing_keyspace_requests_total{KEYSPACES}[RATE]))",
+                        TRAFFIC,
                     ),
                     ("p99", Look::Number(Unit::Seconds), LATENCY),
                     ("Failed", Look::Number(Unit::RequestsPerSecond), FAILED),
                     ("Throttled", Look::Number(Unit::RequestsPerSecond), REFUSED),
                     (
                         "Backup age",
-                        Look::Number(Unit::Seconds),
-                        r#"time() - (max by (keyspace) (althing_keyspace_backup_timestamp_seconds{DECLARED,keyspace=~"$keyspace"}) > 0) or max by (keyspace) (althing_keyspace_backup_timestamp_seconds{DECLARED,keyspace=~"$keyspace"}) + Inf"#,
+                        Look::BackupAge,
+                        r#"time() - (max by (keyspace) (althing_keyspace_backup_timestamp_seconds{DECLARED,keyspace=~"$keyspace"}) > 0) or -group by (keyspace) (althing_keyspace_backup_timestamp_seconds{DECLARED,keyspace=~"$keyspace"})"#,
                     ),
                     (
                         "Traffic",
@@ -122,6 +130,11 @@ fn list() -> Row {
                     ),
                 ],
             )
+            .opens(
+                "Keyspace",
+                "keyspaces",
+                "${namespace:queryparam}&${cluster:queryparam}&var-keyspace=${__data.fields.Keyspace}",
+            )
             .sorted("Requests", true)
             .sized(24, 6),
         ],
@@ -129,55 +142,50 @@ fn list() -> Row {
 }
 
 fn usage() -> Row {
-    open(
-        "Usage",
-        vec![
-            graph(
-                "Availability",
-                Unit::Share,
-                "Whether all shards of a keyspace have a quorum and a leader, as the operator sees it; the ten worst.",
-                &[(&format!("bottomk(10, {AVAILABLE})"), "{{keyspace}}")],
-            )
-            .runbook("AlthingKeyspaceDown")
-            .sized(24, 5),
-            graph(
-                "Bytes",
-                Unit::BytesPerSecond,
-                "Bytes of requests and of their responses.",
-                &[(
-                    "sum by (keyspace) (rate(althing_keyspace_bytes_total{KEYSPACES}[RATE]))",
-                    "{{keyspace}}",
-                )],
-            )
-            .sized(6, 8),
-            graph(
-                "Watches",
-                Unit::Count,
-                "Watches at all members together.",
-                &[(
-                    "sum by (keyspace) (althing_keyspace_watches{KEYSPACES})",
-                    "{{keyspace}}",
-                )],
-            )
-            .sized(6, 8),
-            graph(
-                "Leases",
-                Unit::Count,
-                "Leases that have neither expired nor been revoked.",
-                &[("max by (keyspace) (althing_keyspace_leases{KEYSPACES})", "{{keyspace}}")],
-            )
-            .sized(6, 8),
-            graph(
-                "Quota is full in",
-                Unit::Seconds,
-                "Forecast of the time until a keyspace refuses puts. There is none beyond 30 days, or while the members have too little history.",
-                &[(
-                    r#"min by (keyspace) (althing_keyspace_full_in_seconds{KEYSPACES}) < 2592000 or on () label_replace(vector(2592000), "keyspace", "no forecast", "", "")"#,
-                    "{{keyspace}}",
-                )],
-            )
-            .runbook("AlthingFullSoon")
-            .sized(6, 8),
-        ],
-    )
+    let graphs = [
+        graph(
+            "Availability",
+            Unit::Share,
+            "Whether all shards of a keyspace have a quorum and a leader, as the operator sees it.",
+            &[(AVAILABLE, LEGEND)],
+        )
+        .top(Rank::LowestAverage)
+        .runbook("AlthingKeyspaceDown"),
+        forecast(
+            "Quota",
+            "min by (keyspace) (althing_keyspace_full_in_seconds{KEYSPACES})",
+            LEGEND,
+        ),
+        extrapolation("Quota", &format!("{QUOTA_USED} > 0"), LEGEND),
+        highest(
+            "Throttled",
+            Unit::RequestsPerSecond,
+            "Requests that were refused because the keyspace was at a limit.",
+            REFUSED,
+        )
+        .runbook("AlthingKeyspaceLimited")
+        .sized(6, 8),
+        highest(
+            "Bytes",
+            Unit::BytesPerSecond,
+            "Bytes of requests and of their responses.",
+            "sum by (keyspace) (rate(althing_keyspace_bytes_total{KEYSPACES}[RATE]))",
+        )
+        .sized(6, 8),
+        highest(
+            "Watches",
+            Unit::Count,
+            "Watches at all members together.",
+            "sum by (keyspace) (althing_keyspace_watches{KEYSPACES})",
+        )
+        .sized(6, 8),
+        highest(
+            "Leases",
+            Unit::Count,
+            "Leases that have neither expired nor been revoked.",
+            "max by (keyspace) (althing_keyspace_leases{KEYSPACES})",
+        )
+        .sized(6, 8),
+    ];
+    open("Usage", graphs.map(Panel::lines_open_keyspace).into())
 }

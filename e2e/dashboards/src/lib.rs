@@ -1,22 +1,24 @@
 //! The chart's dashboards for Grafana. Each has a module with its panels in a table, one after the other as people see
 //! them; `cargo xtask manifests` writes the JSON.
 //!
-//! Every dashboard begins with the four golden signals. Only what is needed first is open, because each open panel asks
-//! Prometheus again and again. Queries have `words` for what they all need.
+//! Every dashboard says whether its `subject` has data, and then has the four golden signals. Only what is needed first is open,
+//! because each open panel asks Prometheus again and again. Queries have `words` for what they all need.
 
 mod cluster;
 mod dashboard;
+mod forecast;
 mod keyspaces;
 mod members;
 mod operator;
 mod overview;
 mod panel;
 mod shards;
+mod subject;
 mod words;
 
 use std::collections::BTreeMap;
 
-use dashboard::{Dashboard, Mark, Variable};
+use dashboard::{Dashboard, Mark};
 use panel::Levels;
 
 /// The folder of the dashboards, in the checkout. It has generated files only.
@@ -38,28 +40,6 @@ pub fn files() -> BTreeMap<String, String> {
     };
     all.iter().map(file).collect()
 }
-
-const NAMESPACE: Variable = Variable {
-    name: "namespace",
-    label: "Namespace",
-    query: "label_values(althing_member_info, namespace)",
-    several: false,
-};
-
-const CLUSTER: Variable = Variable {
-    name: "cluster",
-    label: "Cluster",
-    query: r#"label_values(althing_member_info{namespace="$namespace"}, althing_cluster)"#,
-    several: false,
-};
-
-/// For dashboards with several clusters.
-const NAMESPACES: Variable = Variable {
-    name: "namespace",
-    label: "Namespace",
-    query: "label_values(althing_cluster_members_declared, namespace)",
-    several: true,
-};
 
 /// What happens to a cluster, for the panels about its members.
 const MARKS: [Mark; 5] = [

@@ -1,13 +1,15 @@
 //! The members of one cluster: what each of them does, and what it has left of disk, CPU and memory.
 
-use super::dashboard::{Dashboard, Row, Variable, closed, golden_signals, open};
+use super::MARKS;
+use super::dashboard::{Dashboard, Row, closed, golden_signals, open};
 use super::panel::{Unit, graph, heatmap};
-use super::{CLUSTER, MARKS, NAMESPACE};
+use super::subject::{CLUSTER, NAMESPACE, Variable, banner};
 
 const POD: Variable = Variable {
     name: "pod",
-    label: "Member",
-    query: "label_values(althing_member_info{CLUSTER}, pod)",
+    title: "Member",
+    label: "pod",
+    series: "last_over_time(althing_member_info{CLUSTER}[$__range])",
     several: true,
 };
 
@@ -18,6 +20,10 @@ pub(super) fn dashboard() -> Dashboard {
         description: "The members of a cluster side by side: which member is slow, and which resource it lacks.",
         variables: &[NAMESPACE, CLUSTER, POD],
         marks: &MARKS,
+        banner: banner(
+            "althing_member_info{MEMBERS}",
+            "No data: none of the chosen members reports",
+        ),
         rows: vec![signals(), disk(), process(), network()],
     }
 }

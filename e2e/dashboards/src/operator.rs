@@ -1,15 +1,11 @@
 //! The operator: what it does, what keeps it from doing it, and the backups that it makes.
 
-use super::dashboard::{Dashboard, Mark, Row, Variable, golden_signals, open};
-use super::panel::{Look, Unit, graph, stat, table};
-use super::{NAMESPACES, NONE_IS_BETTER, NONE_IS_NEEDED, ONE_IS_NEEDED};
+use super::dashboard::{Dashboard, Mark, Row, golden_signals, open};
+use super::panel::{Look, Rank, Unit, graph, stat, table};
+use super::subject::{CLUSTERS, NAMESPACES, banner};
+use super::{NONE_IS_BETTER, NONE_IS_NEEDED, ONE_IS_NEEDED};
 
-const CLUSTERS: Variable = Variable {
-    name: "cluster",
-    label: "Cluster",
-    query: "label_values(althing_cluster_members_declared{ANY}, name)",
-    several: true,
-};
+const CLUSTER_OF_LINE: &str = "var-namespace=${__field.labels.namespace}&var-cluster=${__field.labels.name}";
 
 const MARKS: [Mark; 2] = [
     Mark {
@@ -33,6 +29,10 @@ pub(super) fn dashboard() -> Dashboard {
         description: "What the operator does for its clusters, and what blocks it. The golden signals are about the operator itself, over all clusters.",
         variables: &[NAMESPACES, CLUSTERS],
         marks: &MARKS,
+        banner: banner(
+            "althing_cluster_members_declared{CHOSEN}",
+            "No data: no operator reports the chosen clusters",
+        ),
         rows: vec![signals(), health(), steps(), backups()],
     }
 }
@@ -86,7 +86,7 @@ fn health() -> Row {
                 "Operators with a leader",
                 Unit::Count,
                 "Operator installations that have a leader. Without a leader, nothing is repaired or scaled.",
-                "count(max by (namespace, service) (althing_operator_leader) == 1) or vector(0)",
+                "sum(max by (namespace, service) (althing_operator_leader))",
                 ONE_IS_NEEDED,
             )
             .runbook("AlthingOperatorNotLeading"),
@@ -151,6 +151,11 @@ fn health() -> Row {
                         "Members declared",
                         Look::Number(Unit::Count),
                         "max by (namespace, name) (althing_cluster_members_declared{CHOSEN})",
+                    ),
+                    (
+                        "Backup age",
+                        Look::BackupAge,
+                        r#"time() - min by (namespace, name) (althing_backup_newest_timestamp_seconds{CHOSEN,work="Backup"} > 0) or -group by (namespace, name) (althing_backup_newest_timestamp_seconds{CHOSEN})"#,
                     ),
                     (
                         "Steps taken, 1 h",
@@ -227,20 +232,26 @@ fn backups() -> Row {
                 Unit::Seconds,
                 "Time since the newest successful backup of each schedule began. If it exceeds the schedule's interval, a backup is missing.",
                 &[(
-                    r#"(time() - max by (namespace, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="Backup"} > 0)) or on () label_replace(vector(-1), "schedule", "no backup yet", "", "")"#,
-                    "{{schedule}}",
+                    r#"time() - max by (namespace, name, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="Backup"} > 0)"#,
+                    "{{namespace}}/{{schedule}}",
                 )],
             )
+            .top(Rank::HighestPeak)
+            .if_empty("No successful backup is known")
+            .lines_open("cluster", CLUSTER_OF_LINE)
             .runbook("AlthingBackupFailing"),
             graph(
                 "Age of the newest test",
                 Unit::Seconds,
                 "Time since the newest successful restore test began.",
                 &[(
-                    r#"(time() - max by (namespace, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="RestoreTest"} > 0)) or on () label_replace(vector(-1), "schedule", "no test yet", "", "")"#,
-                    "{{schedule}}",
+                    r#"time() - max by (namespace, name, schedule) (althing_backup_newest_timestamp_seconds{CHOSEN,work="RestoreTest"} > 0)"#,
+                    "{{namespace}}/{{schedule}}",
                 )],
             )
+            .top(Rank::HighestPeak)
+            .if_empty("No successful restore test is known")
+            .lines_open("cluster", CLUSTER_OF_LINE)
             .runbook("AlthingRestoreTestFailing"),
             graph(
                 "Schedules that fail",

@@ -1,8 +1,11 @@
 //! All clusters: where to begin.
 
 use super::dashboard::{Dashboard, Row, golden_signals, open};
-use super::panel::{Look, Unit, graph, stat, table};
-use super::{NAMESPACES, NONE_IS_BETTER, NONE_IS_NEEDED, ONE_IS_NEEDED, PLAIN};
+use super::panel::{Look, Rank, Unit, graph, stat, table};
+use super::subject::{NAMESPACES, banner};
+use super::{NONE_IS_BETTER, NONE_IS_NEEDED, ONE_IS_NEEDED, PLAIN};
+
+const CLUSTER_OF_LINE: &str = "var-namespace=${__field.labels.namespace}&var-cluster=${__field.labels.althing_cluster}";
 
 pub(super) fn dashboard() -> Dashboard {
     Dashboard {
@@ -11,12 +14,16 @@ pub(super) fn dashboard() -> Dashboard {
         description: "One line for each RaftCluster. Start here.",
         variables: &[NAMESPACES],
         marks: &[],
+        banner: banner(
+            "althing_cluster_members_declared{ANY}",
+            "No data: no operator reports a cluster in the chosen namespaces",
+        ),
         rows: vec![signals(), clusters(), tenants()],
     }
 }
 
 fn signals() -> Row {
-    golden_signals([
+    let signals = [
         graph(
             "Latency",
             Unit::Seconds,
@@ -54,7 +61,8 @@ fn signals() -> Row {
             )],
         )
         .reaches(1.0),
-    ])
+    ];
+    golden_signals(signals.map(|signal| signal.top(Rank::HighestPeak).lines_open("cluster", CLUSTER_OF_LINE)))
 }
 
 fn clusters() -> Row {
@@ -97,7 +105,7 @@ fn clusters() -> Row {
                 "Operators with a leader",
                 Unit::Count,
                 "Operator installations that have a leader.",
-                "count(max by (namespace, service) (althing_operator_leader) == 1) or vector(0)",
+                "sum(max by (namespace, service) (althing_operator_leader))",
                 ONE_IS_NEEDED,
             )
             .runbook("AlthingOperatorNotLeading")
@@ -106,9 +114,10 @@ fn clusters() -> Row {
                 "Alerts",
                 Unit::Count,
                 "Alerts that fire for clusters and operators, if this Prometheus has the chart's rules.",
-                r#"count(ALERTS{alertname=~"Althing.+",alertstate="firing"}) or vector(0)"#,
+                r#"count(ALERTS{alertname=~"Althing.+",alertstate="firing"}) or 0 * count(althing:rules_loaded)"#,
                 NONE_IS_BETTER,
-            ),
+            )
+            .if_unknown("no rules"),
             table(
                 "All clusters",
                 "One line for each RaftCluster. Its name links to its dashboard. During an upgrade, a cluster has one line for each version.",
@@ -127,7 +136,7 @@ fn clusters() -> Row {
                     (
                         "Up",
                         Look::Number(Unit::Count),
-                        r#"count by (namespace, althing_cluster) (up{job="althing",ANY} == 1)"#,
+                        r#"count by (namespace, althing_cluster) (group by (namespace, althing_cluster, pod) (up{job="althing",ANY} == 1 or timestamp(althing_member_info{ANY}) IS_RECENT)) or 0 * max by (namespace, althing_cluster) (label_join(althing_cluster_members_declared{ANY}, "althing_cluster", "", "name"))"#,
                     ),
                     (
                         "Declared",
@@ -175,7 +184,10 @@ fn tenants() -> Row {
             description,
             &[(query, "{{namespace}}/{{althing_cluster}}/{{keyspace}}")],
         )
-        .see("keyspaces")
+        .lines_open(
+            "keyspaces",
+            &format!("{CLUSTER_OF_LINE}&var-keyspace=${{__field.labels.keyspace}}"),
+        )
         .sized(6, 8)
     };
     open(
@@ -185,26 +197,31 @@ fn tenants() -> Row {
                 "Availability",
                 Unit::Share,
                 "Share of the last hour in which all shards of a keyspace had a quorum and a leader.",
-                r#"bottomk(10, min by (namespace, althing_cluster, keyspace) (label_join(avg_over_time(althing_keyspace_available{ANY}[1h]), "althing_cluster", "", "name")))"#,
-            ),
+                r#"min by (namespace, althing_cluster, keyspace) (label_join(avg_over_time(althing_keyspace_available{ANY}[1h]), "althing_cluster", "", "name"))"#,
+            )
+            .top(Rank::LowestAverage),
             worst(
                 "Slowest",
                 Unit::Seconds,
                 "Latency of reads and writes: 99th percentile.",
-                "topk(10, histogram_quantile(0.99, sum by (namespace, althing_cluster, keyspace, le) (rate(althing_keyspace_request_duration_seconds_bucket{ANY}[RATE]))))",
-            ),
+                "histogram_quantile(0.99, sum by (namespace, althing_cluster, keyspace, le) (rate(althing_keyspace_request_duration_seconds_bucket{ANY}[RATE])))",
+            )
+            .top(Rank::HighestPeak),
             worst(
                 "Failed or throttled",
                 Unit::RequestsPerSecond,
                 "Requests that failed because of the cluster, or were refused at a limit.",
-                "topk(10, sum by (namespace, althing_cluster, keyspace) (rate(althing_keyspace_failed_total{ANY}[RATE]) + rate(althing_keyspace_refused_total{ANY}[RATE])))",
-            ),
+                "sum by (namespace, althing_cluster, keyspace) (rate(althing_keyspace_failed_total{ANY}[RATE]) + rate(althing_keyspace_refused_total{ANY}[RATE]))",
+            )
+            .top(Rank::HighestPeak),
             worst(
                 "Quota used",
                 Unit::Share,
                 "Share of its quota that a keyspace holds.",
-                "topk(10, max by (namespace, althing_cluster, keyspace) (althing_keyspace_quota_used_ratio{ANY}))",
-            ),
+                "max by (namespace, althing_cluster, keyspace) (althing_keyspace_quota_used_ratio{ANY}) > 0",
+            )
+            .if_empty("No keyspace is known to use a quota")
+            .top(Rank::HighestPeak),
         ],
     )
 }

@@ -6,6 +6,17 @@ use serde_json::{Value, json};
 
 use super::words::fill;
 
+/// Lines of a ranked graph: as many as a legend can tell apart.
+const LINES_MAX: usize = 10;
+
+/// Which lines a graph keeps.
+#[derive(Clone, Copy)]
+pub(super) enum Rank {
+    HighestPeak,
+    LowestValue,
+    LowestAverage,
+}
+
 /// What the numbers of a panel are.
 #[derive(Clone, Copy)]
 pub(super) enum Unit {
@@ -62,6 +73,8 @@ pub(super) enum Look {
     AtLeast(f64),
     /// A share of a limit, which is bad from this number on. 0 stands for no limit.
     AtMost(f64),
+    /// Seconds, or -1 without a backup.
+    BackupAge,
     /// Not the query's values, but those of a label.
     Label(&'static str),
 }
@@ -73,21 +86,29 @@ impl Look {
         let share = json!({"id": "unit", "value": Unit::Share.name()});
         let levels = |below, limit, above| json!({"id": "thresholds", "value": thresholds(&[(below, None), (above, Some(limit))])});
         match self {
-            Self::Number(unit) => json!([{"id": "unit", "value": unit.name()}]),
+            Self::Number(unit) => json!([
+                {"id": "unit", "value": unit.name()},
+                {"id": "mappings", "value": [missing("–", "text")]},
+            ]),
             Self::YesNo => {
                 let words = json!({
                     "0": {"text": "no", "color": "red", "index": 0},
                     "1": {"text": "yes", "color": "green", "index": 1},
                     "-1": {"text": "unknown", "color": "orange", "index": 2},
                 });
-                json!([{"id": "mappings", "value": [{"type": "value", "options": words}]}, coloured])
+                json!([{"id": "mappings", "value": [{"type": "value", "options": words}, missing("unknown", "orange")]}, coloured])
             }
             Self::AtLeast(limit) => json!([share, levels("red", limit, "green"), coloured]),
             Self::AtMost(limit) => {
-                let none = json!({"0": {"text": "–", "color": "text", "index": 0}});
-                let words = json!({"id": "mappings", "value": [{"type": "value", "options": none}]});
+                let words = json!({"id": "mappings", "value": [word(0, "–", "text")]});
                 json!([share, levels("green", limit, "red"), words, coloured])
             }
+            Self::BackupAge => json!([
+                {"id": "unit", "value": Unit::Seconds.name()},
+                {"id": "thresholds", "value": thresholds(&[("text", None)])},
+                {"id": "mappings", "value": [word(-1, "no backup", "red"), missing("unknown", "orange")]},
+                coloured,
+            ]),
             Self::Label(_) => json!([]),
         }
     }
@@ -185,13 +206,11 @@ pub(super) fn stat(title: &str, unit: Unit, description: &str, expr: &str, level
     let target = json!({"refId": "A", "expr": fill(expr), "legendFormat": "", "instant": true});
     let mut panel = Panel::new("stat", title, unit, description, (4, 4), vec![target]);
     panel.defaults()["thresholds"] = thresholds(levels);
-    panel.defaults()["noValue"] = json!("unknown");
-    panel.defaults()["mappings"] = json!([unknown()]);
     panel.defaults()["decimals"] = json!(0);
     panel.json["options"] = json!({
         "colorMode": "value", "graphMode": "none", "reduceOptions": {"calcs": ["lastNotNull"]},
     });
-    panel
+    panel.if_unknown("unknown")
 }
 
 /// A table as of now. `keys` are labels that all queries give, with their headings: together they name a line.
@@ -217,6 +236,8 @@ pub(super) fn table(title: &str, description: &str, keys: &[(&str, &str)], colum
     let order: BTreeMap<&str, usize> = shown.iter().map(|(field, _)| field.as_str()).zip(0..).collect();
     let mut panel = Panel::new("table", title, Unit::Count, description, (24, 10), targets);
     panel.json["fieldConfig"]["overrides"] = json!(overrides);
+    // Otherwise Grafana shows the name 12345 as 12.3 K, also in links.
+    panel.defaults()["unit"] = json!("string");
     panel.json["options"] = json!({"showHeader": true});
     panel.json["transformations"] = json!([
         {"id": "merge", "options": {}},
@@ -226,9 +247,22 @@ pub(super) fn table(title: &str, description: &str, keys: &[(&str, &str)], colum
 }
 
 /// Without this, Grafana gives a missing value the lowest level's colour, which is often green.
-fn unknown() -> Value {
-    let result = json!({"text": "unknown", "color": "orange", "index": 1});
+fn missing(text: &str, colour: &str) -> Value {
+    let result = json!({"text": text, "color": colour});
     json!({"type": "special", "options": {"match": "null+nan", "result": result}})
+}
+
+fn word(number: i64, text: &str, colour: &str) -> Value {
+    json!({"type": "value", "options": {number.to_string(): {"text": text, "color": colour}}})
+}
+
+/// `variables` are those of the address there.
+fn data_links(dashboard: &str, variables: &str) -> Value {
+    let url = format!(
+        "/d/{}?${{__url_time_range}}&${{datasource:queryparam}}&{variables}",
+        uid(dashboard)
+    );
+    json!([{"title": format!("Open {dashboard}"), "url": url}])
 }
 
 fn thresholds(levels: &[(&str, Option<f64>)]) -> Value {
@@ -333,10 +367,65 @@ impl Panel {
     }
 
     /// Shows a text instead of a number.
-    pub(super) fn word(mut self, number: i64, text: &str) -> Self {
-        let options = BTreeMap::from([(number.to_string(), json!({"text": text, "index": 0}))]);
-        self.defaults()["mappings"] = json!([{"type": "value", "options": options}, unknown()]);
+    pub(super) fn word(mut self, number: i64, text: &str, colour: &str) -> Self {
+        if let Some(mappings) = self.defaults()["mappings"].as_array_mut() {
+            mappings.push(word(number, text, colour));
+        }
         self
+    }
+
+    /// In pixels, for a stat.
+    pub(super) fn text_size(mut self, size: u8) -> Self {
+        self.json["options"]["text"] = json!({"valueSize": size});
+        self
+    }
+
+    /// What a stat without a value shows.
+    pub(super) fn if_unknown(mut self, text: &str) -> Self {
+        self.defaults()["mappings"] = json!([missing(text, "orange")]);
+        self.if_empty(text)
+    }
+
+    /// Says why a graph has no line.
+    pub(super) fn if_empty(mut self, reason: &str) -> Self {
+        self.defaults()["noValue"] = json!(reason);
+        self
+    }
+
+    /// Keeps [`LINES_MAX`] lines, and colours them by their legends. They are ranked once for the whole time range: a plain `topk`
+    /// chooses others at each step.
+    pub(super) fn top(mut self, rank: Rank) -> Self {
+        let (choose, summary, words) = match rank {
+            Rank::HighestPeak => ("topk", "max", "highest peak"),
+            Rank::LowestValue => ("bottomk", "min", "lowest value"),
+            Rank::LowestAverage => ("bottomk", "avg", "lowest average"),
+        };
+        for target in self.json["targets"].as_array_mut().into_iter().flatten() {
+            if let Value::String(expr) = &mut target["expr"] {
+                *expr = format!(
+                    "({expr}) and {choose}({LINES_MAX}, {summary}_over_time(({expr})[$__range:$__interval] @ end()))"
+                );
+            }
+        }
+        if let Value::String(text) = &mut self.json["description"] {
+            *text = format!("{text} Shows the {LINES_MAX} with the {words} in the time range.");
+        }
+        self.defaults()["color"] = json!({"mode": "palette-classic-by-name"});
+        self
+    }
+
+    /// Lets each line lead to a dashboard.
+    pub(super) fn lines_open(mut self, dashboard: &str, variables: &str) -> Self {
+        self.defaults()["links"] = data_links(dashboard, variables);
+        self
+    }
+
+    /// Lets each line lead to its keyspace in the chosen cluster.
+    pub(super) fn lines_open_keyspace(self) -> Self {
+        self.lines_open(
+            "keyspaces",
+            "${namespace:queryparam}&${cluster:queryparam}&var-keyspace=${__field.labels.keyspace}",
+        )
     }
 
     /// Orders the lines of a table by a column.
@@ -345,14 +434,9 @@ impl Panel {
         self
     }
 
-    /// Lets a cell of a table lead to a dashboard. `variables` are those of the address there.
+    /// Lets a cell of a table lead to a dashboard.
     pub(super) fn opens(mut self, column: &str, dashboard: &str, variables: &str) -> Self {
-        let url = format!(
-            "/d/{}?${{__url_time_range}}&${{datasource:queryparam}}&{variables}",
-            uid(dashboard)
-        );
-        let link = json!({"title": format!("Open {dashboard}"), "url": url});
-        self.set(column, "links", &json!([link]));
+        self.set(column, "links", &data_links(dashboard, variables));
         self
     }
 

@@ -1,13 +1,15 @@
 //! The shards of one cluster: which is busy, which is in trouble, and what the scheduler does with them.
 
-use super::dashboard::{Dashboard, Row, Variable, closed, golden_signals, open};
-use super::panel::{Look, Unit, graph, stat, table, trend};
-use super::{CLUSTER, MARKS, NAMESPACE, NONE_IS_NEEDED, PLAIN};
+use super::dashboard::{Dashboard, Row, closed, golden_signals, open};
+use super::panel::{Look, Rank, Unit, graph, stat, table, trend};
+use super::subject::{CLUSTER, NAMESPACE, Variable, banner};
+use super::{MARKS, NONE_IS_NEEDED, PLAIN};
 
 const SHARD: Variable = Variable {
     name: "shard",
-    label: "Shard",
-    query: "label_values(althing_raft_term{CLUSTER}, shard)",
+    title: "Shard",
+    label: "shard",
+    series: "last_over_time(althing_raft_term{CLUSTER}[$__range])",
     several: true,
 };
 
@@ -18,6 +20,10 @@ pub(super) fn dashboard() -> Dashboard {
         description: "The shards of a cluster. Each member reports 32 shards by their ids, and the others together as `other`. Shard 0 stores the shard map.",
         variables: &[NAMESPACE, CLUSTER, SHARD],
         marks: &MARKS,
+        banner: banner(
+            "althing_raft_term{SHARDS}",
+            "No data: no member reports the chosen shards",
+        ),
         rows: vec![signals(), health(), load(), leaders(), operations(), reads()],
     }
 }
@@ -32,7 +38,8 @@ fn signals() -> Row {
                 "histogram_quantile(0.99, sum by (shard, le) (rate(althing_commit_duration_seconds_bucket{SHARDS}[RATE])))",
                 "shard {{shard}}",
             )],
-        ),
+        )
+        .top(Rank::HighestPeak),
         graph(
             "Traffic: writes",
             Unit::PerSecond,
@@ -41,7 +48,8 @@ fn signals() -> Row {
                 r#"sum by (shard) (rate(althing_proposals_total{SHARDS,outcome="applied"}[RATE]))"#,
                 "shard {{shard}}",
             )],
-        ),
+        )
+        .top(Rank::HighestPeak),
         graph(
             "Errors of writes",
             Unit::PerSecond,
@@ -50,7 +58,8 @@ fn signals() -> Row {
                 r#"sum by (shard) (rate(althing_proposals_total{SHARDS,outcome!="applied"}[RATE])) or sum by (shard) (rate(althing_proposals_total{SHARDS}[RATE])) * 0"#,
                 "shard {{shard}}",
             )],
-        ),
+        )
+        .top(Rank::HighestPeak),
         graph(
             "Saturation: entries that wait",
             Unit::Count,
@@ -59,7 +68,8 @@ fn signals() -> Row {
                 "max by (shard) (althing_apply_lag{SHARDS} or althing_raft_peer_lag{SHARDS})",
                 "shard {{shard}}",
             )],
-        ),
+        )
+        .top(Rank::HighestPeak),
     ])
 }
 
@@ -161,19 +171,22 @@ fn load() -> Row {
                     "sum by (shard) (rate(althing_reads_local{SHARDS}[RATE]) + rate(althing_reads_by_index{SHARDS}[RATE]))",
                     "shard {{shard}}",
                 )],
-            ),
+            )
+            .top(Rank::HighestPeak),
             graph(
                 "Bytes per shard",
                 Unit::Bytes,
                 "Size of a shard's rows, as in a fresh copy.",
                 &[("max by (shard) (althing_shard_bytes{SHARDS})", "shard {{shard}}")],
-            ),
+            )
+            .top(Rank::HighestPeak),
             graph(
                 "Keys per shard",
                 Unit::Count,
                 "Present keys, without older revisions.",
                 &[("max by (shard) (althing_shard_keys{SHARDS})", "shard {{shard}}")],
-            ),
+            )
+            .top(Rank::HighestPeak),
             graph(
                 "Bytes per member",
                 Unit::Bytes,
@@ -223,6 +236,7 @@ fn leaders() -> Row {
                 "The Raft term. It rises with each election.",
                 &[("max by (shard) (althing_raft_term{SHARDS})", "shard {{shard}}")],
             )
+            .top(Rank::HighestPeak)
             .steps()
             .runbook("AlthingLeaderChangesOften")
             .sized(6, 8),
@@ -235,6 +249,7 @@ fn leaders() -> Row {
                     "shard {{shard}}",
                 )],
             )
+            .top(Rank::HighestPeak)
             .sized(6, 8),
             graph(
                 "Entries that wait",

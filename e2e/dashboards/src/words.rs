@@ -2,7 +2,9 @@
 //! cluster's members.
 
 /// Each word with what it stands for, which may have words from below it.
-const WORDS: [(&str, &str); 12] = [
+const WORDS: [(&str, &str); 13] = [
+    // Follows a timestamp. A pushed series outlives its sender by five minutes; the rule `althing:silent` has the same limit.
+    ("IS_RECENT", ">= time() - 60"),
     // Series of members: of the chosen ones, and of the chosen shards and keyspaces.
     ("MEMBERS", r#"CLUSTER,pod=~"$pod""#),
     ("SHARDS", r#"CLUSTER,shard=~"$shard""#),

@@ -43,6 +43,8 @@ pub struct Family {
     pub version: &'static str,
     /// Linker flags that set the version, as upstream's own build does.
     link: &'static str,
+    /// Go's build tags, separated by commas.
+    tags: &'static str,
     programs: &'static [Program],
     prebuilt: Option<&'static Prebuilt>,
 }
@@ -74,6 +76,7 @@ pub const OLDER_ETCDS: [Family; 2] = [
         version: "3.5.16",
         prebuilt: None,
         link: "",
+        tags: "",
         programs: &[ETCD_SERVER, ETCDUTL],
     },
     Family {
@@ -81,12 +84,34 @@ pub const OLDER_ETCDS: [Family; 2] = [
         version: "3.6.8",
         prebuilt: None,
         link: "",
+        tags: "",
         programs: &[ETCD_SERVER, ETCDUTL],
     },
 ];
 
+/// What receives OTLP in the long checks.
+pub const OTLP_RECEIVERS: &[Family] = &[
+    Family {
+        name: "collector",
+        version: "0.166.0",
+        prebuilt: None,
+        link: "",
+        tags: "",
+        programs: &[program(".", "collector")],
+    },
+    // Prometheus 3.16, without the clients of clouds for service discovery.
+    Family {
+        name: "prometheus",
+        version: "0.316.0",
+        prebuilt: None,
+        link: "",
+        tags: "remove_all_sd",
+        programs: &[program("github.com/prometheus/prometheus/cmd/prometheus", "prometheus")],
+    },
+];
+
 fn all_families() -> impl Iterator<Item = &'static Family> {
-    FAMILIES.iter().chain(&OLDER_ETCDS)
+    FAMILIES.iter().chain(&OLDER_ETCDS).chain(OTLP_RECEIVERS)
 }
 
 /// All third-party programs that the bed and the benchmarks use.
@@ -97,6 +122,7 @@ pub const FAMILIES: [Family; 9] = [
         prebuilt: Some(&prebuilt::KUBERNETES),
         link: "-X k8s.io/component-base/version.gitVersion=v1.36.3 -X k8s.io/component-base/version.gitMajor=1 \
                -X k8s.io/component-base/version.gitMinor=36",
+        tags: "",
         programs: &[
             program("k8s.io/kubernetes/cmd/kube-apiserver", "kube-apiserver"),
             program(
@@ -114,6 +140,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "2.4.2",
         prebuilt: Some(&prebuilt::CONTAINERD),
         link: "-X github.com/containerd/containerd/v2/version.Version=v2.4.2",
+        tags: "",
         programs: &[
             program("github.com/containerd/containerd/v2/cmd/containerd", "containerd"),
             program(
@@ -128,6 +155,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "3.7.3",
         prebuilt: None,
         link: "",
+        tags: "",
         programs: &[ETCD_SERVER, program("go.etcd.io/etcd/etcdctl/v3", "etcdctl"), ETCDUTL],
     },
     // etcd's own load generator. It is in the repository's root module, which is released later than the server.
@@ -136,6 +164,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "3.6.8",
         prebuilt: None,
         link: "",
+        tags: "",
         programs: &[program("go.etcd.io/etcd/v3/tools/benchmark", "benchmark")],
     },
     Family {
@@ -143,6 +172,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "1.15.0",
         prebuilt: Some(&prebuilt::COREDNS),
         link: "",
+        tags: "",
         programs: &[program(".", "coredns")],
     },
     Family {
@@ -150,6 +180,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "4.3.1",
         prebuilt: Some(&prebuilt::HELM),
         link: "-X helm.sh/helm/v4/internal/version.version=v4.3.1",
+        tags: "",
         programs: &[program("helm.sh/helm/v4/cmd/helm", "helm")],
     },
     Family {
@@ -157,6 +188,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "1",
         prebuilt: None,
         link: "",
+        tags: "",
         programs: &[program(".", "provisioner")],
     },
     Family {
@@ -164,6 +196,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "1",
         prebuilt: None,
         link: "",
+        tags: "",
         programs: &[program(".", "pause")],
     },
     Family {
@@ -171,6 +204,7 @@ pub const FAMILIES: [Family; 9] = [
         version: "1",
         prebuilt: None,
         link: "",
+        tags: "",
         programs: &[program(".", "envtest")],
     },
 ];
@@ -312,7 +346,7 @@ impl Family {
         if let Some(package) = self.package()? {
             return package.directory();
         }
-        let fingerprint = fingerprint(source, self.link)?;
+        let fingerprint = fingerprint(source, &[self.link, self.tags].concat())?;
         Ok(cache.join(format!("{}-{}-{fingerprint}", self.name, self.version)))
     }
 
@@ -330,7 +364,7 @@ impl Family {
         ));
         let mut command = go_build();
         command
-            .arg("-v")
+            .args(["-v", "-tags", self.tags])
             .arg(format!("-ldflags=-s -w {}", self.link))
             .arg("-o")
             .arg(format!("{}/", into.display()))

@@ -222,7 +222,8 @@ impl Monitoring {
             .collect();
         let rules = groups
             .iter()
-            .flat_map(|group| group["rules"].as_array().cloned().unwrap_or_default());
+            .flat_map(|group| group["rules"].as_array().cloned().unwrap_or_default())
+            .filter(|rule| rule.get("record").is_none());
         let alerts = rules.map(|rule| parse("an alert", rule)).collect::<Result<_>>()?;
         let mut dashboards = Vec::new();
         for (file, text) in of_kind("ConfigMap").filter_map(|map| map["data"].as_object()).flatten() {
@@ -279,10 +280,11 @@ impl Dashboard {
         let list = self.json["templating"]["list"].as_array().into_iter().flatten();
         list.filter_map(|variable| {
             let query = variable["query"]["query"].as_str()?;
-            query
-                .strip_prefix("label_values(")?
-                .strip_suffix(')')?
-                .rsplit_once(", ")
+            if let Some(arguments) = query.strip_prefix("label_values(") {
+                return arguments.strip_suffix(')')?.rsplit_once(", ");
+            }
+            let counted = query.strip_prefix("query_result(count by (")?.strip_suffix("))")?;
+            counted.split_once(") (").map(|(label, series)| (series, label))
         })
         .collect()
     }

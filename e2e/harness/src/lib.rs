@@ -26,6 +26,8 @@ pub mod chaos;
 #[cfg(feature = "observability")]
 pub mod chart;
 pub mod clients;
+#[cfg(feature = "observability")]
+pub mod collector;
 pub mod command;
 #[cfg(feature = "workload")]
 pub mod control_plane;

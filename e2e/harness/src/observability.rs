@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::chart::{Alert, Dashboard, Target};
+use crate::chart::{Alert, Dashboard, Panel, Target};
 use crate::command::wait_until;
 use crate::error::{Error, Result};
 use crate::prometheus::Prometheus;
-use crate::promql::selectors;
+use crate::promql::{metric, selectors};
 
 /// The type of a metric, which determines the names of its series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -184,8 +184,8 @@ impl Scope<'_> {
     /// # Errors
     /// The query uses a variable that is unknown here.
     pub fn fill(&self, expr: &str) -> Result<String> {
-        let variables = self.variables();
-        let filled = variables.into_iter().fold(expr.to_owned(), |text, (name, value)| {
+        let variables = self.variables().into_iter().chain([("__range", "1h")]);
+        let filled = variables.fold(expr.to_owned(), |text, (name, value)| {
             text.replace(&format!("${{{name}}}"), value)
                 .replace(&format!("${name}"), value)
         });
@@ -213,7 +213,28 @@ impl fmt::Display for PanelTable {
 }
 
 /// Parts of selectors whose series exist only after something has gone wrong.
-const ONLY_IN_TROUBLE: [&str; 4] = ["ALERTS{", "code=~", r#"outcome!="ok""#, r#"outcome!="applied""#];
+const ONLY_IN_TROUBLE: [&str; 5] = [
+    "ALERTS{",
+    "althing:silent",
+    "code=~",
+    r#"outcome!="ok""#,
+    r#"outcome!="applied""#,
+];
+
+/// Filters by which a query leaves out what is unknown, such as a forecast.
+const ONLY_IF_KNOWN: [&str; 2] = [" > 0", " < Inf"];
+
+/// Whether a graph says why this query has no line.
+fn explains_absence(panel: &Panel<'_>, expr: &str) -> bool {
+    panel.json["type"] == "timeseries"
+        && panel.json["fieldConfig"]["defaults"]["noValue"].is_string()
+        && ONLY_IF_KNOWN.iter().any(|filter| expr.contains(filter))
+}
+
+/// Only a Prometheus that scrapes has `up`.
+fn is_expected(prometheus: &Prometheus, name: &str) -> bool {
+    name != "up" || !prometheus.targets().is_ok_and(|targets| targets.is_empty())
+}
 
 /// Whether Prometheus has series for each selector of a query. An answer alone does not show that: `or vector(0)` also hides a
 /// wrong label.
@@ -221,15 +242,15 @@ fn reads_what_exists(prometheus: &Prometheus, expr: &str) -> std::result::Result
     for selector in selectors(expr) {
         let may_lack = ONLY_IN_TROUBLE.iter().any(|part| selector.contains(part));
         let samples = prometheus.query(&selector).map_err(|error| error.to_string())?;
-        if samples.is_empty() && !may_lack {
+        if samples.is_empty() && !may_lack && is_expected(prometheus, metric(&selector)) {
             return Err(format!("reads {selector}, which is not there"));
         }
     }
     Ok(())
 }
 
-/// Waits until every query of every panel returns data with the labels that its legend uses, and every variable has values to
-/// choose from. All series that panels and marks read must exist.
+/// Waits until every query of every panel returns data with the labels that its legend uses, or its panel says why not, and
+/// every variable has values to choose from. All series that panels and marks read must exist.
 ///
 /// # Errors
 /// Prometheus refuses a query, or a query has no data when the time is up. The error names the panel.
@@ -249,21 +270,22 @@ pub fn check_panels(
     // Series without the label are counted without any label, so `unless` removes them.
     let choices = choices.map(|(series, label)| scope.fill(&format!("count by ({label}) ({series}) unless vector(0)")));
     let choices: Vec<String> = choices.collect::<Result<_>>()?;
-    let queries: Vec<(String, Target<'_>, String)> = dashboard
-        .panels()
+    let panels = dashboard.panels();
+    let queries: Vec<(&Panel<'_>, Target<'_>, String)> = panels
         .iter()
-        .flat_map(|panel| panel.targets.iter().map(|target| (panel.title.to_owned(), *target)))
-        .map(|(title, target)| Ok((title, target, scope.fill(target.expr)?)))
+        .flat_map(|panel| panel.targets.iter().map(move |target| (panel, *target)))
+        .map(|(panel, target)| Ok((panel, target, scope.fill(target.expr)?)))
         .collect::<Result<_>>()?;
     wait_until(&format!("every panel of {} has data", dashboard.file), limit, || {
         let mut table = Vec::new();
-        for (title, target, expr) in &queries {
+        for (panel, target, expr) in &queries {
+            let title = panel.title;
             let samples = match prometheus.query(expr) {
                 Ok(samples) => samples,
                 // Waiting does not correct a wrong query.
                 Err(error) => return Ok(Err(error)),
             };
-            if samples.is_empty() {
+            if samples.is_empty() && !explains_absence(panel, expr) {
                 return Err(format!("panel `{title}` has no data for {expr}"));
             }
             reads_what_exists(prometheus, expr).map_err(|why| format!("panel `{title}` {why}"))?;
@@ -274,7 +296,7 @@ pub fn check_panels(
                     ));
                 }
             }
-            table.push((title.clone(), samples.len()));
+            table.push((title.to_owned(), samples.len()));
         }
         for query in &marks {
             reads_what_exists(prometheus, query).map_err(|why| format!("a mark {why}"))?;
@@ -303,15 +325,7 @@ pub fn check_alerts(prometheus: &Prometheus, alerts: &[Alert], limit: Duration) 
                 None => return Err(format!("{} is not loaded", alert.name)),
             }
             prometheus.query(&alert.expr).map_err(|error| error.to_string())?;
-            for selector in selectors(&alert.expr) {
-                if prometheus
-                    .query(&selector)
-                    .map_err(|error| error.to_string())?
-                    .is_empty()
-                {
-                    return Err(format!("{} reads {selector}, which is not there", alert.name));
-                }
-            }
+            reads_what_exists(prometheus, &alert.expr).map_err(|why| format!("{} {why}", alert.name))?;
         }
         Ok(())
     })
@@ -328,7 +342,11 @@ pub fn check_metrics(prometheus: &Prometheus, limit: Duration) -> Result<()> {
             .map_err(|error| error.to_string())?
             .into_iter()
             .collect();
-        let missing: Vec<String> = all_series().difference(&seen).cloned().collect();
+        let missing: Vec<String> = all_series()
+            .difference(&seen)
+            .filter(|name| is_expected(prometheus, name))
+            .cloned()
+            .collect();
         if missing.is_empty() {
             Ok(())
         } else {

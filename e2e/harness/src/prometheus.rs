@@ -13,6 +13,7 @@ use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::background::{Background, bound};
+use crate::binaries::Binaries;
 use crate::chart::Monitor;
 use crate::command::{run, wait_until};
 use crate::discovery::{Watch, scrapes};
@@ -117,10 +118,48 @@ impl Prometheus {
     /// # Errors
     /// Prometheus does not start, or refuses the configuration.
     pub fn on_host(folder: &Path, scrapes: &[Value], rules: &Value) -> Result<Self> {
-        let log = folder.join("prometheus.log");
         let (address, args) = prepare(folder, scrapes, rules)?;
+        Self::start_child(&PROMETHEUS.path("prometheus")?, folder, address, &args)
+    }
+
+    /// Starts Prometheus 3 as a child of this process. It receives OTLP, and scrapes nothing.
+    ///
+    /// # Errors
+    /// It is not set up, does not start, or refuses the rules.
+    pub fn receiving(folder: &Path, rules: &Value) -> Result<Self> {
+        let (address, mut args) = prepare(folder, &[], rules)?;
+        args.push("--web.enable-otlp-receiver".to_owned());
+        Self::start_child(
+            &Binaries::installed("prometheus")?.path("prometheus"),
+            folder,
+            address,
+            &args,
+        )
+    }
+
+    /// Starts Prometheus as a child of this process, with only these samples: `OpenMetrics` text with timestamps.
+    ///
+    /// # Errors
+    /// The samples are invalid, or Prometheus does not start.
+    pub fn with_history(folder: &Path, samples: &str) -> Result<Self> {
+        let (address, args) = prepare(folder, &[], &json!({"groups": []}))?;
+        let file = folder.join("history.txt");
+        fs::write(&file, samples).map_err(Error::io("write", &file))?;
+        run(Command::new(PROMETHEUS.path("promtool")?)
+            .args(["tsdb", "create-blocks-from", "openmetrics"])
+            .args([file, folder.join(DATA)]))?;
+        Self::start_child(&PROMETHEUS.path("prometheus")?, folder, address, &args)
+    }
+
+    /// Where it serves its API.
+    pub fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    fn start_child(program: &Path, folder: &Path, address: SocketAddr, args: &[String]) -> Result<Self> {
+        let log = folder.join("prometheus.log");
         let mut command = bound();
-        command.arg(PROMETHEUS.path("prometheus")?).args(&args);
+        command.arg(program).args(args);
         let child = Background::start(&mut command, &log)?;
         let process = ProcessId::of(child.id())
             .ok_or_else(|| Error::refused("prometheus ended at once", format!("look at {}", log.display())))?;

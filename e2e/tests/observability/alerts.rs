@@ -53,15 +53,49 @@ fn no_alert_fires_because_something_is_unusual() {
     }
 }
 
+/// An alert as promtool sees it fire in the tests of the rules.
+pub(crate) struct Fired {
+    name: String,
+    labels: Value,
+    /// To its dashboard, without Grafana's address.
+    pub(crate) link: String,
+}
+
+pub(crate) fn fired() -> Vec<Fired> {
+    let tests: Value = serde_saphyr::from_str(&read("charts/althing/rules/althing_test.yaml")).unwrap();
+    let tests = tests["tests"].as_array().unwrap().iter();
+    let mut fired = Vec::new();
+    for case in tests.flat_map(|test| test["alert_rule_test"].as_array().unwrap()) {
+        for alert in case["exp_alerts"].as_array().unwrap() {
+            let link = alert["exp_annotations"]["dashboard_url"].as_str().unwrap();
+            fired.push(Fired {
+                name: case["alertname"].as_str().unwrap().to_owned(),
+                labels: alert["exp_labels"].clone(),
+                link: link.strip_prefix("GRAFANA").unwrap().to_owned(),
+            });
+        }
+    }
+    fired
+}
+
 #[test]
-fn every_alert_leads_to_a_dashboard_and_a_panel_there_to_its_runbook() {
+fn every_alert_leads_to_its_subject_on_a_dashboard_and_a_panel_there_to_its_runbook() {
     let monitoring = monitoring();
-    for alert in &monitoring.alerts {
-        let name = &alert.name;
-        let address = alert.annotations.get("dashboard_url");
-        let address = address.unwrap_or_else(|| panic!("{name} has no dashboard_url"));
-        let address = address.strip_prefix("GRAFANA/d/").unwrap();
+    for Fired { name, labels, link } in fired() {
+        let address = link.strip_prefix("/d/").unwrap();
         let (uid, choices) = address.split_once('?').unwrap_or((address, ""));
+        if let Some(cluster) = labels["althing_cluster"].as_str() {
+            assert!(
+                choices.starts_with(&format!("var-namespace=n&var-cluster={cluster}")),
+                "{name}: {link}"
+            );
+        }
+        if let Some(keyspace) = labels["keyspace"].as_str() {
+            assert!(
+                choices.ends_with(&format!("&var-keyspace={keyspace}")),
+                "{name}: {link}"
+            );
+        }
         let mut dashboards = monitoring.dashboards.iter();
         let dashboard = dashboards.find(|dashboard| dashboard.json["uid"] == uid);
         let dashboard = dashboard.unwrap_or_else(|| panic!("{name} leads to {uid}, which is no dashboard"));
@@ -141,14 +175,8 @@ fn anchors(markdown: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_alert_is_tested_to_fire() {
-    let tests: Value = serde_saphyr::from_str(&read("charts/althing/rules/althing_test.yaml")).unwrap();
-    let cases = tests["tests"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .flat_map(|test| test["alert_rule_test"].as_array().unwrap());
-    let fires = cases.filter(|case| !case["exp_alerts"].as_array().unwrap().is_empty());
-    let tested: BTreeSet<&str> = fires.map(|case| case["alertname"].as_str().unwrap()).collect();
+    let fired = fired();
+    let tested: BTreeSet<&str> = fired.iter().map(|alert| alert.name.as_str()).collect();
     let monitoring = monitoring();
     let alerts: BTreeSet<&str> = monitoring.alerts.iter().map(|alert| alert.name.as_str()).collect();
     assert_eq!(tested, alerts);
@@ -176,7 +204,7 @@ fn promtool_accepts_the_rules_and_their_tests() {
         .current_dir(&folder))
     .unwrap();
     run(Command::new(&promtool)
-        .args(["test", "rules", "althing_test.yaml"])
+        .args(["test", "rules", "althing_test.yaml", "otlp_test.yaml"])
         .current_dir(&folder))
     .unwrap();
 }

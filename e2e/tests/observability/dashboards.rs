@@ -83,10 +83,10 @@ fn every_dashboard_has_what_grafana_requires() {
 }
 
 #[test]
-fn every_dashboard_begins_with_the_four_golden_signals() {
+fn every_dashboard_begins_with_its_banner_and_the_four_golden_signals() {
     for Dashboard { file, json } in monitoring().dashboards {
-        let first = json["panels"].as_array().unwrap().iter().take(5);
-        let signals = ["Golden signals", "Latency", "Traffic", "Errors", "Saturation"];
+        let first = json["panels"].as_array().unwrap().iter().take(6);
+        let signals = ["Data", "Golden signals", "Latency", "Traffic", "Errors", "Saturation"];
         for (panel, signal) in first.zip(signals) {
             let title = panel["title"].as_str().unwrap();
             assert!(title.starts_with(signal), "{file} has {title} in place of {signal}");
@@ -224,8 +224,15 @@ const OF_PROMETHEUS: &str = "ALERTS";
 #[test]
 fn every_metric_of_a_dashboard_or_an_alert_is_exported() {
     let monitoring = monitoring();
-    let exported = all_series();
-    let mut queries: Vec<String> = monitoring.alerts.iter().map(|alert| alert.expr.clone()).collect();
+    let mut exported = all_series();
+    let mut queries = Vec::new();
+    let groups = monitoring.rules["groups"].as_array().unwrap();
+    for rule in groups.iter().flat_map(|group| group["rules"].as_array().unwrap()) {
+        exported.extend(rule["record"].as_str().map(str::to_owned));
+        if rule["record"] != "althing:rules_loaded" {
+            queries.push(rule["expr"].as_str().unwrap().to_owned());
+        }
+    }
     for dashboard in &monitoring.dashboards {
         let panels = dashboard.panels();
         let targets = panels.iter().flat_map(|panel| &panel.targets);

@@ -1,5 +1,6 @@
 //! An HTTP server that stands in for a member or an operator, for Prometheus to scrape.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -134,6 +135,21 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
         lines.collect()
     };
     metrics.iter().map(lines).collect()
+}
+
+/// Name, labels and value.
+pub(crate) type Sample = (String, BTreeMap<String, String>, f64);
+
+/// What [`page`] has, for other ways into Prometheus.
+pub(crate) fn samples(id: usize, metrics: &[Metric], scrape: u64) -> Vec<Sample> {
+    let sample = |line: &str| {
+        let (name, rest) = line.split_once('{').unwrap();
+        let (labels, value) = rest.split_once("} ").unwrap();
+        let pairs = labels.split(',').map(|pair| pair.split_once('=').unwrap());
+        let labels = pairs.map(|(label, value)| (label.to_owned(), value.trim_matches('"').to_owned()));
+        (name.to_owned(), labels.collect(), value.parse().unwrap())
+    };
+    page(id, metrics, scrape).lines().map(sample).collect()
 }
 
 /// The labels that name a cluster in the operator's metrics. The members have the same values.

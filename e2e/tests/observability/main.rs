@@ -4,11 +4,14 @@
 
 mod alerts;
 mod argocd;
+mod collector;
 mod dashboards;
 mod exporter;
+mod history;
 mod prometheus;
 mod render;
 mod standalone;
+mod subjects;
 
 use std::fs;
 use std::process::Command;

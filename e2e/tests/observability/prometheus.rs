@@ -18,8 +18,8 @@ use crate::exporter::Exporter;
 use crate::{monitoring, render};
 
 /// Time limit for what normally takes two or three scrapes; an overloaded machine needs longer.
-const LIMIT: Duration = Duration::from_secs(180);
-const SCOPE: Scope<'_> = Scope {
+pub(crate) const LIMIT: Duration = Duration::from_secs(180);
+pub(crate) const SCOPE: Scope<'_> = Scope {
     namespace: "n",
     cluster: "c",
     rate_interval: "30s",
@@ -157,9 +157,16 @@ fn a_query_for_what_is_not_there_is_reported_with_its_panel_and_alert() {
     let folder = tempfile::tempdir().unwrap();
     let monitoring = monitoring();
     let prometheus = Prometheus::on_host(folder.path(), &[], &monitoring.rules).unwrap();
-    let panels = check_panels(&prometheus, &monitoring.dashboards[0], &SCOPE, Duration::ZERO)
-        .unwrap_err()
-        .to_string();
+    let complaint = |dashboard: &_| {
+        check_panels(&prometheus, dashboard, &SCOPE, Duration::ZERO)
+            .unwrap_err()
+            .to_string()
+    };
+    let mut dashboard = monitoring.dashboards[0].clone();
+    let banner = complaint(&dashboard);
+    assert!(banner.contains("panel `Data` reads althing_member_info{"), "{banner}");
+    dashboard.json["panels"].as_array_mut().unwrap().remove(0);
+    let panels = complaint(&dashboard);
     assert!(
         panels.contains("panel `Latency` has no data for histogram_quantile("),
         "{panels}"

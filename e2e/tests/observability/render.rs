@@ -6,7 +6,7 @@ use althing_harness::chart::{self, Dashboard, MONITORING, Monitoring};
 use expect_test::expect;
 use serde_json::{Value, json};
 
-use crate::{helm, monitoring, render};
+use crate::{helm, monitoring, read, render};
 
 /// Kind, namespace and name of each object.
 pub(crate) fn kinds(objects: &[Value]) -> String {
@@ -27,6 +27,14 @@ pub(crate) fn kinds(objects: &[Value]) -> String {
 fn operator(objects: &[Value]) -> &Value {
     let deployment = objects.iter().find(|object| object["kind"] == "Deployment");
     &deployment.unwrap()["spec"]["template"]["spec"]
+}
+
+/// A variable of the operator's environment; null if it has none.
+pub(crate) fn variable<'a>(objects: &'a [Value], name: &str) -> &'a Value {
+    let mut environment = operator(objects)["containers"][0]["env"].as_array().unwrap().iter();
+    environment
+        .find(|variable| variable["name"] == name)
+        .unwrap_or(&Value::Null)
 }
 
 #[test]
@@ -319,10 +327,7 @@ fn a_wrong_value_is_refused_with_its_path_and_what_to_write() {
 fn the_operator_is_told_which_pods_may_reach_the_admin_port_and_what_opens_the_members_registry() {
     let objects = render(&["nodeImage.pullSecrets={registry}"]).unwrap();
     let environment = operator(&objects)["containers"][0]["env"].as_array().unwrap();
-    let value = |name: &str| {
-        let variable = environment.iter().find(|variable| variable["name"] == name);
-        variable.unwrap()["value"].as_str().unwrap()
-    };
+    let value = |name: &str| variable(&objects, name)["value"].as_str().unwrap();
     assert_eq!(value("ALTHING_NODE_IMAGE_PULL_SECRETS"), "registry");
     assert_eq!(value("ALTHING_OPEN_CLIENT_PORTS"), "true");
     let peers: Value = serde_json::from_str(value("ALTHING_ADMIN_PEERS")).unwrap();
@@ -373,4 +378,61 @@ fn helm_test_makes_a_cluster_in_a_namespace_that_the_operator_watches() {
         RaftCluster data/demo-test
     "#]]
     .assert_eq(&kinds(&objects));
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask setup"]
+fn the_operator_is_told_its_collector_with_headers_and_a_ca() {
+    let objects = render(&[
+        "telemetry.otlp.endpoint=https://collector",
+        "telemetry.otlp.protocol=http/protobuf",
+        "telemetry.otlp.headersSecretName=token",
+        "telemetry.otlp.caSecretName=ca",
+    ])
+    .unwrap();
+    let setting = |name: &str| variable(&objects, &format!("OTEL_EXPORTER_OTLP_{name}"));
+    assert_eq!(setting("ENDPOINT")["value"], "https://collector");
+    assert_eq!(setting("PROTOCOL")["value"], "http/protobuf");
+    assert_eq!(setting("HEADERS")["valueFrom"]["secretKeyRef"]["name"], "token");
+    let pod = operator(&objects);
+    let directory = pod["containers"][0]["volumeMounts"][0]["mountPath"].as_str().unwrap();
+    assert_eq!(setting("CERTIFICATE")["value"], format!("{directory}/ca.crt"));
+    assert_eq!(pod["volumes"][0]["secret"]["secretName"], "ca");
+    // The second is what `--reuse-values` gives after an earlier release.
+    for values in [&[][..], &["telemetry=null"]] {
+        assert!(!operator(&render(values).unwrap()).to_string().contains("OTEL_"));
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask setup"]
+fn the_manuals_commands_give_monitors_and_rules_the_label_that_kube_prometheus_stack_selects() {
+    let page = read("docs/operate/telemetry.md");
+    let commands = page.split("```").filter(|block| block.contains("helm upgrade althing"));
+    let selected = commands.map(|command| {
+        let values = command.split("--set ").skip(1);
+        let values: Vec<&str> = values.filter_map(|rest| rest.split_whitespace().next()).collect();
+        let mut objects = render(&values).unwrap();
+        objects.retain(|object| object["metadata"]["labels"]["release"] == "monitoring");
+        kinds(&objects)
+    });
+    expect![[r#"
+        PrometheusRule sys/demo-operator
+        ServiceMonitor sys/demo-operator
+        ServiceMonitor sys/demo-operator-members
+
+        PrometheusRule sys/demo-operator
+    "#]]
+    .assert_eq(&selected.collect::<Vec<_>>().join("\n"));
+}
+
+/// `kubectl apply` keeps a copy of an object in its annotations.
+#[test]
+#[ignore = "needs Helm: cargo xtask setup"]
+fn the_dashboards_fit_into_an_annotation() {
+    let objects = render(&[]).unwrap();
+    let dashboards = objects.iter().find(|object| object["kind"] == "ConfigMap").unwrap();
+    // Go's JSON has six bytes for each of these.
+    let bytes = dashboards.to_string().replace(['<', '>', '&'], "......").len();
+    assert!(bytes < 256 << 10, "{bytes} bytes");
 }

@@ -1,6 +1,6 @@
 //! `cargo xtask setup`: installs what the checks need besides Rust and a C compiler. No other task changes the system.
 
-use althing_harness::binaries::{Binaries, OLDER_ETCDS, etcd_source};
+use althing_harness::binaries::{Binaries, OLDER_ETCDS, OTLP_RECEIVERS, etcd_source};
 use althing_harness::command::{self, run as run_program};
 use althing_harness::{Error, Result, clients, host, npm, paths, prebuilt};
 
@@ -46,6 +46,10 @@ fn install_for_long_checks() -> Result<()> {
     }
     prebuilt::install(&[])?;
     npm::library("browser")?;
+    npm::library("scenes")?;
+    for family in OTLP_RECEIVERS {
+        Binaries::build_family(family.name)?;
+    }
     etcd_source()?;
     let mut download = command::go();
     download.args(["mod", "download"]).args(KUBERNETES_MODULES);

@@ -37,7 +37,7 @@ pub(crate) enum Part {
     Limits,
     /// althing-sql
     Sql,
-    /// The playground, the admin page and the edge cache, in a browser
+    /// The playground, the admin page and the edge cache, in a browser; the dashboards in Grafana's library, and behind a Collector
     Web,
     /// Benchmarks, instruction counts, generated code, the small CLI and the fuzz targets
     Tools,
@@ -140,6 +140,10 @@ const WEB: &[Check] = &[
     Check::task("playground", |_| Ok(playground::check()?)),
     Check::task("admin-page", |_| Ok(browser::check(&node()?)?)),
     Check::task("edge", |_| Ok(edge::check(&node()?)?)),
+    Check::tests(
+        "dashboards",
+        Suite::Ignored("binary_id(althing-e2e::observability) & LONG"),
+    ),
 ];
 
 const TOOLS: &[Check] = &[
