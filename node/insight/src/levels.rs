@@ -4,13 +4,12 @@ use crate::forecast::forecast;
 use crate::ring::REMEMBERED_SECONDS;
 use althing_admin::Forecast;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 /// What one level stands for. No forecast needs more: what is full within an hour has other alerts.
 pub(crate) const SLOT_SECONDS: u64 = 15 * 60;
 /// As long as a member remembers its samples, so that a day and a night are among them.
 const SLOTS: usize = (REMEMBERED_SECONDS / SLOT_SECONDS) as usize;
-/// The volume, and as many keyspaces as a cluster has at most.
-const SPACES_MAX: usize = 1 + 256;
 
 /// The least and the most that was held within a slot of time.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -47,6 +46,8 @@ struct Levels {
     capacity: u64,
     /// Whether it is full now. The newest slot also has what was freed since.
     is_full: bool,
+    /// Kept until the slots or the capacity change: every status request and scrape asks for all forecasts.
+    forecast: OnceLock<Option<Forecast>>,
 }
 
 impl Levels {
@@ -56,6 +57,18 @@ impl Levels {
             newest: 0,
             capacity: 0,
             is_full: false,
+            forecast: OnceLock::new(),
+        }
+    }
+
+    fn update(&mut self, now: u64, space: &Space) {
+        let inputs = |levels: &Self| (levels.newest, levels.slots.last().copied(), levels.capacity);
+        let before = inputs(self);
+        self.record(now, space.held);
+        self.capacity = space.capacity;
+        self.is_full = space.held.is_some_and(|held| held >= space.capacity);
+        if inputs(self) != before {
+            self.forecast.take();
         }
     }
 
@@ -80,7 +93,7 @@ impl Levels {
     }
 }
 
-/// How full the volume and the keyspaces of a member were in the last day, in less than 256 KiB. Times are seconds since its
+/// How full the volume and the keyspaces of a member were in the last day, in less than 1 KiB each. Times are seconds since its
 /// process started.
 #[derive(Clone, Debug, Default)]
 pub struct Spaces(BTreeMap<String, Levels>);
@@ -89,11 +102,9 @@ impl Spaces {
     /// Takes note of what each holds now. Those that are left out are forgotten.
     pub fn record(&mut self, now: u64, spaces: Vec<Space>) {
         let mut before = std::mem::take(&mut self.0);
-        for space in spaces.into_iter().take(SPACES_MAX) {
+        for space in spaces {
             let mut levels = before.remove(&space.keyspace).unwrap_or_else(Levels::new);
-            levels.record(now, space.held);
-            levels.capacity = space.capacity;
-            levels.is_full = space.held.is_some_and(|held| held >= space.capacity);
+            levels.update(now, &space);
             self.0.insert(space.keyspace, levels);
         }
     }
@@ -108,7 +119,8 @@ impl Spaces {
                     ..Forecast::default()
                 }
             } else {
-                forecast(&levels.slots, levels.capacity as f64)?
+                let compute = || forecast(&levels.slots, levels.capacity as f64);
+                levels.forecast.get_or_init(compute).clone()?
             };
             Some(Forecast {
                 keyspace: keyspace.clone(),
@@ -183,8 +195,35 @@ mod tests {
     }
 
     #[test]
-    fn all_levels_take_less_than_a_quarter_of_a_mebibyte() {
-        let bytes = SPACES_MAX * (SLOTS * size_of::<Level>() + size_of::<Levels>());
-        assert!(bytes < 256 << 10, "{bytes} bytes");
+    fn each_of_a_thousand_keyspaces_has_its_forecast() {
+        let mut spaces = Spaces::default();
+        for slot in 0..30 {
+            let all = (0..1000).map(|tenant| space(&format!("t{tenant}"), Some(20 * slot)));
+            spaces.record(slot * SLOT_SECONDS, all.collect());
+        }
+        assert_eq!(spaces.forecasts().len(), 1000);
+    }
+
+    #[test]
+    fn a_forecast_follows_a_new_quota_a_new_level_and_the_time() {
+        let (mut asked, mut unasked) = (Spaces::default(), Spaces::default());
+        let growth = (0..30).map(|slot| (slot, 20 * slot, 1000));
+        let standstill = (30..45).map(|slot| (slot, 580, 2000));
+        for (slot, held, capacity) in growth.chain([(29, 580, 2000), (29, 450, 2000)]).chain(standstill) {
+            for spaces in [&mut asked, &mut unasked] {
+                let space = Space {
+                    capacity,
+                    ..space("orders", Some(held))
+                };
+                spaces.record(slot * SLOT_SECONDS, vec![space]);
+            }
+            assert_eq!(asked.forecasts(), unasked.clone().forecasts(), "slot {slot}");
+        }
+    }
+
+    #[test]
+    fn the_levels_of_a_keyspace_take_less_than_a_kibibyte() {
+        let bytes = SLOTS * size_of::<Level>() + size_of::<Levels>();
+        assert!(bytes < 1 << 10, "{bytes} bytes");
     }
 }
