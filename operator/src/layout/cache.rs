@@ -40,12 +40,22 @@ pub(super) struct LayoutRecord {
     pub(super) version: Option<String>,
     /// The layout after all rules, by its uid.
     pub(super) valid: Option<(Option<String>, ValidatedLayout)>,
+    /// When the layout of this uid was first read.
+    first_read: Option<(Option<String>, Instant)>,
     /// When its last request to the meta group ended.
     pub(super) stepped_at: Option<Instant>,
     pub(super) credentials: Option<Checked<KeyspaceCredentials>>,
     pub(super) delivered: Option<Checked<()>>,
     /// With `status.passwordsVersion`.
     pub(super) users: Option<Checked<String>>,
+}
+
+impl LayoutRecord {
+    /// A time by which the layout of this uid existed.
+    pub(super) fn first_read(&mut self, uid: Option<String>) -> Instant {
+        self.first_read.take_if(|(known, _)| *known != uid);
+        self.first_read.get_or_insert_with(|| (uid, Instant::now())).1
+    }
 }
 
 /// Of the layouts of one cluster.

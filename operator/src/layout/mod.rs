@@ -143,6 +143,7 @@ async fn run_stages(
         }
     };
 
+    let first_read = record.first_read(raw.uid());
     let snapshot = match shared.snapshot.get(context, &namespace, &layout.cluster).await {
         Ok(snapshot) => snapshot,
         Err(error) => {
@@ -156,6 +157,11 @@ async fn run_stages(
     }
     // The cluster's turn reads the certificate. Until then the last status is nearer the truth than that no member answers.
     if (snapshot.unread && raw.status.is_some()) || record.stepped_at.is_some_and(|step| snapshot.began < step) {
+        return Ok(NextTurn::Soon);
+    }
+    // A snapshot from before a new layout may still list the name's deleted tenant, whose credentials the layout would take.
+    let is_unbound = raw.status.as_ref().is_none_or(|status| status.tenant_uid.is_none());
+    if is_unbound && snapshot.began < first_read && snapshot.tenants.named(&layout.keyspace).is_some() {
         return Ok(NextTurn::Soon);
     }
     let Some(mut turn) = LayoutTurn::new(context, raw, layout, snapshot).filter(|turn| !turn.binding().is_torn())

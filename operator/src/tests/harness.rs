@@ -247,6 +247,15 @@ impl Harness {
         outcome.map(drop)
     }
 
+    /// Reconciles a layout while the snapshot of the last reconciliation is still in use.
+    pub(super) async fn reconcile_layout_at_once(&self, name: &str) {
+        let objects = self.server.0.lock().expect("not poisoned").objects.clone();
+        list(&self.context.layouts, "shardlayouts", &objects);
+        let raw: ShardLayout = serde_json::from_value(self.object("shardlayouts", name)).expect("a ShardLayout");
+        let outcome = crate::layout::reconcile(Arc::new(DeserializeGuard(Ok(raw))), Arc::clone(&self.context)).await;
+        outcome.expect("a reconciliation");
+    }
+
     /// Reconciles the cluster and then all layouts once, at one moment.
     pub(super) async fn reconcile_all(&mut self) {
         self.reconcile(false).await.expect("a reconciliation");

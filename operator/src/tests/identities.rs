@@ -152,8 +152,12 @@ async fn the_next_tenant_of_a_name_gets_new_credentials_and_a_restored_one_keeps
     let mut harness = cluster(196, 1).await;
     apply(&mut harness, "blue", json!({})).await;
     let first = authorities(&harness, "blue").unwrap();
+    let purged = uid(&harness, "blue");
     harness.group().layout.keyspaces.remove("blue");
-    apply(&mut harness, "blue", json!({})).await;
+    harness.declare("blue", 0, json!({"keyspace": "blue", "service": {}}));
+    harness.reconcile_layout_at_once("blue").await;
+    assert_ne!(uid(&harness, "blue"), purged);
+    rounds(&mut harness, 6).await;
     assert!(!authorities(&harness, "blue").unwrap().contains(&first));
     let second = way_in(&harness, "blue");
     harness.group().layout.keyspaces.get_mut("blue").unwrap().uid = Some("0123456789abcdef-7".into());
