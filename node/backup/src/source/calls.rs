@@ -10,6 +10,7 @@ use althing_proto::metadata::{KEYSPACE, PLATFORM_TOKEN};
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -19,6 +20,8 @@ use tonic::{Code, Request, Status};
 pub(super) const TRIES_MAX: u32 = 60;
 /// Pause between two tries: shorter than an election takes.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// The same bound as a time, from the first failure: each try at a keyspace without a leader takes several seconds.
+const RETRY_TIME: Duration = PAUSE.saturating_mul(TRIES_MAX);
 
 /// Tries of a call to a member that has not heard of the keyspace: it does within a second, unless there is none.
 const NEWS_TRIES: u32 = 5;
@@ -172,9 +175,12 @@ impl Calls {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let mut tries = 1;
+        let (mut tries, mut first_failure) = (1, None);
         loop {
             match call().await {
+                Err(status) if first_failure.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME => {
+                    return Err(status);
+                }
                 Err(status) if self.is_logged_out(&status) && tries < TRIES_MAX => {
                     if let Err(refused) = self.log_in().await
                         && !passes(&refused)

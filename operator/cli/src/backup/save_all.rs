@@ -8,13 +8,14 @@ use althing_admin::KeyspaceRequest;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase};
 use althing_backup::cluster_index::{ClusterIndex, IndexedKeyspace};
 use althing_backup::manifest::Mark;
+use althing_backup::source::Source;
 use althing_backup::storage::Storage;
 use althing_backup::target::admin::{AdminTarget, settings};
 use althing_backup::writers::BackupWriter;
 use althing_crds::names::DEFAULT_KEYSPACE;
-use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use serde_json::json;
 
 use super::failure::Failure;
@@ -31,6 +32,8 @@ const LIST_INTERVAL: Duration = Duration::from_secs(5);
 const STABLE_SEGMENTS: u64 = 3;
 /// How often tenants and layouts are listed until both lists agree. They differ if a tenant is deleted in between.
 const LIST_TRIES_MAX: u32 = 5;
+/// Tenants that are asked at a time whether they serve. One that does not takes its place for a minute.
+const PROBES_MAX: usize = 32;
 
 pub(super) fn needs_backup(tenant: &TenantInfo) -> bool {
     !tenant.temporary
@@ -129,35 +132,61 @@ pub(super) async fn writer(reach: &Reach) -> Result<BackupWriter, Error> {
     ))
 }
 
+/// Saves one item at a time, each when its probe has succeeded. So one that does not respond holds up no other.
+async fn save_when_reachable<T, S, E>(
+    items: &[T],
+    probe: impl AsyncFn(&T) -> Result<(), E>,
+    save: impl AsyncFn(&T) -> Result<S, E>,
+) -> Vec<(&T, Result<S, E>)> {
+    let turn = tokio::sync::Mutex::new(());
+    let attempt = async |item: &T| {
+        probe(item).await?;
+        let _turn = turn.lock().await;
+        save(item).await
+    };
+    let attempts = items
+        .iter()
+        .map(|item| attempt(item).map(move |outcome| (item, outcome)));
+    futures::stream::iter(attempts)
+        .buffer_unordered(PROBES_MAX)
+        .collect()
+        .await
+}
+
 /// Saves each keyspace once.
 pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Failure> {
     let cluster = reach.target()?;
     let (mut saved, mut uids, mut failures) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
-    for TenantInfo {
-        name,
-        uid,
-        keyspace_id,
-        phase,
-        ..
-    } in present(&cluster).await?.tenants
-    {
-        if phase == TenantPhase::Loading {
-            eprintln!("{name} is being loaded, and is not backed up");
-            continue;
-        }
-        match run.save(&reach.of_keyspace(&name), &name).await {
-            Ok(backup) => {
-                eprintln!("{}", backup.sentence);
-                uids.insert(backup.uid.clone().unwrap_or(uid));
-                saved.insert(backup.head.keyspace_id.unwrap_or(keyspace_id), backup);
+    let mut tenants = present(&cluster).await?.tenants;
+    for TenantInfo { name, .. } in tenants.extract_if(.., |tenant| tenant.phase == TenantPhase::Loading) {
+        eprintln!("{name} is being loaded, and is not backed up");
+    }
+    let probe = async |tenant: &TenantInfo| {
+        reach.of_keyspace(&tenant.name).source().await?.head().await?;
+        Ok(())
+    };
+    let save = async |TenantInfo { name, .. }: &TenantInfo| {
+        run.save(&reach.of_keyspace(name), name)
+            .await
+            .inspect(|backup| eprintln!("{}", backup.sentence))
+    };
+    let (first, others) = tenants.split_at(tenants.partition_point(|tenant| tenant.name == DEFAULT_KEYSPACE));
+    for group in [first, others] {
+        for (tenant, outcome) in save_when_reachable(group, &probe, &save).await {
+            match outcome {
+                Ok(backup) => {
+                    uids.insert(backup.uid.as_ref().unwrap_or(&tenant.uid).clone());
+                    saved.insert(backup.head.keyspace_id.unwrap_or(tenant.keyspace_id), backup);
+                }
+                Err(error) => failures.push((&tenant.uid, format!("keyspace {}: {error}", tenant.name))),
             }
-            Err(error) => failures.push((uid, format!("keyspace {name}: {error}"))),
         }
     }
     let (list, url) = (present(&cluster).await?, &run.args.place.url);
     // A tenant that was deleted meanwhile needs no backup.
-    failures.retain(|(uid, _)| list.tenants.iter().any(|tenant| tenant.uid == *uid));
+    failures.retain(|(uid, _)| list.tenants.iter().any(|tenant| tenant.uid == **uid));
     let mut failures = Vec::from_iter(failures.into_iter().map(|(_, failure)| failure));
+    failures.sort();
     let mut fields = sum(saved.values().map(|backup| &backup.fields));
     fields["history"] = list.cluster.as_str().into();
     fields["place"] = url.as_str().into();
@@ -276,5 +305,34 @@ pub(super) async fn follow(run: &BackupRun<'_>, reach: &Reach, status: &Follower
                 Some(_) = followers.next() => {}
             }
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_tenant_without_a_leader_holds_up_no_other_and_fails_by_its_name() {
+        let others_saved = tokio::sync::Semaphore::new(0);
+        let probe = async |name: &&str| {
+            if *name != "lost" {
+                return Ok(());
+            }
+            drop(others_saved.acquire_many(2).await);
+            Err("no leader")
+        };
+        let save = async |_: &&str| {
+            others_saved.add_permits(1);
+            Ok(())
+        };
+        let outcomes = tokio::time::timeout(
+            LIST_INTERVAL,
+            save_when_reachable(&["lost", "blue", "green"], probe, save),
+        );
+        assert_eq!(
+            outcomes.await.unwrap(),
+            [(&"blue", Ok(())), (&"green", Ok(())), (&"lost", Err("no leader"))]
+        );
     }
 }
