@@ -125,6 +125,14 @@ fn blue(cluster: &Cluster) -> Value {
         .unwrap_or_default()
 }
 
+fn drop_blue(cluster: &Cluster) {
+    cluster.call_leader("DELETE", "/v1/keyspaces/blue", &Value::Null);
+    wait_until("blue is gone", TIMEOUT, || {
+        blue(cluster).is_null().then_some(()).ok_or(String::new())
+    })
+    .unwrap();
+}
+
 /// Creates the tenant `blue`, with this key.
 async fn create_blue(cluster: &Cluster, key: &str) -> KeyspaceClient {
     cluster.put_keyspace("blue", &json!({"shards": 1}));
@@ -172,11 +180,7 @@ async fn the_next_tenant_of_a_name_has_its_own_backups_uid_and_orders_also_in_a_
     create_blue(&cluster, "first").await;
     cli.succeeds(BACK_UP);
     let first = blue(&cluster)["uid"].as_str().unwrap().to_owned();
-    cluster.call_leader("DELETE", "/v1/keyspaces/blue", &Value::Null);
-    wait_until("blue is gone", TIMEOUT, || {
-        blue(&cluster).is_null().then_some(()).ok_or(String::new())
-    })
-    .unwrap();
+    drop_blue(&cluster);
     let client = create_blue(&cluster, "second").await;
     cli.is_refused(ROLL_BACK, &first);
     cli.succeeds(BACK_UP);
@@ -205,6 +209,25 @@ async fn the_next_tenant_of_a_name_has_its_own_backups_uid_and_orders_also_in_a_
     cli.succeeds(&format!("restore all --keyspace=blue --replace=other --tenant={first}"));
     assert_eq!(names(&client).await, "first");
     assert_eq!(blue(&restored)["uid"], blue(&cluster)["uid"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purged_tenant_takes_the_place_of_its_names_next_one_only_when_its_uid_is_named() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let cli = Cli::of(&cluster);
+    create_blue(&cluster, "first").await;
+    cli.succeeds(BACK_UP);
+    let first = blue(&cluster)["uid"].as_str().unwrap().to_owned();
+    for flag in [String::new(), format!(" --tenant={first}")] {
+        drop_blue(&cluster);
+        cluster.put_keyspace("blue", &json!({"shards": 1}));
+        let said = cli.succeeds(&format!("restore all --keyspace=blue{flag}"));
+        assert_eq!(names(&cluster.client(0, "blue")).await, "first");
+        assert_eq!(
+            [said.contains("purged tenant"), blue(&cluster)["uid"] != first],
+            [flag.is_empty(); 2]
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! `restore`: loads a keyspace that never had a key from backups.
 
-use althing_admin::tenants::TenantList;
+use althing_admin::tenants::{TenantList, TenantPhase};
 use althing_backup::Revision;
 use althing_backup::catalog::Point;
 use althing_backup::format::Key;
@@ -118,11 +118,23 @@ impl RestoreRun<'_> {
             options.history = Some(&found);
             origin.description += &format!(", {point:?} of {found}");
             origin.uid = folders::restored_uid(folder, &found, list, keyspace).filter(|_| args.prefix.is_empty());
+            // With its UID, the credentials of a tenant that this cluster has purged would open the name's next one.
+            let successor = list
+                .named(keyspace)
+                .filter(|tenant| tenant.phase != TenantPhase::Loading);
+            if let Some(successor) = successor.filter(|_| args.tenant.is_none() && found == list.cluster)
+                && let Some(purged) = origin.uid.take()
+            {
+                meter.say(&format!(
+                    "warning: copies the keys of the purged tenant {purged} into tenant {}",
+                    successor.uid
+                ));
+            }
         }
         let (destination, notes, mut place) = Destination::open::<Place>(reach, list, self.stages, origin).await?;
         if let Some(place) = &mut place {
             meter.say(&format!(
-                "goes on with the interrupted restore of revision {}",
+                "goes on with the interrupted restore of revision {} into {keyspace}",
                 place.through
             ));
             // A stage needs them again after the freeze.

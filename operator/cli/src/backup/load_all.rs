@@ -276,7 +276,7 @@ pub(super) async fn restore(run: &RestoreRun<'_>, reach: &Reach, point: Point) -
         .filter(|name| !names.contains(name) && name_of(name) == *name)
     {
         eprintln!(
-            "{name} has backups too, and was dropped or is another cluster's: to restore it, add --keyspace {name} in place of --all-keyspaces"
+            "{name} has backups too, and was dropped, is a rollback's saved copy or is another cluster's: to restore it, add --keyspace {name} in place of --all-keyspaces"
         );
     }
     if !failures.is_empty() {
