@@ -4,7 +4,8 @@ use crate::otlp::attribute;
 use crate::support::requests::put;
 use crate::support::{Node, cut, eventually, lay_out, leader, leader_of};
 use althing_admin::KeyspaceRequest;
-use althing_api::pb::etcdserverpb::{PutRequest, TxnRequest};
+use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
+use althing_api::pb::etcdserverpb::{LeaseGrantRequest, PutRequest, TxnRequest};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
 use opentelemetry_proto::tonic::trace::v1::Span;
@@ -264,4 +265,10 @@ async fn a_member_without_the_shard_hands_the_trace_on() {
         .await;
     assert_eq!(members(&trace, "peer write").len(), 2);
     assert!(!members(&trace, "fsync").contains(&stranger.name));
+    let grant = LeaseGrantRequest { ttl: 60, id: 0 };
+    LeaseClient::new(stranger.channel())
+        .lease_grant(traced(2, grant))
+        .await
+        .unwrap();
+    collector.trace(2, &[("peer lease", 2), ("fsync", 1)]).await;
 }

@@ -6,15 +6,34 @@ use std::time::{Duration, Instant};
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// That of one signal.
-#[derive(Debug, Default)]
-pub(crate) struct FailureLog(Mutex<Option<Instant>>);
+#[derive(Debug)]
+pub(crate) struct FailureLog {
+    /// Its host and port. The rest of its URL may have a password.
+    collector: String,
+    last: Mutex<Option<Instant>>,
+}
 
 impl FailureLog {
+    pub(crate) fn new(url: &str) -> Self {
+        let url: http::Uri = url.parse().unwrap_or_default();
+        let address = url
+            .authority()
+            .and_then(|authority| authority.as_str().rsplit('@').next());
+        Self {
+            collector: address.unwrap_or_default().to_owned(),
+            last: Mutex::default(),
+        }
+    }
+
     pub(crate) fn note(&self, signal: &str, cause: &str) {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
             *last = Some(Instant::now());
-            tracing::warn!(cause, "cannot export {signal} over OTLP; this is logged once a minute");
+            tracing::warn!(
+                collector = self.collector,
+                cause,
+                "cannot export {signal} over OTLP; this is logged once a minute"
+            );
         }
     }
 }

@@ -163,7 +163,7 @@ impl LoggingExporter {
         Ok(Self {
             exporter: exporter.map_err(causes)?,
             cause,
-            failures: FailureLog::default(),
+            failures: FailureLog::new(&collector.url),
         })
     }
 }

@@ -34,6 +34,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The ids of a trace, and of a span in it.
+pub type TraceParent = (u128, u64);
+
 /// Time.
 pub trait Env {
     /// The present time of this member's clock, which the Raft cores use too.
@@ -418,9 +421,14 @@ pub trait Platform: Env + Rpc + Replicas + Lifecycle + Clone + 'static {
     /// ([`Task::is_long`]).
     fn spawn(&self, task: Task<Self>);
 
-    /// Whether the request that runs now is traced. It is then forwarded alone, so that its call can carry the trace.
-    fn is_traced(&self) -> bool {
-        false
+    /// `None` unless the request that runs now is traced.
+    fn trace_parent(&self) -> Option<TraceParent> {
+        None
+    }
+
+    /// As [`Self::spawn`], for work that belongs to the trace of a request that does not run now.
+    fn spawn_in_trace(&self, task: Task<Self>, _parent: Option<TraceParent>) {
+        self.spawn(task);
     }
 
     /// Whether this member is short of CPU. Its requests then wait for each other, and share messages.

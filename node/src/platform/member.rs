@@ -12,6 +12,7 @@ use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::platform::member_call;
 use crate::platform::read_turns::ReadTurns;
+use crate::platform::trace_header::{context_of, parent_of};
 use crate::replica;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
@@ -36,7 +37,7 @@ use althing_routing::lock_queues::LockQueues;
 use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::{
     CallError, ChangesAnswer, Env, GroupRequest, HashAnswer, Platform, PlatformEvent, ReplicaError, Replicas, Rpc,
-    TxnAnswer,
+    TraceParent, TxnAnswer,
 };
 use althing_routing::shard_map::ShardMap;
 use althing_routing::task::Task;
@@ -51,6 +52,7 @@ use althing_store::ops::{KeyRange, Range, Txn};
 use althing_store::{ChangeQuery, CommandResult, HashQuery, Locks, RangeAnswer, SledStore, StoreError};
 use async_trait::async_trait;
 use bytes::Bytes;
+use opentelemetry::Context;
 use opentelemetry::trace::{FutureExt, SpanKind};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -540,17 +542,22 @@ fn kind(work: &Work) -> OperationKind {
 
 impl Platform for Member {
     fn spawn(&self, task: Task<Self>) {
+        let parent = task.serves_one_request().then(|| self.trace_parent());
+        self.spawn_in_trace(task, parent.flatten());
+    }
+
+    fn spawn_in_trace(&self, task: Task<Self>, parent: Option<TraceParent>) {
         if task.is_long() {
             self.0.runtime.spawn(task.run());
-        } else if task.serves_one_request() && self.is_traced() {
-            tokio::spawn(task.run().with_context(traces::current_parent()));
+        } else if let Some(parent) = parent {
+            tokio::spawn(task.run().with_context(context_of(parent)));
         } else {
             tokio::spawn(task.run());
         }
     }
 
-    fn is_traced(&self) -> bool {
-        self.0.tracer.of_request().is_some()
+    fn trace_parent(&self) -> Option<TraceParent> {
+        self.0.tracer.of_request().map(|_| Context::map_current(parent_of))
     }
 
     fn is_busy(&self) -> bool {

@@ -7,6 +7,7 @@
 //! ```
 
 use althing_raft::ids::GroupId;
+use althing_routing::platform::TraceParent;
 use althing_shard::envelope::{BootNonce, CommandId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use opentelemetry::Context;
@@ -14,6 +15,21 @@ use opentelemetry::trace::{SpanContext, TraceContextExt, TraceFlags, TraceState}
 
 const REQUEST: u8 = 240;
 const ENTRY: u8 = 241;
+
+pub(super) fn parent_of(context: &Context) -> TraceParent {
+    let span = context.span();
+    let ids = span.span_context();
+    (
+        u128::from_be_bytes(ids.trace_id().to_bytes()),
+        u64::from_be_bytes(ids.span_id().to_bytes()),
+    )
+}
+
+/// A context with this parent, which does not keep that span open.
+pub(super) fn context_of((trace, span): TraceParent) -> Context {
+    let parent = SpanContext::new(trace.into(), span.into(), TraceFlags::SAMPLED, true, TraceState::NONE);
+    Context::new().with_remote_span_context(parent)
+}
 
 /// What belongs to a trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,14 +42,14 @@ pub(crate) enum TracedCall {
 
 impl TracedCall {
     pub(crate) fn encode(&self, parent: &Context) -> Bytes {
-        let (mut bytes, span) = (BytesMut::new(), parent.span());
+        let (mut bytes, (trace, span)) = (BytesMut::new(), parent_of(parent));
         bytes.put_u8(if matches!(self, Self::Request(_)) {
             REQUEST
         } else {
             ENTRY
         });
-        bytes.put_slice(&span.span_context().trace_id().to_bytes());
-        bytes.put_slice(&span.span_context().span_id().to_bytes());
+        bytes.put_u128(trace);
+        bytes.put_u64(span);
         match self {
             Self::Request(request) => bytes.put_slice(request),
             Self::Entry(group, (boot, request)) => [group.0, boot.0, *request]
@@ -47,15 +63,14 @@ impl TracedCall {
     pub(crate) fn decode(body: &Bytes) -> Option<(Context, Self)> {
         let tag = body.first().filter(|tag| matches!(**tag, REQUEST | ENTRY))?;
         let mut rest = body.slice(1..);
-        let (trace, span) = (rest.try_get_u128().ok()?, rest.try_get_u64().ok()?);
-        let parent = SpanContext::new(trace.into(), span.into(), TraceFlags::SAMPLED, true, TraceState::NONE);
+        let parent = context_of((rest.try_get_u128().ok()?, rest.try_get_u64().ok()?));
         let call = if *tag == REQUEST {
             Self::Request(rest)
         } else {
             let mut number = || rest.try_get_u64_le().ok();
             Self::Entry(GroupId(number()?), (BootNonce(number()?), number()?))
         };
-        Some((Context::new().with_remote_span_context(parent), call))
+        Some((parent, call))
     }
 }
 

@@ -126,7 +126,8 @@ impl MetricClient {
             .map_err(|status| match status.source() {
                 Some(source) => transient(with_causes(source)),
                 None => ExportFailure {
-                    cause: format!("the collector responds {:?}: {}", status.code(), status.message()),
+                    // Without its message, which may quote a token.
+                    cause: format!("the collector responds {:?}", status.code()),
                     is_transient: [
                         Code::Unavailable,
                         Code::DeadlineExceeded,

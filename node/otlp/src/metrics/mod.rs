@@ -51,7 +51,7 @@ impl MetricExporter {
                 ..Resource::default()
             },
             ticks,
-            failures: FailureLog::default(),
+            failures: FailureLog::new(&collector.url),
         })
     }
 

@@ -90,7 +90,9 @@ impl<P: Platform> RequestForwarder<P> {
     }
 
     fn makes_batches(&self) -> bool {
-        (self.platform.is_busy() || Arc::strong_count(&self.under_way) > CONCURRENT_MIN) && !self.platform.is_traced()
+        // A traced request goes alone, so that its call can carry the trace.
+        (self.platform.is_busy() || Arc::strong_count(&self.under_way) > CONCURRENT_MIN)
+            && self.platform.trace_parent().is_none()
     }
 
     /// `None`: nothing has happened, and the request must go alone.

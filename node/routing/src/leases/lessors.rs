@@ -6,7 +6,7 @@ use crate::leases::message::{LeaseRequest, LeaseResponse, Renewal, TimeToLive};
 use crate::leases::work::{LeaseWork, Post};
 use crate::local::{LocalReplicas, executed, failed};
 use crate::message::ShardResponse;
-use crate::platform::{Platform, Store};
+use crate::platform::{Platform, Store, TraceParent};
 use crate::queue::{Queue, Serving, TaskQueue, make_way, within};
 use crate::retry::RetryState;
 use crate::shard_client::ShardClient;
@@ -55,6 +55,7 @@ pub(crate) enum LessorInput {
         lease: LeaseId,
         ttl: i64,
         told: Told<CommandResult>,
+        trace: Option<TraceParent>,
     },
     /// A grant has ended. `new`: there may be a new lease.
     Granted { term: Term, lease: LeaseId, new: bool },
@@ -208,14 +209,20 @@ impl RunningLessor {
                 }
                 self.waiting.push((question, told));
             }
-            LessorInput::Grant { lease, ttl, told } => {
+            LessorInput::Grant {
+                lease,
+                ttl,
+                told,
+                trace,
+            } => {
                 if self.core.begin_grant(time, lease) {
-                    post.begin(LeaseWork::Grant {
+                    let work = LeaseWork::Grant {
                         post: post.clone(),
                         lease,
                         ttl,
                         told,
-                    });
+                    };
+                    post.lessors.platform.spawn_in_trace(Task(Work::Lease(work)), trace);
                 }
             }
             LessorInput::Granted { term, lease, new } if term == self.term => {
@@ -368,7 +375,13 @@ impl<P: Platform> Lessors<P> {
                     Ok(grant) => grant,
                     Err(refused) => return executed(Err(refused)),
                 };
-                let grant = |told| LessorInput::Grant { lease, ttl, told };
+                let trace = self.platform.trace_parent();
+                let grant = |told| LessorInput::Grant {
+                    lease,
+                    ttl,
+                    told,
+                    trace,
+                };
                 return executed(self.ask(group, grant).await);
             }
             LeaseRequest::Revoke { lease } => {

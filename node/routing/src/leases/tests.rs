@@ -299,7 +299,12 @@ fn the_id_of_a_lease_that_a_client_has_revoked_is_not_granted_while_its_expiry_i
     let (term, lease) = (TERM, LEASE);
     let grant = || {
         let (told, _) = oneshot::channel();
-        LessorInput::Grant { lease, ttl: 60, told }
+        LessorInput::Grant {
+            lease,
+            ttl: 60,
+            told,
+            trace: None,
+        }
     };
     hear(LessorInput::Look);
     assert_eq!(member.tasks(), before + 1, "the expiry has begun");
@@ -331,7 +336,12 @@ fn the_first_lessor_takes_over_for_a_grant_and_not_for_a_question() {
 
     let (lease, ttl) = (LEASE, 60);
     let (told, _) = oneshot::channel();
-    hear(LessorInput::Grant { lease, ttl, told });
+    hear(LessorInput::Grant {
+        lease,
+        ttl,
+        told,
+        trace: None,
+    });
     assert_eq!(member.0.stores[&HOME].lessor(), LessorId(TERM.0));
 }
 

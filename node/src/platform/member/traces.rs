@@ -2,7 +2,7 @@
 //! which command is traced, and each adds what it did with that entry.
 
 use super::Member;
-use crate::platform::trace_header::TracedCall;
+use crate::platform::trace_header::{TracedCall, context_of, parent_of};
 use crate::telemetry::ActiveTracer;
 use crate::telemetry::timeline::Timeline;
 use althing_raft::ids::{GroupId, MemberId};
@@ -24,11 +24,6 @@ pub(super) const FOLLOWED_ENTRIES_MAX: usize = 4_096;
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(15);
 /// Between two looks for the sync. Its times are remembered for much longer.
 const SYNC_POLL: Duration = Duration::from_millis(50);
-
-/// The current span as a parent, which does not keep that span open.
-pub(super) fn current_parent() -> Context {
-    Context::new().with_remote_span_context(Context::map_current(|current| current.span().span_context().clone()))
-}
 
 /// The name of a request's spans, and its group.
 fn describe(request: &ShardRequest) -> (&'static str, Option<GroupId>) {
@@ -104,7 +99,7 @@ impl Member {
         let Some(soft) = self.0.tracer.of_request().and_then(|_| self.0.status.soft(group)) else {
             return;
         };
-        let (parent, command) = (current_parent(), (self.0.boot, request.0));
+        let (parent, command) = (context_of(Context::map_current(parent_of)), (self.0.boot, request.0));
         let notice = TracedCall::Entry(group, command).encode(&parent);
         let voters = soft.config.voters.union(&soft.config.outgoing);
         for voter in voters.filter(|voter| **voter != self.0.node.me && self.reads_traces(**voter)) {
