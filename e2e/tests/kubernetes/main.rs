@@ -16,6 +16,7 @@ mod c_faults;
 mod d_operator_killed;
 mod e_bad_input;
 mod f_observability;
+mod f_otlp;
 mod fixtures;
 mod g_shards;
 mod h_upkeep;
