@@ -306,7 +306,7 @@ impl Limits {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Telemetry {
-    /// Where traces go; nowhere if not given. Metrics are always served for Prometheus.
+    /// Where traces and metrics go; nowhere if not given. Metrics are always served for Prometheus too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub otlp: Option<Otlp>,
     /// Fraction of requests that are traced, from 0 to 1.

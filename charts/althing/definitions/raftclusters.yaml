@@ -1509,7 +1509,7 @@ spec:
                 description: Traces.
                 properties:
                   otlp:
-                    description: Where traces go; nowhere if not given. Metrics are always served for Prometheus.
+                    description: Where traces and metrics go; nowhere if not given. Metrics are always served for Prometheus too.
                     nullable: true
                     properties:
                       caSecretName:
