@@ -32,7 +32,7 @@ async fn tenants_are_not_refused_when_another_source_of_certificates_is_declared
     let mut harness = cluster(91, json!({})).await;
     harness.settle().await;
     harness.declare("blue", 0, json!({"keyspace": "tenant", "port": 2479}));
-    harness.settle().await;
+    harness.settle_layout("blue").await;
     let provided = issued("orders.shop.svc");
     harness.foreign("secrets", json!({"metadata": {"name": "orders-tls"}, "data": provided}));
     harness.edit("raftclusters", "orders", |raw| {
