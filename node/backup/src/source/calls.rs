@@ -210,6 +210,8 @@ impl Calls {
                     "; the keyspace may be at its limits.requestsPerSecond or limits.bytesPerSecond, which do not apply with --admin"
                 }
             }
+        } else if passes(status) && status.message().starts_with("etcdserver: ") {
+            "; check that a majority of the keyspace's members are up"
         } else if passes(status) {
             "; check the address, and whether it needs https:// and certificates"
         } else {
@@ -260,6 +262,8 @@ mod tests {
         assert_eq!(refusal(&calls, &compacted, at), BackupError::Compacted { after: at });
         let denied = refusal(&calls, &Status::permission_denied("etcdserver: permission denied"), at);
         assert!(denied.to_string().contains("role root"), "{denied}");
+        let leaderless = calls.failed(&Status::unavailable("etcdserver: no leader"));
+        assert!(leaderless.to_string().contains("a majority"), "{leaderless}");
         let throttled = Status::resource_exhausted("etcdserver: too many requests");
         assert!(
             passes(&throttled)
