@@ -1509,7 +1509,9 @@ spec:
                 description: Traces.
                 properties:
                   otlp:
-                    description: Where traces and metrics go; nowhere if not given. Metrics are always served for Prometheus too.
+                    description: >-
+                      Where traces and metrics go; nowhere if not given. Metrics are always served
+                      for Prometheus too.
                     nullable: true
                     properties:
                       caSecretName:
