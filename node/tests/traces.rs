@@ -4,13 +4,15 @@ use crate::otlp::attribute;
 use crate::support::requests::put;
 use crate::support::{Node, cut, eventually, lay_out, leader, leader_of};
 use althing_admin::KeyspaceRequest;
+use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
-use althing_api::pb::etcdserverpb::{LeaseGrantRequest, PutRequest, TxnRequest};
+use althing_api::pb::etcdserverpb::{LeaseGrantRequest, PutRequest, RangeRequest, TxnRequest};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
 use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -271,4 +273,52 @@ async fn a_member_without_the_shard_hands_the_trace_on() {
         .await
         .unwrap();
     collector.trace(2, &[("peer lease", 2), ("fsync", 1)]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_that_traces_everything_is_limited_by_name_and_its_neighbour_is_not() {
+    let (collector, nodes) = Collector::with_cluster(1, |_| Vec::new()).await;
+    let (node, http) = (&nodes[0], althing_admin::http::direct().build().unwrap());
+    let created = http
+        .put(format!("{}/v1/keyspaces/blue", node.admin_url()))
+        .json(&serde_json::json!({"shards": 1}));
+    created.send().await.unwrap().error_for_status().unwrap();
+    let (kv, sent) = (node.kv().await, AtomicUsize::new(0));
+    // Without a key: it is refused at once, with a single span.
+    let range = |id| traced(id, RangeRequest::default());
+    let of_blue = || async {
+        let mut request = range(2);
+        request
+            .metadata_mut()
+            .insert(althing_api::pb::metadata::KEYSPACE, "blue".parse().unwrap());
+        let mut blue = KvClient::with_origin(node.channel(), "http://blue".parse().unwrap());
+        let refusal = blue.range(request).await.unwrap_err();
+        (refusal.code() == tonic::Code::InvalidArgument)
+            .then_some(())
+            .ok_or(refusal.to_string())
+    };
+    let is_limited = |name| {
+        std::fs::read_to_string(node.log_path())
+            .unwrap()
+            .lines()
+            .any(|line| line.contains("traces a second") && line.contains(name))
+    };
+    eventually("default is limited", || async {
+        let answers = futures::future::join_all((0..300).map(|_| async { kv.clone().range(range(1)).await })).await;
+        sent.fetch_add(answers.len(), Ordering::Relaxed);
+        is_limited("default").then_some(()).ok_or(String::new())
+    })
+    .await;
+    eventually("blue serves", of_blue).await;
+    let count = |keyspace| {
+        let spans = collector.0.lock().unwrap();
+        let of_keyspace =
+            |(_, span): &&(String, Span)| attribute(&span.attributes, "althing.keyspace") == Some(keyspace);
+        spans.iter().filter(of_keyspace).count()
+    };
+    eventually("blue's span arrives", || async {
+        (count("blue") > 0).then_some(()).ok_or(String::new())
+    })
+    .await;
+    assert!((100..sent.into_inner()).contains(&count("default")) && !is_limited("blue"));
 }

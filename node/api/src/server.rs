@@ -29,6 +29,7 @@ use crate::virtual_hosts::PortService;
 use crate::write_coalescer::{DelayedPongs, WriteCoalescer};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use http::Request;
 use hyper::body::Incoming;
@@ -338,16 +339,17 @@ where
         let mut ending = ending.clone();
         let task = tokio::spawn(async move {
             let mut connection = pin!(connection);
+            let signals = async {
+                tokio::select! {
+                    // A dropped sender means the same.
+                    _ = ending.wait_for(|end| *end) => None,
+                    deadline = port_service.shut() => deadline,
+                }
+            };
             let ended = tokio::select! {
                 biased;
                 ended = connection.as_mut() => ended,
-                deadline = async {
-                    tokio::select! {
-                        // A dropped sender means the same.
-                        _ = ending.wait_for(|end| *end) => None,
-                        deadline = port_service.shut() => deadline,
-                    }
-                } => {
+                deadline = when_woken(signals) => {
                     close.send_replace(true);
                     connection.as_mut().graceful_shutdown();
                     tokio::select! {
@@ -367,6 +369,12 @@ where
     // This fails only if no connection is open any more.
     let _ = end.send(true);
     end.closed().await;
+}
+
+/// Polls a future only after its own wake-ups, and not for each request of the connection whose task it shares.
+fn when_woken<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    let mut set = FuturesUnordered::from_iter([future]);
+    async move { set.select_next_some().await }
 }
 
 /// Returns when a closing connection must be dropped: at its deadline, or at that of the next revocation.

@@ -59,12 +59,22 @@ impl TraceExporter {
     /// The parent of a request with these headers, which is empty for a new trace; `None` if it is not traced.
     #[must_use]
     pub fn sample(&self, headers: &HeaderMap) -> Option<Context> {
-        let Some(caller) = self.caller(headers) else {
-            // An even share of all requests, without randomness.
-            let before = self.sum.fetch_add(self.step, Ordering::Relaxed);
-            return before.checked_add(self.step).is_none().then(Context::new);
-        };
-        self.follows(&caller).then_some(caller)
+        self.sample_limited(headers, || true)
+    }
+
+    /// As [`Self::sample`]. A request that its caller traces, and that `may_force` refuses, is sampled by the ratio.
+    #[must_use]
+    pub fn sample_limited(&self, headers: &HeaderMap, may_force: impl FnOnce() -> bool) -> Option<Context> {
+        match self.caller(headers) {
+            None => self.is_in_ratio().then(Context::new),
+            Some(caller) => (self.follows(&caller) && (may_force() || self.is_in_ratio())).then_some(caller),
+        }
+    }
+
+    /// An even share of all requests, without randomness.
+    fn is_in_ratio(&self) -> bool {
+        let before = self.sum.fetch_add(self.step, Ordering::Relaxed);
+        before.checked_add(self.step).is_none()
     }
 
     /// As [`Self::sample`], for a request that begins no trace.
@@ -84,7 +94,8 @@ impl TraceExporter {
     }
 
     fn caller(&self, headers: &HeaderMap) -> Option<Context> {
-        if !self.settings.propagates || !headers.contains_key("traceparent") {
+        static TRACEPARENT: http::HeaderName = http::HeaderName::from_static("traceparent");
+        if !self.settings.propagates || !headers.contains_key(&TRACEPARENT) {
             return None;
         }
         let caller = TraceContextPropagator::new().extract_with_context(&Context::new(), &HeaderExtractor(headers));

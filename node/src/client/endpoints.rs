@@ -13,11 +13,11 @@ use crate::net::connection_limits::ConnectionSlots;
 use crate::net::socket_options::Caller;
 use crate::net::tls::{KeyspaceClients, PortTls};
 use crate::platform::ShardMapCache;
-use crate::telemetry::KeyspaceObserver;
 use crate::telemetry::metrics::Metrics;
+use crate::telemetry::{KeyspaceObserver, RequestObserver};
 use althing_api::health::HealthSwitch;
 use althing_api::keyspace::Keyspace;
-use althing_api::{ClientServer, Observer, PortGuard, PortService, ServerSettings, VirtualHosts};
+use althing_api::{ClientServer, PortGuard, PortService, ServerSettings, VirtualHosts};
 use althing_raft::ids::MemberId;
 use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Tenants;
@@ -87,7 +87,7 @@ pub(crate) struct EndpointConfig {
     /// How the default keyspace is served; the others only differ in their tokens.
     pub(crate) settings: ServerSettings,
     /// Counts and traces all requests.
-    pub(crate) observer: Arc<dyn Observer>,
+    pub(crate) observer: Arc<RequestObserver>,
     /// Has the series of each keyspace.
     pub(crate) metrics: Arc<Metrics>,
     /// See [`RECONNECT_DELAY`].

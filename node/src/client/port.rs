@@ -7,11 +7,11 @@ use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::replica::Replicas;
 use crate::runtime::Workers;
-use crate::telemetry::KeyspaceObserver;
 use crate::telemetry::metrics::Metrics;
+use crate::telemetry::{KeyspaceObserver, RequestObserver};
 use althing_api::health::HealthSwitch;
 use althing_api::keyspace::Keyspace;
-use althing_api::{KeyspaceNames, Observer, PortGuard, PortService, ServerSettings, VirtualHosts};
+use althing_api::{KeyspaceNames, PortGuard, PortService, ServerSettings, VirtualHosts};
 use althing_shard::map::KeyspaceId;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl ClientPort {
         acceptors: Vec<Acceptor>,
         (default, names): (Arc<dyn Keyspace>, Arc<dyn KeyspaceNames>),
         settings: ServerSettings,
-        (observer, metrics): (Arc<dyn Observer>, Arc<Metrics>),
+        (observer, metrics): (Arc<RequestObserver>, Arc<Metrics>),
         client_slots: Arc<ConnectionSlots>,
         replicas: &Replicas,
         workers: &Workers,

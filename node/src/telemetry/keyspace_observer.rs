@@ -1,13 +1,16 @@
 //! Measures the latency and the failures of one keyspace's requests. Its series exist from its first request on, so a member has none
 //! for keyspaces whose clients connect elsewhere.
 
+use crate::clock::coarse_millis;
 use crate::telemetry::metrics::{Keyspace, Metrics};
-use crate::telemetry::request_observer::is_failure;
+use crate::telemetry::request_observer::{RequestObserver, is_failure};
+use crate::telemetry::trace_limits::ForcedTraces;
 use althing_api::Observer;
+use althing_raft::ids::Now;
 use http::HeaderMap;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tonic::Code;
 use tracing::Span;
@@ -17,10 +20,11 @@ const KV_SERVICE: &str = "etcdserverpb.KV/";
 
 /// Also passes everything on to the member's observer.
 pub(crate) struct KeyspaceObserver {
-    member: Arc<dyn Observer>,
+    member: Arc<RequestObserver>,
     metrics: Arc<Metrics>,
     labels: Keyspace,
     series: OnceLock<(Histogram, Counter)>,
+    forced_traces: Mutex<ForcedTraces>,
 }
 
 fn labels(keyspace: &str) -> Keyspace {
@@ -30,12 +34,13 @@ fn labels(keyspace: &str) -> Keyspace {
 }
 
 impl KeyspaceObserver {
-    pub(crate) fn new(member: Arc<dyn Observer>, metrics: Arc<Metrics>, keyspace: &str) -> Self {
+    pub(crate) fn new(member: Arc<RequestObserver>, metrics: Arc<Metrics>, keyspace: &str) -> Self {
         Self {
             member,
             metrics,
             labels: labels(keyspace),
             series: OnceLock::new(),
+            forced_traces: Mutex::default(),
         }
     }
 
@@ -74,9 +79,11 @@ impl Observer for KeyspaceObserver {
     }
 
     fn span(&self, method: &'static str, headers: &HeaderMap) -> Span {
-        let span = self.member.span(method, headers);
-        span.record("althing.keyspace", self.labels.keyspace.as_str());
-        span
+        let keyspace = &self.labels.keyspace;
+        self.member.tracer.span(method, keyspace, headers, || {
+            let mut forced = self.forced_traces.lock().unwrap_or_else(PoisonError::into_inner);
+            forced.admit(Now::default().after(Duration::from_millis(coarse_millis())), keyspace)
+        })
     }
 }
 
@@ -87,7 +94,8 @@ mod tests {
     #[test]
     fn a_keyspace_has_series_from_its_first_request_until_it_is_gone() {
         let metrics = Arc::new(Metrics::new(String::new()));
-        let observer = KeyspaceObserver::new(Arc::new(()), Arc::clone(&metrics), "blue");
+        let member = RequestObserver::new(Arc::clone(&metrics), crate::telemetry::Tracer::default());
+        let observer = KeyspaceObserver::new(Arc::new(member), Arc::clone(&metrics), "blue");
         let series = || metrics.text().matches(r#"keyspace="blue""#).count();
         observer.observe("v3lockpb.Lock/Lock", Code::Ok, Duration::from_secs(9));
         assert_eq!(series(), 0);

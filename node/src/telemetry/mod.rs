@@ -11,6 +11,7 @@ mod recent_entries;
 mod request_observer;
 mod shard_labels;
 pub(crate) mod timeline;
+mod trace_limits;
 mod tracer;
 
 pub use crate::log_output::flush as flush_log;

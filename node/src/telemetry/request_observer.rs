@@ -3,15 +3,12 @@
 use crate::telemetry::metrics::{Method, Metrics, Request};
 use crate::telemetry::recent::RequestKind;
 use crate::telemetry::tracer::Tracer;
-use althing_api::Observer;
-use http::HeaderMap;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tonic::Code;
-use tracing::Span;
 
 /// Where requests of one method are counted.
 struct Counted {
@@ -22,7 +19,7 @@ struct Counted {
 
 pub(crate) struct RequestObserver {
     metrics: Arc<Metrics>,
-    tracer: Tracer,
+    pub(super) tracer: Tracer,
     /// Where requests that went well are counted, by method: found once, because they are nearly all there are.
     good: RwLock<BTreeMap<&'static str, Counted>>,
 }
@@ -36,6 +33,27 @@ impl RequestObserver {
             tracer,
             good: RwLock::default(),
         }
+    }
+
+    pub(super) fn observe(&self, method: &'static str, code: Code, duration: Duration) {
+        self.tracer.record_status(code);
+        if code != Code::Ok {
+            if is_failure(code) {
+                self.metrics.recent.failed.add(duration);
+            }
+            return self.find(method, code).note(duration);
+        }
+        if let Some(found) = self.good.read().unwrap_or_else(PoisonError::into_inner).get(method) {
+            return self.note_good(found, duration);
+        }
+        let found = self.find(method, code);
+        self.note_good(&found, duration);
+        let mut good = self.good.write().unwrap_or_else(PoisonError::into_inner);
+        good.insert(method, found);
+    }
+
+    pub(super) fn stream_ended(&self, method: &'static str) {
+        self.metrics.grpc_streams_ended.get_or_create(&Method { method }).inc();
     }
 
     fn find(&self, method: &'static str, code: Code) -> Counted {
@@ -75,31 +93,4 @@ pub(super) fn is_failure(code: Code) -> bool {
             | Code::Unknown
             | Code::DataLoss
     )
-}
-
-impl Observer for RequestObserver {
-    fn observe(&self, method: &'static str, code: Code, duration: Duration) {
-        self.tracer.record_status(code);
-        if code != Code::Ok {
-            if is_failure(code) {
-                self.metrics.recent.failed.add(duration);
-            }
-            return self.find(method, code).note(duration);
-        }
-        if let Some(found) = self.good.read().unwrap_or_else(PoisonError::into_inner).get(method) {
-            return self.note_good(found, duration);
-        }
-        let found = self.find(method, code);
-        self.note_good(&found, duration);
-        let mut good = self.good.write().unwrap_or_else(PoisonError::into_inner);
-        good.insert(method, found);
-    }
-
-    fn stream_ended(&self, method: &'static str) {
-        self.metrics.grpc_streams_ended.get_or_create(&Method { method }).inc();
-    }
-
-    fn span(&self, method: &'static str, headers: &HeaderMap) -> Span {
-        self.tracer.span(method, headers)
-    }
 }

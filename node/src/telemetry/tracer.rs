@@ -5,6 +5,7 @@
 
 use crate::telemetry::recent_entries::RecentEntries;
 use crate::telemetry::request_observer::is_failure;
+use crate::telemetry::trace_limits::FollowedEntries;
 use althing_otlp::TraceExporter;
 use http::HeaderMap;
 use opentelemetry::trace::{Span as _, SpanBuilder, TraceContextExt, Tracer as _};
@@ -45,6 +46,7 @@ pub struct Tracer(Option<Arc<ActiveTracer>>);
 pub(crate) struct ActiveTracer {
     pub(crate) exporter: TraceExporter,
     pub(crate) entries: RecentEntries,
+    pub(crate) followed: FollowedEntries,
 }
 
 impl Tracer {
@@ -53,6 +55,7 @@ impl Tracer {
             Arc::new(ActiveTracer {
                 exporter,
                 entries: RecentEntries::default(),
+                followed: FollowedEntries::default(),
             })
         }))
     }
@@ -66,8 +69,17 @@ impl Tracer {
         self.active().filter(|_| Context::map_current(Context::has_active_span))
     }
 
-    pub(super) fn span(&self, method: &'static str, headers: &HeaderMap) -> Span {
-        let Some(parent) = self.active().and_then(|tracer| tracer.exporter.sample(headers)) else {
+    pub(super) fn span(
+        &self,
+        method: &'static str,
+        keyspace: &str,
+        headers: &HeaderMap,
+        may_force: impl FnOnce() -> bool,
+    ) -> Span {
+        let Some(parent) = self
+            .active()
+            .and_then(|tracer| tracer.exporter.sample_limited(headers, may_force))
+        else {
             return Span::none();
         };
         let span = tracing::info_span!(
@@ -77,7 +89,7 @@ impl Tracer {
             rpc.system = "grpc",
             rpc.system.name = "grpc",
             rpc.method = method,
-            althing.keyspace = Empty,
+            althing.keyspace = keyspace,
             rpc.response.status_code = Empty,
             otel.status_code = Empty,
             "error.type" = Empty
@@ -92,7 +104,7 @@ impl Tracer {
 
     /// Notes how the request that runs now has ended. By the conventions for gRPC servers, a caller's mistake is no error.
     pub(super) fn record_status(&self, code: Code) {
-        if self.0.is_none() {
+        if self.of_request().is_none() {
             return;
         }
         let (span, name) = (Span::current(), CODE_NAMES[code as usize]);

@@ -7,7 +7,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use opentelemetry_http::Bytes;
-use opentelemetry_proto::tonic::collector::metrics::v1::{ExportMetricsServiceRequest, ExportMetricsServiceResponse};
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
 use prost::Message;
 use std::error::Error;
 use std::io::Write;
@@ -71,10 +71,10 @@ impl MetricClient {
         })
     }
 
-    pub(super) async fn send(&self, request: ExportMetricsServiceRequest) -> Result<(), ExportFailure> {
-        let parts = request.resource_metrics.into_iter();
+    /// Sends an encoded `ResourceMetrics`.
+    pub(super) async fn send(&self, resource: Bytes) -> Result<(), ExportFailure> {
         let request = EncodedRequest {
-            resource_metrics: parts.map(|part| part.encode_to_vec().into()).collect(),
+            resource_metrics: vec![resource],
         };
         let mut outcome = Err(transient(format!("no response within {:?}", self.timeout)));
         let attempts = async {

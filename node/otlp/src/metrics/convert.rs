@@ -1,22 +1,23 @@
 //! Turns one page after another into OTLP's metrics, in batches that a collector accepts. Pure.
 
 use super::page::{self, MetricKind, Number, SeriesValue};
+use super::wire::{self, put_merged};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
-use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
 use opentelemetry_proto::tonic::metrics::v1::{
     AggregationTemporality, DataPointFlags, Gauge, Histogram, HistogramDataPoint, Metric, NumberDataPoint, Sum,
 };
+use prost::Message;
 use std::collections::BTreeMap;
 
-/// A quarter of what the Collector takes by default over gRPC.
-const BATCH_BYTES_MAX: usize = 1 << 20;
-/// More than the times, the value and the framing of a point or a metric take.
-const OVERHEAD_BYTES: usize = 64;
+/// A batch ends with the point that reaches this: a quarter of what the Collector takes by default over gRPC.
+const BATCH_BYTES: usize = 1 << 20;
 /// For how long the end of a series is repeated while exports fail. Prometheus ends it by itself then.
 const ENDED_NANOS_MAX: u64 = 300_000_000_000;
 
 struct SeriesState {
+    /// A point with only its attributes and bounds, encoded.
+    constant: Vec<u8>,
     /// As the last page that had it says.
     total: SeriesValue,
     /// What is sent, if that is only the increase.
@@ -50,7 +51,8 @@ impl SeriesState {
 }
 
 struct FamilyState {
-    help: String,
+    /// Without data.
+    metric: Metric,
     kind: MetricKind,
     bounds: Vec<f64>,
     /// By their labels.
@@ -74,14 +76,18 @@ impl PageConverter {
         }
     }
 
-    /// Returns the metrics of each request.
-    pub(super) fn convert(&mut self, pages: &[&str], renamed: &[(&str, &str)], now: u64) -> Vec<Vec<Metric>> {
+    /// Returns an encoded `ScopeMetrics` for each request.
+    pub(super) fn convert(&mut self, pages: &[&str], renamed: &[(&str, &str)], now: u64) -> Vec<Vec<u8>> {
         let start = std::mem::replace(&mut self.now, now);
         for family in pages.iter().flat_map(|page| page::families(page)) {
             let other_name = renamed.iter().find(|(name, _)| *name == family.name);
             let name = other_name.map_or(family.name, |(_, name)| name).to_owned();
-            let known = self.families.entry(name).or_insert_with(|| FamilyState {
-                help: family.help.to_owned(),
+            let known = self.families.entry(name).or_insert_with_key(|name| FamilyState {
+                metric: Metric {
+                    name: name.clone(),
+                    description: family.help.to_owned(),
+                    ..Metric::default()
+                },
                 kind: family.kind,
                 bounds: family.bounds,
                 series: BTreeMap::new(),
@@ -93,6 +99,7 @@ impl PageConverter {
                     None => drop(known.series.insert(
                         labels.to_owned(),
                         SeriesState {
+                            constant: constant_fields(labels, known.kind, &known.bounds),
                             total,
                             delta: None,
                             start,
@@ -120,24 +127,32 @@ impl PageConverter {
         }
     }
 
-    fn batches(&self) -> Vec<Vec<Metric>> {
-        let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for (name, family) in &self.families {
-            let mut left = family.series.iter().peekable();
-            while left.peek().is_some() {
-                bytes += OVERHEAD_BYTES + name.len() + family.help.len();
-                let fitting = std::iter::from_fn(|| {
-                    left.next_if(|(labels, series)| {
-                        let has_room = bytes < BATCH_BYTES_MAX;
-                        bytes += OVERHEAD_BYTES + 2 * labels.len() + 16 * series.total.buckets.len();
-                        has_room
-                    })
-                });
-                let fitting = Vec::from_iter(fitting);
-                batch.extend((!fitting.is_empty()).then(|| self.metric(name, family, &fitting)));
-                if bytes >= BATCH_BYTES_MAX {
+    fn batches(&self) -> Vec<Vec<u8>> {
+        let (mut batches, mut batch, mut points) = (Vec::new(), Vec::new(), Vec::new());
+        for family in self.families.values() {
+            for (count, series) in (1..).zip(family.series.values()) {
+                if family.kind == MetricKind::Histogram {
+                    put_merged(
+                        &mut points,
+                        wire::DATA_POINTS,
+                        &self.histogram(series),
+                        &series.constant,
+                    );
+                } else {
+                    put_merged(&mut points, wire::DATA_POINTS, &self.number(series), &series.constant);
+                }
+                let is_full = batch.len() + points.len() >= BATCH_BYTES;
+                if is_full || count == family.series.len() {
+                    put_merged(
+                        &mut batch,
+                        wire::METRICS,
+                        &family.metric,
+                        &self.data(family.kind, &points),
+                    );
+                    points.clear();
+                }
+                if is_full {
                     batches.push(std::mem::take(&mut batch));
-                    bytes = 0;
                 }
             }
         }
@@ -145,40 +160,34 @@ impl PageConverter {
         batches
     }
 
-    fn metric(&self, name: &str, family: &FamilyState, series: &[(&String, &SeriesState)]) -> Metric {
+    /// The field of a metric that has these points.
+    fn data(&self, kind: MetricKind, points: &[u8]) -> Vec<u8> {
         let aggregation_temporality = if self.sends_deltas {
             AggregationTemporality::Delta
         } else {
             AggregationTemporality::Cumulative
         }
         .into();
-        let numbers = || {
-            series
-                .iter()
-                .map(|(labels, series)| self.number(labels, series))
-                .collect()
-        };
-        let data = match family.kind {
-            MetricKind::Gauge => Data::Gauge(Gauge { data_points: numbers() }),
-            MetricKind::Counter => Data::Sum(Sum {
-                data_points: numbers(),
-                aggregation_temporality,
-                is_monotonic: true,
-            }),
-            MetricKind::Histogram => Data::Histogram(Histogram {
-                data_points: series
-                    .iter()
-                    .map(|(labels, series)| self.histogram(labels, series, &family.bounds))
-                    .collect(),
-                aggregation_temporality,
-            }),
-        };
-        Metric {
-            name: name.to_owned(),
-            description: family.help.clone(),
-            data: Some(data),
-            ..Metric::default()
+        let mut data = Vec::new();
+        match kind {
+            MetricKind::Gauge => put_merged(&mut data, wire::GAUGE, &Gauge::default(), points),
+            MetricKind::Counter => {
+                let sum = Sum {
+                    data_points: Vec::new(),
+                    aggregation_temporality,
+                    is_monotonic: true,
+                };
+                put_merged(&mut data, wire::SUM, &sum, points);
+            }
+            MetricKind::Histogram => {
+                let histogram = Histogram {
+                    data_points: Vec::new(),
+                    aggregation_temporality,
+                };
+                put_merged(&mut data, wire::HISTOGRAM, &histogram, points);
+            }
         }
+        data
     }
 
     /// The value to send, which an ended series lacks, and the flags that say so.
@@ -190,10 +199,10 @@ impl PageConverter {
         }
     }
 
-    fn number(&self, labels: &str, series: &SeriesState) -> NumberDataPoint {
+    fn number(&self, series: &SeriesState) -> NumberDataPoint {
         let (value, flags) = self.present(series);
         NumberDataPoint {
-            attributes: attributes(labels),
+            attributes: Vec::new(),
             start_time_unix_nano: series.start,
             time_unix_nano: self.now,
             exemplars: Vec::new(),
@@ -205,25 +214,23 @@ impl PageConverter {
         }
     }
 
-    fn histogram(&self, labels: &str, series: &SeriesState, bounds: &[f64]) -> HistogramDataPoint {
+    fn histogram(&self, series: &SeriesState) -> HistogramDataPoint {
         let (value, flags) = self.present(series);
         // Prometheus ends only the sum and the buckets that a point has.
-        let bucket_counts = value.map_or_else(|| vec![0; bounds.len() + 1], |value| value.buckets.clone());
+        let bucket_counts = value.map_or_else(|| vec![0; series.total.buckets.len()], |value| value.buckets.clone());
         HistogramDataPoint {
-            attributes: attributes(labels),
             start_time_unix_nano: series.start,
             time_unix_nano: self.now,
             count: bucket_counts.iter().sum(),
             sum: Some(value.map_or(0.0, |value| value.number.float())),
             bucket_counts,
-            explicit_bounds: bounds.to_vec(),
             flags,
             ..HistogramDataPoint::default()
         }
     }
 }
 
-fn attributes(labels: &str) -> Vec<KeyValue> {
+fn constant_fields(labels: &str, kind: MetricKind, bounds: &[f64]) -> Vec<u8> {
     let attribute = |(name, value): (&str, String)| KeyValue {
         key: name.to_owned(),
         value: Some(AnyValue {
@@ -231,16 +238,31 @@ fn attributes(labels: &str) -> Vec<KeyValue> {
         }),
         ..KeyValue::default()
     };
-    page::labels(labels).map(attribute).collect()
+    let attributes = page::labels(labels).map(attribute).collect();
+    if kind == MetricKind::Histogram {
+        HistogramDataPoint {
+            attributes,
+            explicit_bounds: bounds.to_vec(),
+            ..HistogramDataPoint::default()
+        }
+        .encode_to_vec()
+    } else {
+        NumberDataPoint {
+            attributes,
+            ..NumberDataPoint::default()
+        }
+        .encode_to_vec()
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use opentelemetry_proto::tonic::metrics::v1::ScopeMetrics;
+    use opentelemetry_proto::tonic::metrics::v1::metric::Data;
     use prometheus_client::metrics::family::Family;
     use prometheus_client::metrics::{counter, gauge, histogram};
     use prometheus_client::registry::{self, Registry};
-    use prost::Message;
     use std::sync::atomic::AtomicU64;
 
     type Labels = [(&'static str, String); 2];
@@ -260,8 +282,14 @@ mod tests {
         Family::new_with_constructor(|| histogram::Histogram::new([0.5, 2.0]))
     }
 
-    fn only(batches: Vec<Vec<Metric>>) -> (String, Data) {
-        let [metric] = batches.concat().try_into().unwrap();
+    fn metrics(batches: Vec<Vec<u8>>) -> impl Iterator<Item = Metric> {
+        batches
+            .into_iter()
+            .flat_map(|batch| ScopeMetrics::decode(&batch[..]).unwrap().metrics)
+    }
+
+    fn only(batches: Vec<Vec<u8>>) -> (String, Data) {
+        let [metric] = Vec::from_iter(metrics(batches)).try_into().unwrap();
         (metric.name, metric.data.unwrap())
     }
 
@@ -345,16 +373,12 @@ mod tests {
         let family = histograms();
         (0..SERIES).for_each(|tenant| family.get_or_create(&labels(&format!("{tenant:063}"))).observe(1.0));
         let batches = PageConverter::new(1, false).convert(&[&page(&family)], &[], 2);
-        let sizes = Vec::from_iter(
-            batches
-                .iter()
-                .map(|batch| batch.iter().map(Message::encoded_len).sum::<usize>()),
-        );
+        let sizes = Vec::from_iter(batches.iter().map(Vec::len));
         assert!(
-            sizes.iter().sum::<usize>() > 4 << 20 && sizes.iter().all(|size| *size <= BATCH_BYTES_MAX),
+            sizes.iter().sum::<usize>() > 4 << 20 && sizes.iter().all(|size| *size < BATCH_BYTES + 1_000),
             "{sizes:?}"
         );
-        let points = batches.into_iter().flatten().map(|metric| {
+        let points = metrics(batches).map(|metric| {
             let Some(Data::Histogram(found)) = metric.data else {
                 panic!("no histogram")
             };

@@ -3,16 +3,17 @@
 mod client;
 mod convert;
 mod page;
+mod wire;
 
 use crate::failure_log::FailureLog;
 use crate::settings::{CollectorSettings, MetricSettings};
 use client::MetricClient;
 use convert::PageConverter;
-use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
-use opentelemetry_proto::tonic::metrics::v1::{Metric, ResourceMetrics, ScopeMetrics};
+use opentelemetry_proto::tonic::metrics::v1::{ResourceMetrics, ScopeMetrics};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
+use prost::Message;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -20,8 +21,9 @@ use tokio::time::{Interval, MissedTickBehavior};
 pub struct MetricExporter {
     client: MetricClient,
     converter: PageConverter,
-    service: &'static str,
-    resource: Resource,
+    /// Both without metrics.
+    resource: ResourceMetrics,
+    scope: ScopeMetrics,
     ticks: Interval,
     failures: FailureLog,
 }
@@ -45,10 +47,19 @@ impl MetricExporter {
         Ok(Self {
             converter: PageConverter::new(unix_nanos(), settings.sends_deltas),
             client: MetricClient::new(collector, settings)?,
-            service,
-            resource: Resource {
-                attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
-                ..Resource::default()
+            resource: ResourceMetrics {
+                resource: Some(Resource {
+                    attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
+                    ..Resource::default()
+                }),
+                ..ResourceMetrics::default()
+            },
+            scope: ScopeMetrics {
+                scope: Some(InstrumentationScope {
+                    name: service.to_owned(),
+                    ..InstrumentationScope::default()
+                }),
+                ..ScopeMetrics::default()
             },
             ticks,
             failures: FailureLog::new(&collector.url),
@@ -64,8 +75,9 @@ impl MetricExporter {
     /// has in Prometheus, unless `renamed` pairs that with another.
     pub async fn export(&mut self, pages: &[&str], renamed: &[(&str, &str)]) {
         for metrics in self.converter.convert(pages, renamed, unix_nanos()) {
-            let request = self.request(metrics);
-            if let Err(failure) = self.client.send(request).await {
+            let mut resource = self.resource.encode_to_vec();
+            wire::put_merged(&mut resource, wire::SCOPE_METRICS, &self.scope, &metrics);
+            if let Err(failure) = self.client.send(resource.into()).await {
                 self.failures.note("metrics", &failure.cause);
                 // A refusal may concern one series, and must not hold up the others.
                 if failure.is_transient {
@@ -74,24 +86,5 @@ impl MetricExporter {
             }
         }
         self.converter.forget_ended();
-    }
-
-    fn request(&self, metrics: Vec<Metric>) -> ExportMetricsServiceRequest {
-        let scope = InstrumentationScope {
-            name: self.service.to_owned(),
-            ..InstrumentationScope::default()
-        };
-        let scoped = ScopeMetrics {
-            scope: Some(scope),
-            metrics,
-            schema_url: String::new(),
-        };
-        ExportMetricsServiceRequest {
-            resource_metrics: vec![ResourceMetrics {
-                resource: Some(self.resource.clone()),
-                scope_metrics: vec![scoped],
-                schema_url: String::new(),
-            }],
-        }
     }
 }

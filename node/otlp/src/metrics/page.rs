@@ -71,14 +71,13 @@ pub(super) fn families(page: &str) -> Vec<MetricFamily<'_>> {
             }
             continue;
         }
-        let (Some(family), Some((series, value))) = (families.last_mut(), line.rsplit_once(' ')) else {
+        // Most values have a digit or two: a plain loop is faster than `rsplit_once`.
+        let (Some(family), Some(space)) = (families.last_mut(), line.bytes().rposition(|byte| byte == b' ')) else {
             continue;
         };
+        let (series, value) = (&line[..space], &line[space + 1..]);
         let is_histogram = family.kind == MetricKind::Histogram;
-        let suffix = series
-            .get(family.name.len()..)
-            .filter(|_| is_histogram)
-            .unwrap_or_default();
+        let suffix = series.get(family.name.len()..).unwrap_or_default();
         if let Some(bound) = suffix.strip_prefix("_bucket{le=\"") {
             if family.series.len() == 1 {
                 let bound = Number::read(bound.split('"').next().unwrap_or_default()).float();
@@ -90,13 +89,14 @@ pub(super) fn families(page: &str) -> Vec<MetricFamily<'_>> {
             }
             below = total;
         } else if !suffix.starts_with("_count") {
-            let (name, labels) = series.split_once('{').unwrap_or((series, ""));
+            let name_rest = suffix.bytes().take_while(|byte| *byte != b'{').count();
+            let (name, labels) = series.split_at(series.len() - suffix.len() + name_rest);
             if !is_histogram {
                 family.name = name;
             }
             let buckets = Vec::with_capacity(family.bounds.len() + usize::from(is_histogram));
             family.series.push((
-                labels.strip_suffix('}').unwrap_or(labels),
+                labels.get(1..labels.len().saturating_sub(1)).unwrap_or_default(),
                 SeriesValue {
                     number: Number::read(value),
                     buckets,

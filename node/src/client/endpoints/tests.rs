@@ -132,9 +132,13 @@ impl Harness {
     async fn new(ip: [u8; 4]) -> Self {
         let ip = IpAddr::from(ip);
         let keyspace: fn(u32) -> Arc<dyn Keyspace> = |id| Arc::new(Numbered(id));
-        let observer: Arc<dyn Observer> = Arc::new(());
+        let metrics = Arc::new(Metrics::new(String::new()));
+        let observer = Arc::new(RequestObserver::new(
+            Arc::clone(&metrics),
+            crate::telemetry::Tracer::default(),
+        ));
         let settings = ServerSettings::default();
-        let (default, _) = althing_api::server(keyspace(DEFAULT), settings.clone(), Arc::clone(&observer)).await;
+        let (default, _) = althing_api::server(keyspace(DEFAULT), settings.clone(), Arc::new(())).await;
         let virtual_hosts = VirtualHosts::new(default.clone());
         let (port_service, open) = PortService::by_name(virtual_hosts.clone());
         let (worker_queue, arrivals) = mpsc::channel(8);
@@ -165,7 +169,7 @@ impl Harness {
             tenants: Arc::default(),
             settings,
             observer,
-            metrics: Arc::new(Metrics::new(String::new())),
+            metrics,
             reconnect_delay: Duration::ZERO,
         };
         Self {

@@ -9,26 +9,33 @@ use x509_parser::asn1_rs::{Any, BmpString, Class, DerParser, FromDer, SequenceIt
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Unreadable;
 
-/// The common name of a certificate's subject, if it has one. Of several it is the last one, as in Go, and so in etcd.
-///
-/// # Errors
-/// If it has one that cannot be read.
-pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Result<Option<String>, Unreadable> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(|_| Unreadable)?;
-    let subject = certificate.subject();
-    // The parser ends a list at the first item that it cannot read, and says nothing.
-    if count_attributes(subject.as_raw()) != Some(subject.iter_attributes().count()) {
-        return Err(Unreadable);
-    }
-    let mut names = subject.iter_common_name();
-    names.try_fold(None, |_, name| text(name.attr_value()).map(Some).ok_or(Unreadable))
+/// Whom a certificate names.
+#[derive(Default)]
+pub(super) struct Subject {
+    /// Of several it is the last one, as in Go, and so in etcd.
+    pub(super) common_name: Option<String>,
+    pub(super) tenant_uid: Option<String>,
 }
 
-/// The UID of the tenant that a certificate's subject names.
-pub(super) fn tenant_uid(certificate: &CertificateDer<'_>) -> Option<String> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    let mut units = certificate.subject().iter_organizational_unit();
-    units.find_map(|unit| Some(text(unit.attr_value())?.strip_prefix(TENANT_UNIT_PREFIX)?.to_owned()))
+impl Subject {
+    pub(super) fn of(certificate: &CertificateDer<'_>) -> Result<Self, Unreadable> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(|_| Unreadable)?;
+        let subject = certificate.subject();
+        // The parser ends a list at the first item that it cannot read, and says nothing.
+        if count_attributes(subject.as_raw()) != Some(subject.iter_attributes().count()) {
+            return Err(Unreadable);
+        }
+        let (mut names, mut units) = (subject.iter_common_name(), subject.iter_organizational_unit());
+        Ok(Self {
+            common_name: names.try_fold(None, |_, name| text(name.attr_value()).map(Some).ok_or(Unreadable))?,
+            tenant_uid: units
+                .find_map(|unit| Some(text(unit.attr_value())?.strip_prefix(TENANT_UNIT_PREFIX)?.to_owned())),
+        })
+    }
+}
+
+pub(super) fn common_name(certificate: &CertificateDer<'_>) -> Result<Option<String>, Unreadable> {
+    Ok(Subject::of(certificate)?.common_name)
 }
 
 /// A subject is a sequence of sets of attributes.

@@ -12,7 +12,7 @@
 
 use crate::net::port_log::PortLog;
 use crate::net::socket::{DetachedSocket, Socket};
-use crate::net::tls::common_name::{common_name, tenant_uid};
+use crate::net::tls::common_name::Subject;
 use althing_api::ClientCertificate;
 use rustls::Connection as Session;
 use socket2::SockRef;
@@ -184,8 +184,9 @@ impl TlsSocket {
                 shared.phase = Phase::Open;
                 if let Some([certificate, ..]) = shared.session.peer_certificates() {
                     // One whose name cannot be read has not come this far.
-                    let name = common_name(certificate).ok().flatten();
-                    self.certificate.verified_for(name.as_deref(), tenant_uid(certificate));
+                    let subject = Subject::of(certificate).unwrap_or_default();
+                    self.certificate
+                        .verified_for(subject.common_name.as_deref(), subject.tenant_uid);
                 }
             }
             Err(error) => {

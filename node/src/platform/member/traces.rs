@@ -2,12 +2,13 @@
 //! which command is traced, and each adds what it did with that entry.
 
 use super::Member;
-use crate::platform::trace_header::{TracedCall, context_of, parent_of};
+use crate::platform::trace_header::{TracedCall, context_of};
 use crate::telemetry::ActiveTracer;
 use crate::telemetry::timeline::Timeline;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::io::{RequestId, Role};
 use althing_routing::message::ShardRequest;
+use althing_routing::platform::Platform;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::envelope::CommandId;
 use althing_shard::map::FeatureLevel;
@@ -18,8 +19,6 @@ use opentelemetry::{Context, KeyValue};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Traced entries that are awaited at a time. Further ones get no spans here.
-pub(super) const FOLLOWED_ENTRIES_MAX: usize = 4_096;
 /// For how long an entry, and then its sync, are awaited: longer than clients wait.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(15);
 /// Between two looks for the sync. Its times are remembered for much longer.
@@ -96,10 +95,9 @@ impl Member {
 
     /// Has all voters follow a command of the current request, if that is traced.
     pub(super) fn announce_command(&self, group: GroupId, request: RequestId) {
-        let Some(soft) = self.0.tracer.of_request().and_then(|_| self.0.status.soft(group)) else {
-            return;
-        };
-        let (parent, command) = (context_of(Context::map_current(parent_of)), (self.0.boot, request.0));
+        let Some(parent) = self.trace_parent() else { return };
+        let Some(soft) = self.0.status.soft(group) else { return };
+        let (parent, command) = (context_of(parent), (self.0.boot, request.0));
         let notice = TracedCall::Entry(group, command).encode(&parent);
         let voters = soft.config.voters.union(&soft.config.outgoing);
         for voter in voters.filter(|voter| **voter != self.0.node.me && self.reads_traces(**voter)) {
@@ -114,15 +112,11 @@ impl Member {
         let Some(tracer) = self.0.tracer.active().cloned() else {
             return;
         };
-        let Ok(permit) = Arc::clone(&self.0.followed_entries).try_acquire_owned() else {
-            return;
-        };
         let member = self.clone();
         tokio::spawn(async move {
             member
                 .add_entry_spans(&tracer, &parent, group, command, forwarded)
                 .await;
-            drop(permit);
         });
     }
 
@@ -134,8 +128,22 @@ impl Member {
         command: CommandId,
         forwarded: Option<Instant>,
     ) {
+        let began = self.0.clock.instant();
+        let give_up = |name| {
+            tracer.add_stages(
+                parent,
+                &self.attributes(group),
+                &[(name, Some((began, self.0.clock.instant())))],
+            )
+        };
+        let keyspace = self
+            .shard_map()
+            .and_then(|map| Some(map.state.shards.get(&group)?.keyspace));
+        let Some(_permit) = tracer.followed.admit(keyspace) else {
+            return give_up("entry not followed");
+        };
         let Ok(Some(entry)) = tokio::time::timeout(FOLLOW_TIMEOUT, tracer.entries.find(command)).await else {
-            return;
+            return give_up("entry not seen");
         };
         let leads = self.0.status.soft(group).is_some_and(|soft| soft.role == Role::Leader);
         let mut attributes = self.attributes(group);
