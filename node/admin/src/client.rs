@@ -214,6 +214,15 @@ impl AdminClient {
         .await
     }
 
+    /// Has this member try again to apply the entry at which it has suspended a shard.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn retry_shard(&self, shard: u64) -> Result<crate::conditions::Conditions, AdminError> {
+        let path = crate::conditions::RETRY_PATH.replace("{id}", &shard.to_string());
+        self.send(Method::POST, &path, None::<&()>).await
+    }
+
     /// Changes how a shard answers linearizable reads. Only the shard's leader does this.
     ///
     /// # Errors

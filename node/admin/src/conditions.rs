@@ -8,6 +8,9 @@ use utoipa::ToSchema;
 /// `GET`: the [`Conditions`]. Only the leader of the meta group knows for sure why a keyspace is full.
 pub const PATH: &str = "/v1/conditions";
 
+/// `POST`: the member tries again to apply the entry at which it has suspended its replica of a shard.
+pub const RETRY_PATH: &str = "/v1/shards/{id}/retry";
+
 /// All conditions that hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
@@ -39,6 +42,8 @@ pub enum KeyspaceCondition {
     OverQuota,
     /// It refuses puts, because it has used up its share of a member's memory.
     OverMemoryShare,
+    /// It refuses its clients, because the leader of one of its shards cannot apply an entry.
+    Suspended,
     /// One of a later release.
     #[serde(other)]
     Unknown,
@@ -70,6 +75,10 @@ pub enum MemberConditionKind {
     ConnectionsFull,
     /// The quotas of its keyspaces exceed its volume.
     QuotasOvercommitted,
+    /// It leaves its work to healthier members, and forwards its clients to them.
+    SteppedBack,
+    /// It has suspended replicas, whose next entries it cannot apply.
+    ShardSuspended,
     /// One of a later release.
     #[serde(other)]
     Unknown,
@@ -91,7 +100,7 @@ impl MemberCondition {
             Kind::VolumeFull => "the volume is almost full: writes are refused: ",
             Kind::MemoryFull => "writes are refused: ",
             Kind::QuotasOvercommitted => OVERCOMMITTED_PREFIX,
-            Kind::NotReady | Kind::ConnectionsFull | Kind::Unknown => "",
+            Kind::NotReady | Kind::ConnectionsFull | Kind::SteppedBack | Kind::ShardSuspended | Kind::Unknown => "",
         };
         format!("{prefix}{}", self.message)
     }
