@@ -22,10 +22,10 @@ const column = (name, type, values, config = {}) => ({ name, type, values, confi
 const number = ([, value]) => (Number.isFinite(Number(value)) ? Number(value) : null);
 
 /** A frame for each series, as Grafana's data source makes them. Where Prometheus has no value, the line has a gap. */
-const lines = ({ legendFormat }, answer, step) =>
+const lines = ({ legendFormat }, answer, { step, variables }) =>
   answer.map(({ metric, values }) => {
     const points = values.flatMap((point, at) => (values[at + 1]?.[0] > point[0] + step ? [point, [point[0] + step]] : [point]));
-    const displayNameFromDS = legendFormat.replace(/\{\{\s*(\w+)\s*\}\}/g, (_, label) => metric[label] ?? '');
+    const displayNameFromDS = legendFormat.replace(/\{\{\s*(\w+)\s*\}\}/g, (_, label) => metric[label] ?? '').replace(/\$(\w+)/g, (_, name) => variables[name]);
     const times = column('Time', FieldType.time, points.map(([time]) => time * 1000));
     const numbers = { ...column('Value', FieldType.number, points.map(number), { displayNameFromDS }), labels: metric };
     return { fields: [times, numbers], length: points.length };
@@ -60,10 +60,10 @@ function settings({ type, fieldConfig: { defaults, overrides } }, field, name) {
   return config;
 }
 
-/** The frames of a panel, ready to be drawn. `answers` has the series of each of its queries, `step` seconds apart. */
-export async function framesOf(panel, answers, step) {
+/** The frames of a panel, ready to be drawn. `answers` has the series of each of its queries, `picture.step` seconds apart. */
+export async function framesOf(panel, answers, picture) {
   const { targets, transformations = [] } = panel;
-  const raw = targets.flatMap((target, at) => (target.format === 'table' ? rows : lines)(target, answers[at], step));
+  const raw = targets.flatMap((target, at) => (target.format === 'table' ? rows : lines)(target, answers[at], picture));
   const frames = await lastValueFrom(transformDataFrame(transformations, raw));
   return frames.map((frame, seriesIndex) => ({
     ...frame,

@@ -95,7 +95,7 @@ window.draw = async picture => {
   // A canvas does not draw its text again when a font arrives.
   await document.fonts.load('12px Inter');
   for (const place of picture.placed.filter(({ panel }) => panel.type !== 'row')) {
-    place.frames = await framesOf(place.panel, place.answers, picture.step);
+    place.frames = await framesOf(place.panel, place.answers, picture);
   }
   show(<Dashboard picture={picture} />);
 };

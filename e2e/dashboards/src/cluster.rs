@@ -2,7 +2,7 @@
 
 use super::dashboard::{Dashboard, Row, closed, golden_signals, open};
 use super::forecast::{extrapolation, forecast};
-use super::panel::{Look, Rank, Unit, baseline, graph, heatmap, stat, table};
+use super::panel::{Look, Rank, TENANT, Unit, baseline, graph, heatmap, stat, table};
 use super::subject::{CLUSTER, NAMESPACE, banner};
 use super::{MARKS, NONE_IS_BETTER, NONE_IS_NEEDED, PLAIN};
 
@@ -301,7 +301,7 @@ fn clients() -> Row {
                 "Watches",
                 Unit::Count,
                 "Watches of clients, by keyspace.",
-                &[("sum by (keyspace) (althing_keyspace_watches{CLUSTER})", "{{keyspace}}")],
+                &[("sum by (keyspace) (althing_keyspace_watches{CLUSTER})", TENANT)],
             )
             .top(Rank::HighestPeak)
             .lines_open_keyspace()
@@ -428,7 +428,7 @@ fn state() -> Row {
                 &[("max by (pod) (althing_apply_lag{CLUSTER})", "{{pod}}")],
             )
             .runbook("AlthingApplyLag"),
-            forecast("Quota", "min by (keyspace) (althing_keyspace_full_in_seconds{CLUSTER})", "{{keyspace}}")
+            forecast("Quota", "min by (keyspace) (althing_keyspace_full_in_seconds{CLUSTER})", TENANT)
                 .lines_open_keyspace()
                 .see("keyspaces"),
             forecast("Volume", "min by (pod) (althing_volume_full_in_seconds{CLUSTER})", "{{pod}}").sized(12, 8),

@@ -3,7 +3,7 @@
 use super::MARKS;
 use super::dashboard::{Dashboard, Row, golden_signals, open};
 use super::forecast::{extrapolation, forecast};
-use super::panel::{Look, Panel, Rank, Unit, graph, table};
+use super::panel::{Look, Panel, Rank, TENANT, Unit, graph, table};
 use super::subject::{CLUSTER, NAMESPACE, Variable, banner};
 
 const KEYSPACE: Variable = Variable {
@@ -21,11 +21,8 @@ const TRAFFIC: &str = "sum by (keyspace) (rate(althing_keyspace_requests_total{K
 const FAILED: &str = "sum by (keyspace) (rate(althing_keyspace_failed_total{KEYSPACES}[RATE]))";
 const REFUSED: &str = "sum by (keyspace) (rate(althing_keyspace_refused_total{KEYSPACES}[RATE]))";
 
-/// The same in all graphs, because it determines a keyspace's colour.
-const LEGEND: &str = "{{keyspace}}";
-
 fn highest(title: &str, unit: Unit, description: &str, query: &str) -> Panel {
-    graph(title, unit, description, &[(query, LEGEND)]).top(Rank::HighestPeak)
+    graph(title, unit, description, &[(query, TENANT)]).top(Rank::HighestPeak)
 }
 
 pub(super) fn dashboard() -> Dashboard {
@@ -147,16 +144,16 @@ fn usage() -> Row {
             "Availability",
             Unit::Share,
             "Whether all shards of a keyspace have a quorum and a leader, as the operator sees it.",
-            &[(AVAILABLE, LEGEND)],
+            &[(AVAILABLE, TENANT)],
         )
         .top(Rank::LowestAverage)
         .runbook("AlthingKeyspaceDown"),
         forecast(
             "Quota",
             "min by (keyspace) (althing_keyspace_full_in_seconds{KEYSPACES})",
-            LEGEND,
+            TENANT,
         ),
-        extrapolation("Quota", &format!("{QUOTA_USED} > 0"), LEGEND),
+        extrapolation("Quota", &format!("{QUOTA_USED} > 0"), TENANT),
         highest(
             "Throttled",
             Unit::RequestsPerSecond,

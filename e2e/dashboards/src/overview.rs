@@ -182,7 +182,7 @@ fn tenants() -> Row {
             title,
             unit,
             description,
-            &[(query, "{{namespace}}/{{althing_cluster}}/{{keyspace}}")],
+            &[(query, "{{keyspace}} ({{namespace}}/{{althing_cluster}})")],
         )
         .lines_open(
             "keyspaces",

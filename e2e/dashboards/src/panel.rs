@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::words::fill;
+use super::words::fill_live;
 
 /// Lines of a ranked graph: as many as a legend can tell apart.
 const LINES_MAX: usize = 10;
+
+/// The legend of a keyspace of the chosen cluster. Its colour follows from this text, so "All clusters" shows the same.
+pub(super) const TENANT: &str = "{{keyspace}} ($namespace/$cluster)";
 
 /// Which lines a graph keeps.
 #[derive(Clone, Copy)]
@@ -158,8 +161,7 @@ pub(super) fn baseline(title: &str, unit: Unit, description: &str, expr: &str) -
 
 /// The same for large numbers of which only the change counts.
 pub(super) fn trend(title: &str, unit: Unit, description: &str, queries: &[Query<'_>]) -> Panel {
-    let target =
-        |(&(expr, legend), id): (&Query<'_>, char)| json!({"refId": id, "expr": fill(expr), "legendFormat": legend});
+    let target = |(&(expr, legend), id): (&Query<'_>, char)| json!({"refId": id, "expr": fill_live(expr), "legendFormat": legend});
     let targets = queries.iter().zip('A'..='Z').map(target).collect();
     let is_p99 = queries
         .iter()
@@ -187,7 +189,7 @@ pub(super) fn trend(title: &str, unit: Unit, description: &str, queries: &[Query
 
 /// How many of something took how long, from the buckets of a histogram.
 pub(super) fn heatmap(title: &str, description: &str, expr: &str) -> Panel {
-    let target = json!({"refId": "A", "expr": fill(expr), "legendFormat": "{{le}}", "format": "heatmap"});
+    let target = json!({"refId": "A", "expr": fill_live(expr), "legendFormat": "{{le}}", "format": "heatmap"});
     let mut panel = Panel::new("heatmap", title, Unit::Seconds, description, (8, 8), vec![target]);
     panel.json["options"] = json!({
         "calculate": false,
@@ -203,7 +205,7 @@ pub(super) fn heatmap(title: &str, description: &str, expr: &str) -> Panel {
 
 /// One number as it is now.
 pub(super) fn stat(title: &str, unit: Unit, description: &str, expr: &str, levels: Levels) -> Panel {
-    let target = json!({"refId": "A", "expr": fill(expr), "legendFormat": "", "instant": true});
+    let target = json!({"refId": "A", "expr": fill_live(expr), "legendFormat": "", "instant": true});
     let mut panel = Panel::new("stat", title, unit, description, (4, 4), vec![target]);
     panel.defaults()["thresholds"] = thresholds(levels);
     panel.defaults()["decimals"] = json!(0);
@@ -220,7 +222,7 @@ pub(super) fn table(title: &str, description: &str, keys: &[(&str, &str)], colum
     let mut shown: Vec<(String, &str)> = keys.iter().map(|(label, name)| ((*label).to_owned(), *name)).collect();
     let (mut targets, mut overrides) = (Vec::new(), Vec::new());
     for (&(name, look, expr), id) in columns.iter().zip('A'..='Z') {
-        let expr = fill(expr);
+        let expr = fill_live(expr);
         targets.push(json!({"refId": id, "expr": expr, "legendFormat": "", "instant": true, "format": "table"}));
         // Grafana calls it so if there are several queries.
         let value = format!("Value #{id}");

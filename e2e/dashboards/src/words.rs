@@ -36,6 +36,31 @@ pub(super) fn fill(query: &str) -> String {
     WORDS.iter().fold(query.to_owned(), filled)
 }
 
+/// As [`fill`], without the last values of members and operators that have stopped pushing.
+pub(super) fn fill_live(query: &str) -> String {
+    let (query, mut live) = (fill(query), String::new());
+    let mut rest = query.as_str();
+    while let Some(start) = ["althing_", "process_"]
+        .iter()
+        .filter_map(|prefix| rest.find(prefix))
+        .min()
+    {
+        let (before, from_name) = rest.split_at(start);
+        rest = from_name.trim_start_matches(|letter: char| letter.is_ascii_lowercase() || letter == '_');
+        if let Some((_, after_labels)) = rest.split_once('}').filter(|_| rest.starts_with('{')) {
+            rest = after_labels;
+        }
+        let selector = &from_name[..from_name.len() - rest.len()];
+        // A label; a range, which has no lookback; or the question for the last sample's age.
+        if selector == "althing_cluster" || rest.starts_with('[') || before.ends_with("timestamp(") {
+            live.extend([before, selector]);
+        } else {
+            live.extend([before, "(", selector, " unless on (job, instance) althing:silent)"]);
+        }
+    }
+    live + rest
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

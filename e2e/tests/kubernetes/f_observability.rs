@@ -17,6 +17,35 @@ const PATIENCE: &str = "10s";
 /// Time limit for [`PATIENCE`], scrapes and evaluations.
 const ALERT_LIMIT: Duration = Duration::from_secs(180);
 
+pub(crate) fn scope<'a>(cluster: &'a Cluster<'_>) -> Scope<'a> {
+    Scope {
+        namespace: &cluster.namespace,
+        cluster: &cluster.name,
+        rate_interval: "1m",
+    }
+}
+
+/// Checks all panels, alerts and metrics, for a cluster under load beside a second one with TLS.
+pub(crate) fn check_monitoring(prometheus: &Prometheus, monitoring: &Monitoring, cluster: &Cluster<'_>) {
+    let scope = scope(cluster);
+    // The operator's dashboard shows all clusters at first, and only the second one has certificates.
+    let all = Scope {
+        namespace: ".*",
+        cluster: ".*",
+        ..scope
+    };
+    for dashboard in &monitoring.dashboards {
+        let scope = if dashboard.file == "operator.json" {
+            &all
+        } else {
+            &scope
+        };
+        println!("{}", check_panels(prometheus, dashboard, scope, CHANGE_LIMIT).unwrap());
+    }
+    check_alerts(prometheus, &monitoring.alerts, CHANGE_LIMIT).unwrap();
+    check_metrics(prometheus, CHANGE_LIMIT).unwrap();
+}
+
 #[test]
 #[ignore = "needs the bed: cargo xtask e2e"]
 fn every_panel_has_data_every_alert_is_sound_and_a_killed_member_fires_its_alert() {
@@ -32,27 +61,7 @@ fn every_panel_has_data_every_alert_is_sound_and_a_killed_member_fires_its_alert
     let prometheus = Prometheus::on_testbed(&testbed, &monitoring.monitors, &rules).unwrap();
 
     let load = cluster.load();
-    let scope = Scope {
-        namespace: &cluster.namespace,
-        cluster: &cluster.name,
-        rate_interval: "1m",
-    };
-    // The operator's dashboard shows all clusters at first, and only the second one has certificates.
-    let all = Scope {
-        namespace: ".*",
-        cluster: ".*",
-        ..scope
-    };
-    for dashboard in &monitoring.dashboards {
-        let scope = if dashboard.file == "operator.json" {
-            &all
-        } else {
-            &scope
-        };
-        println!("{}", check_panels(&prometheus, dashboard, scope, CHANGE_LIMIT).unwrap());
-    }
-    check_alerts(&prometheus, &monitoring.alerts, CHANGE_LIMIT).unwrap();
-    check_metrics(&prometheus, CHANGE_LIMIT).unwrap();
+    check_monitoring(&prometheus, &monitoring, &cluster);
     wait_until("a member with TLS is scraped", CHANGE_LIMIT, || {
         let up = prometheus.query(r#"up{althing_cluster="encrypted"} == 1"#);
         match up.map_err(|error| error.to_string())?.as_slice() {

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use althing_harness::chart::{MONITORING, Monitoring, render};
+use althing_harness::chart::{Dashboard, MONITORING, Monitoring, render};
 use althing_harness::collector::Collector;
 use althing_harness::command::wait_until;
-use althing_harness::observability::{
-    Scope, check_alerts, check_metrics, check_panels, impatient, wait_for_alert, wait_for_resolved,
-};
+use althing_harness::observability::{impatient, wait_for_alert, wait_for_resolved};
 use althing_harness::prometheus::Prometheus;
 use althing_harness::testbed::layout::CONTROL;
 use serde_json::json;
 
+use crate::f_observability::{check_monitoring, scope};
 use crate::fixtures::{CHANGE_LIMIT, Cluster, OPERATOR_NAMESPACE, RELEASE, install_operator, kubectl, testbed};
 
 /// A member counts as silent after a minute.
@@ -74,26 +73,7 @@ fn without_scraping_panels_alerts_and_traces_show_members_tenants_and_the_operat
     cluster.wait_layout("single", 1);
 
     let load = cluster.load();
-    let scope = Scope {
-        namespace: &cluster.namespace,
-        cluster: &cluster.name,
-        rate_interval: "1m",
-    };
-    let all = Scope {
-        namespace: ".*",
-        cluster: ".*",
-        ..scope
-    };
-    for dashboard in &monitoring.dashboards {
-        let scope = if dashboard.file == "operator.json" {
-            &all
-        } else {
-            &scope
-        };
-        println!("{}", check_panels(&prometheus, dashboard, scope, CHANGE_LIMIT).unwrap());
-    }
-    check_alerts(&prometheus, &monitoring.alerts, CHANGE_LIMIT).unwrap();
-    check_metrics(&prometheus, CHANGE_LIMIT).unwrap();
+    check_monitoring(&prometheus, &monitoring, &cluster);
     for released in [
         "groups",
         "groups_led",
@@ -160,6 +140,16 @@ fn without_scraping_panels_alerts_and_traces_show_members_tenants_and_the_operat
     for (name, labels) in alerts {
         wait_for_alert(&prometheus, name, labels, ALERT_LIMIT).unwrap();
     }
+    let mut targets = monitoring
+        .dashboards
+        .iter()
+        .flat_map(Dashboard::panels)
+        .flat_map(|panel| panel.targets);
+    let memory = targets
+        .find(|target| target.expr.contains("process_resident_memory_bytes"))
+        .unwrap();
+    let drawn = prometheus.query(&scope(&cluster).fill(memory.expr).unwrap()).unwrap();
+    assert_eq!(drawn.len(), 2, "the stopped member has no line: {drawn:?}");
     kubectl(&testbed, &["uncordon", &node]);
     cluster.wait_ready(3, CHANGE_LIMIT);
     resolve();

@@ -3,7 +3,7 @@
 //! | cluster | has |
 //! |---|---|
 //! | `a/many` | 1,000 tenants, which take turns at having the most watches; `growing` fills its quota |
-//! | `b/alive` | a second member, which has been silent for two minutes |
+//! | `b/alive` | a second member, which has been silent for two minutes, as `althing:silent` says |
 //! | `b/dead` | only the operator's series, and no backup |
 //! | `b/live` | the tenant `12345`, whose name looks like a number |
 
@@ -62,8 +62,14 @@ fn clusters(minute: u64) -> Vec<String> {
             add(&MEMBER_METRICS, &[("althing_cluster", cluster), ("pod", "first")]);
         }
         if cluster == "alive" && minute + 2 <= MINUTES {
-            add(&MEMBER_METRICS, &[("althing_cluster", cluster), ("pod", "second")]);
+            add(
+                &MEMBER_METRICS,
+                &[("althing_cluster", cluster), ("pod", "second"), ("instance", "second")],
+            );
         }
+    }
+    if minute == MINUTES {
+        lines.push(r#"althing:silent{instance="second"} 120"#.to_owned());
     }
     lines
 }

@@ -4,7 +4,6 @@
 
 mod alerts;
 mod argocd;
-mod collector;
 mod dashboards;
 mod exporter;
 mod history;

@@ -30,7 +30,7 @@ fn operator(objects: &[Value]) -> &Value {
 }
 
 /// A variable of the operator's environment; null if it has none.
-pub(crate) fn variable<'a>(objects: &'a [Value], name: &str) -> &'a Value {
+fn variable<'a>(objects: &'a [Value], name: &str) -> &'a Value {
     let mut environment = operator(objects)["containers"][0]["env"].as_array().unwrap().iter();
     environment
         .find(|variable| variable["name"] == name)

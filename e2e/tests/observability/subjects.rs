@@ -60,15 +60,19 @@ fn no_link_passes_several_clusters_to_a_dashboard_of_one() {
 
 #[test]
 fn lines_of_clusters_and_tenants_are_ranked_once_keep_their_colour_and_lead_to_their_subject() {
-    let mut seen = 0;
+    let (mut seen, mut tenant_legends) = (0, BTreeSet::new());
     for dashboard in monitoring().dashboards {
-        let mut tenant_legends = BTreeSet::new();
         for panel in dashboard.panels() {
             let (title, defaults) = (panel.title, &panel.json["fieldConfig"]["defaults"]);
             for target in &panel.targets {
                 let labels = legend_labels(target.legend);
                 if labels.contains(&"keyspace") {
-                    tenant_legends.insert(target.legend);
+                    tenant_legends.insert(
+                        target
+                            .legend
+                            .replace("{{namespace}}", "$namespace")
+                            .replace("{{althing_cluster}}", "$cluster"),
+                    );
                 } else if !labels.contains(&"althing_cluster") {
                     continue;
                 }
@@ -85,8 +89,8 @@ fn lines_of_clusters_and_tenants_are_ranked_once_keep_their_colour_and_lead_to_t
                 seen += 1;
             }
         }
-        assert!(tenant_legends.len() <= 1, "{tenant_legends:?}");
     }
+    assert_eq!(tenant_legends.len(), 1, "{tenant_legends:?}");
     assert!(seen > 20, "{seen}");
 }
 
@@ -153,6 +157,7 @@ fn panels_draw_what_is_known_and_nothing_else() {
         ("a/many", "overview/Alerts", "", json!({})),
         ("b/alive", "cluster/Data", "", json!({"": 1})),
         ("b/alive", "cluster/Members missing", "", json!({"": 2})),
+        ("b/alive", "keyspaces/Watches", "", json!({"default": 1})),
         ("b/dead", "cluster/Data", "", json!({"": 0})),
         ("b/dead", "keyspaces/Data", "", json!({"": 0})),
         ("b/dead", "keyspaces/Keyspaces", "backup", json!({"default": -1})),

@@ -37,7 +37,7 @@ pub(crate) enum Part {
     Limits,
     /// althing-sql
     Sql,
-    /// The playground, the admin page and the edge cache, in a browser; the dashboards in Grafana's library, and behind a Collector
+    /// The playground, the admin page and the edge cache, in a browser; the dashboards in Grafana's library
     Web,
     /// Benchmarks, instruction counts, generated code, the small CLI and the fuzz targets
     Tools,
