@@ -291,7 +291,7 @@ async fn a_tenant_that_traces_everything_is_limited_by_name_and_its_neighbour_is
         request
             .metadata_mut()
             .insert(althing_api::pb::metadata::KEYSPACE, "blue".parse().unwrap());
-        let mut blue = KvClient::with_origin(node.channel(), "http://blue".parse().unwrap());
+        let mut blue = KvClient::new(node.endpoint().origin("http://blue".parse().unwrap()).connect_lazy());
         let refusal = blue.range(request).await.unwrap_err();
         (refusal.code() == tonic::Code::InvalidArgument)
             .then_some(())

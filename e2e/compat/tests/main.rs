@@ -11,6 +11,7 @@ mod large_clusters;
 mod loads;
 mod proxy;
 mod records;
+mod telemetry;
 mod tenant_states;
 mod upgrades;
 mod users;
