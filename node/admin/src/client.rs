@@ -218,8 +218,8 @@ impl AdminClient {
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn retry_shard(&self, shard: u64) -> Result<crate::conditions::Conditions, AdminError> {
-        let path = crate::conditions::RETRY_PATH.replace("{id}", &shard.to_string());
+    pub async fn retry_shard(&self, shard: u64) -> Result<Conditions, AdminError> {
+        let path = conditions::RETRY_PATH.replace("{id}", &shard.to_string());
         self.send(Method::POST, &path, None::<&()>).await
     }
 
