@@ -33,7 +33,18 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run a member until SIGTERM or SIGINT
-    Run(Box<RunArgs>),
+    Run {
+        #[command(flatten)]
+        args: Box<RunArgs>,
+        /// Longest time to serve on after SIGTERM: 50 ms for each keyspace with a port and a replica here, so that its Service can drop the member
+        #[arg(
+            long,
+            env = "ALTHING_SHUTDOWN_DELAY_MAX_SECONDS",
+            value_name = "SECONDS",
+            default_value_t = 0
+        )]
+        shutdown_delay_max_seconds: u64,
+    },
     /// Print what a volume holds and what a start would do with it; changes nothing
     Inspect(InspectArgs),
     /// Restore a volume's lost identity file from the copy beside its log
@@ -190,8 +201,11 @@ fn main() -> ExitCode {
                 ExitCode::FAILURE
             }
         },
-        Command::Run(args) => match settings(&args) {
-            Ok(config) => run(config, None),
+        Command::Run {
+            args,
+            shutdown_delay_max_seconds,
+        } => match settings(&args) {
+            Ok(config) => run(config, None, Duration::from_secs(shutdown_delay_max_seconds)),
             Err(error) => {
                 eprintln!("althing-node: {error}");
                 ExitCode::FAILURE
@@ -207,7 +221,7 @@ fn run_as_etcd(arguments: &[String]) -> ExitCode {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Ok(etcd::Start::Run(launch)) => run(launch.config.clone(), Some(&*launch)),
+        Ok(etcd::Start::Run(launch)) => run(launch.config.clone(), Some(&*launch), Duration::ZERO),
         Err(error) => {
             eprintln!("etcd: {error}");
             ExitCode::FAILURE
@@ -224,13 +238,13 @@ fn settings(args: &RunArgs) -> Result<Config, ConfigError> {
 }
 
 /// Runs a member until it is told to stop; `etcd`: in place of one of etcd's.
-fn run(config: Config, etcd: Option<&Launch>) -> ExitCode {
-    let code = run_until_stopped(config, etcd);
+fn run(config: Config, etcd: Option<&Launch>, delay_max: Duration) -> ExitCode {
+    let code = run_until_stopped(config, etcd, delay_max);
     flush_log();
     code
 }
 
-fn run_until_stopped(config: Config, etcd: Option<&Launch>) -> ExitCode {
+fn run_until_stopped(config: Config, etcd: Option<&Launch>, delay_max: Duration) -> ExitCode {
     // Where the kernel gives huge pages without being asked for them, one used byte takes 2 MiB. A kernel that has none refuses this.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     // Before anything opens files or counts what it may open.
@@ -276,6 +290,7 @@ fn run_until_stopped(config: Config, etcd: Option<&Launch>) -> ExitCode {
                 if let Err(error) = signalled {
                     tracing::error!(%error, "cannot listen for signals");
                 }
+                node.outlast_services(delay_max).await;
                 ExitCode::SUCCESS
             }
             error = node.restart_on_damage() => {

@@ -5,6 +5,7 @@
 mod dismissal;
 pub(crate) mod outdated_peer_url;
 mod repair;
+mod shutdown_delay;
 mod start_options;
 
 pub use dismissal::MemberDismissal;
@@ -568,6 +569,7 @@ impl Node {
         // Then leadership, while requests still come in: the new leaders take them, and no client waits for an election.
         self.replicas.hand_over().await;
         // Then no new requests or connections, and the end of those there are.
+        self.clients.dismiss().await;
         self.member.replicas.stop();
         self.clients.finish(self.clock).await;
         self.layer.cross_shard.drain().await;

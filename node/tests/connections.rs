@@ -1,10 +1,14 @@
-//! More clients than a process has file descriptors.
+//! Clients' connections: more than a process has file descriptors, and their end when it stops.
 
+use crate::keyspaces::{asked, channel, put};
+use crate::many_tenants::create_as;
+use crate::support::requests::{changes_of, next, open};
 use crate::support::{Node, eventually, http1, leader};
+use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
-use althing_api::pb::etcdserverpb::{PutRequest, RangeRequest};
+use althing_api::pb::etcdserverpb::{PutRequest, RangeRequest, WatchCreateRequest};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -225,4 +229,62 @@ async fn ten_thousand_idle_clients_take_little_memory_and_no_time_of_others() {
         written.expect("a client that is not idle is served");
     }
     assert_eq!(read(&mut client(&node).await).await, [99]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_stops_serves_on_and_then_tells_quiet_watches_how_far_they_are() {
+    const TENANTS: u16 = 20;
+    let mut nodes = [Node::start_with("a-0", &["--shutdown-delay-max-seconds=60"])];
+    nodes[0].bootstrap().await;
+    for port in 4000..4000 + TENANTS {
+        let request = KeyspaceRequest {
+            port: Some(port),
+            ..asked(1)
+        };
+        create_as(&nodes, &format!("t{port}"), &request).await;
+    }
+    let [node] = &mut nodes;
+    let tenant = channel(node, 4000, "any").await;
+    let watch = |progress_notify| WatchCreateRequest {
+        progress_notify,
+        ..changes_of("quiet", "", 0)
+    };
+    let mut responses = open(&node.endpoint_at(4000), vec![watch(false), watch(true)])
+        .await
+        .unwrap();
+    assert!(next(&mut responses).await.created && next(&mut responses).await.created);
+    let revision = put(&tenant, "other", "v").await;
+
+    let signalled = Instant::now();
+    node.signal(rustix::process::Signal::TERM);
+    let last = next(&mut responses).await;
+    assert!(signalled.elapsed() >= Duration::from_millis(50) * TENANTS.into());
+    assert_eq!(
+        (last.watch_id, last.header.unwrap().revision, last.canceled),
+        (1, revision, false)
+    );
+    assert_eq!(
+        responses.message().await.unwrap_err().message(),
+        "etcdserver: server stopped"
+    );
+    assert_eq!(node.exit_code().await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_probes_with_options_hears_whether_the_member_is_healthy() {
+    let node = Node::start("a-0");
+    node.status().await;
+    let probe = async |path| {
+        let socket = TcpStream::connect(node.client_address()).await.unwrap();
+        let response = http1::send(socket, http1::http_request("OPTIONS", path, "").as_bytes(), false).await;
+        String::from_utf8_lossy(&response[9..12]).into_owned()
+    };
+    assert_eq!(probe("/health").await, "503");
+    node.bootstrap().await;
+    for path in ["/health", "/livez", "/readyz", "/version"] {
+        eventually(path, || async {
+            Some(probe(path).await).filter(|code| code != "200").map_or(Ok(()), Err)
+        })
+        .await;
+    }
 }

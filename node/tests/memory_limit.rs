@@ -3,6 +3,8 @@
 mod admission;
 mod cluster;
 mod loads;
+mod search;
+mod shares;
 mod tenants;
 
 use crate::support::requests::put;

@@ -1,4 +1,5 @@
-//! Where a request enters: it waits or is refused if its keyspace is at a limit, before any of it is read.
+//! Where a request enters: it waits or is refused if its keyspace is at a limit. One that waits is read meanwhile, because
+//! nothing counts the buffers of HTTP/2.
 
 use crate::errors::status_of;
 use crate::keyspace::Admission;
@@ -49,35 +50,32 @@ pub(crate) fn beyond_share(what: &str) -> Status {
     ))
 }
 
-async fn pause(wait: Duration) {
+pub(crate) async fn pause(wait: Duration) {
     if !wait.is_zero() {
         tokio::time::sleep(wait).await;
     }
 }
 
-/// Lets a request in, when its turn has come.
+/// How long a request has to wait for its turn.
 ///
 /// # Errors
-/// etcd's `too many requests`, if it would have to wait for too long. Nothing was done for the request then.
-pub(crate) async fn enter(admission: &dyn Admission) -> Result<(), Status> {
-    let wait = admission.admit().map_err(|error| status_of(&error))?;
-    pause(wait).await;
-    Ok(())
+/// etcd's `too many requests`, if that would be too long. Nothing was done for the request then.
+pub(crate) fn turn(admission: &dyn Admission) -> Result<Duration, Status> {
+    admission.admit().map_err(|error| status_of(&error))
 }
 
 /// The same for a call of this method, as metrics name it. What is no method of etcd is always let in: it finds out whether the
 /// member serves, and not how much its clients ask for.
 ///
 /// # Errors
-/// As of [`enter`].
-pub(crate) async fn enter_method(admission: &dyn Admission, method: &str) -> Result<(), Status> {
+/// As of [`turn`].
+pub(crate) fn turn_of(admission: &dyn Admission, method: &str) -> Result<Duration, Status> {
     if VITAL.contains(&method) {
-        pause(admission.admit_vital()).await;
-        Ok(())
+        Ok(admission.admit_vital())
     } else if method.starts_with("grpc.") || method == "other" {
-        Ok(())
+        Ok(Duration::ZERO)
     } else {
-        enter(admission).await
+        turn(admission)
     }
 }
 

@@ -1,116 +1,130 @@
-//! Bounds the memory of large requests that are still arriving, as JSON or through tonic. `unary.rs` does so for its own calls.
+//! Gives tonic only whole, unpacked messages that have their [`RequestRoom`]. `unary.rs` reads those of its own calls.
 
-use crate::errors::{deadline_passed, status_of};
-use crate::keyspace::{Admission, KeyspaceError, MemoryHold, ResponseMemory};
-use crate::unary::{ARRIVAL_TIMEOUT, COUNTED_REQUEST_BYTES, PREFIX_BYTES};
-use axum::body::Body;
-use futures::{StreamExt, stream};
-use std::pin::Pin;
-use std::sync::Arc;
-use tokio::time::Sleep;
+use crate::request_room::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
+use crate::unary::{PREFIX_BYTES, in_time};
+use axum::body::{Body, BodyDataStream};
+use bytes::{Buf, Bytes};
+use flate2::bufread::GzDecoder;
+use futures::stream::{self, Fuse, Stream, StreamExt};
+use std::io::Read;
+use std::sync::{Arc, Mutex, PoisonError};
 use tonic::Status;
 
-/// The room of the one message that is arriving in a request's body.
-pub(crate) struct ArrivalRoom {
-    memory: Option<Arc<dyn ResponseMemory>>,
-    holds: Vec<MemoryHold>,
-    deadline: Option<Pin<Box<Sleep>>>,
+/// tonic's limit for services that set none.
+const DEFAULT_BYTES_MAX: usize = 4 << 20;
+
+/// The messages of one call.
+pub(crate) struct Arrivals {
+    body: Fuse<BodyDataStream>,
+    /// What is left of the last frame.
+    rest: Bytes,
+    method: &'static str,
+    is_gzip: bool,
+    bytes_max: usize,
+    /// The call keeps it after the body has ended.
+    room: Arc<Mutex<RequestRoom>>,
 }
 
-impl ArrivalRoom {
-    pub(crate) fn new(admission: &dyn Admission) -> Self {
+impl Arrivals {
+    pub(crate) fn new(
+        body: Body,
+        method: &'static str,
+        is_gzip: bool,
+        bytes_max: usize,
+        room: Arc<Mutex<RequestRoom>>,
+    ) -> Self {
         Self {
-            memory: admission.memory().cloned(),
-            holds: Vec::new(),
-            deadline: None,
+            body: body.into_data_stream().fuse(),
+            rest: Bytes::new(),
+            method,
+            is_gzip,
+            bytes_max: bytes_max.max(DEFAULT_BYTES_MAX),
+            room,
         }
     }
 
-    /// Waits for more of a message of which so many bytes are here.
-    ///
-    /// # Errors
-    /// If there is no room for them, or they have had it for too long.
-    pub(crate) async fn wait<T>(&mut self, arrived: usize, more: impl Future<Output = T>) -> Result<T, Status> {
-        let pieces = arrived / COUNTED_REQUEST_BYTES;
-        if pieces < self.holds.len() {
-            self.holds.truncate(pieces);
-            self.deadline = None;
-        }
-        let Some(memory) = self.memory.as_ref().filter(|_| pieces > 0) else {
-            return Ok(more.await);
+    /// Each with its prefix.
+    pub(crate) fn messages(self) -> impl Stream<Item = Result<Bytes, Status>> {
+        let next = |mut arrivals: Self| async move {
+            let message = arrivals.next().await?;
+            Ok((!message.is_empty()).then(|| (message.into(), arrivals)))
         };
-        while self.holds.len() < pieces {
-            let hold = memory.receive(COUNTED_REQUEST_BYTES);
-            self.holds
-                .push(hold.ok_or_else(|| status_of(&KeyspaceError::TooManyRequests))?);
-        }
-        let deadline = self
-            .deadline
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(ARRIVAL_TIMEOUT)));
-        tokio::select! {
-            biased;
-            more = more => Ok(more),
-            () = deadline => Err(deadline_passed()),
-        }
+        stream::try_unfold(self, next)
     }
-}
 
-/// Follows the length prefixes in a body of gRPC.
-#[derive(Default)]
-struct MessagePosition {
-    /// Bytes of the incomplete message, with its prefix.
-    arrived: usize,
-    /// Its length as far as the prefix has arrived; then what is missing of it.
-    missing: u32,
-}
+    fn grow(&self, bytes: usize) -> Result<(), Status> {
+        self.room.lock().unwrap_or_else(PoisonError::into_inner).grow(bytes)
+    }
 
-impl MessagePosition {
-    fn advance(&mut self, mut data: &[u8]) {
-        while let Some(&byte) = data.first() {
-            let mut taken = 1;
-            if self.arrived < PREFIX_BYTES {
-                // The fifth byte shifts the flag of compression out.
-                self.missing = self.missing << 8 | u32::from(byte);
-            } else {
-                taken = self.missing.min(u32::try_from(data.len()).unwrap_or(u32::MAX));
-                self.missing -= taken;
+    /// Empty at the end. Of one that is cut off or too long, tonic gets enough to refuse it.
+    async fn next(&mut self) -> Result<Vec<u8>, Status> {
+        let mut message = Vec::new();
+        self.fill(&mut message, PREFIX_BYTES).await?;
+        let length = message.get(1..PREFIX_BYTES).map(|mut length| length.get_u32() as usize);
+        let Some(length) = length.filter(|length| *length <= self.bytes_max) else {
+            return Ok(message);
+        };
+        self.grow(length)?;
+        message.reserve_exact(length);
+        let timeout = (length > SMALL_MESSAGE_BYTES).then_some(ARRIVAL_TIMEOUT);
+        in_time(Ok(timeout), self.fill(&mut message, PREFIX_BYTES + length)).await?;
+        if self.is_gzip && message[0] == 1 {
+            message = self.unpack(&message[PREFIX_BYTES..])?;
+        }
+        self.grow(decoded_bytes(self.method, &message[PREFIX_BYTES..]))?;
+        Ok(message)
+    }
+
+    /// Reads until the message has this length, or the body ends.
+    async fn fill(&mut self, message: &mut Vec<u8>, length: usize) -> Result<(), Status> {
+        while message.len() < length {
+            if self.rest.is_empty() {
+                let Some(data) = self.body.next().await else { break };
+                self.rest = data.map_err(|error| Status::from_error(error.into_inner()))?;
             }
-            data = &data[taken as usize..];
-            self.arrived += taken as usize;
-            if self.arrived >= PREFIX_BYTES && self.missing == 0 {
-                self.arrived = 0;
+            message.extend_from_slice(&self.rest.split_to(self.rest.len().min(length - message.len())));
+        }
+        Ok(())
+    }
+
+    fn unpack(&self, packed: &[u8]) -> Result<Vec<u8>, Status> {
+        let (mut message, mut decoder) = (vec![0; PREFIX_BYTES], GzDecoder::new(packed));
+        // In pieces, so that a message without room costs little time.
+        while message.len() - PREFIX_BYTES <= self.bytes_max {
+            match decoder
+                .by_ref()
+                .take(SMALL_MESSAGE_BYTES as u64)
+                .read_to_end(&mut message)
+            {
+                Ok(0) => break,
+                Ok(_) => self.grow(message.len())?,
+                Err(error) => {
+                    return Err(Status::internal(format!(
+                        "grpc: failed to decompress the message: {error}"
+                    )));
+                }
             }
         }
+        let length = u32::try_from(message.len() - PREFIX_BYTES).unwrap_or(u32::MAX);
+        message[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+        Ok(message)
     }
-}
-
-/// A body of gRPC that ends with an error when a message finds no room.
-pub(crate) fn bounded(body: Body, room: ArrivalRoom) -> Body {
-    let start = (body.into_data_stream(), room, MessagePosition::default());
-    Body::from_stream(stream::try_unfold(
-        start,
-        |(mut body, mut room, mut position)| async move {
-            let Some(data) = room.wait(position.arrived, body.next()).await? else {
-                return Ok::<_, Status>(None);
-            };
-            let data = data.map_err(|error| Status::from_error(error.into_inner()))?;
-            position.advance(&data);
-            Ok(Some((data, (body, room, position))))
-        },
-    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::TryStreamExt;
 
-    #[test]
-    fn only_the_incomplete_message_counts_however_the_body_is_cut() {
-        let body = b"\x01\0\0\0\x02ab\0\0\0\0\0\0\0\0\x01\0abc";
+    #[tokio::test]
+    async fn messages_are_whole_however_the_body_is_cut() {
+        let messages: [&[u8]; 3] = [b"\0\0\0\0\x02ab", b"\0\0\0\0\0", b"\0\0\0\x01\0cut off"];
+        let body = messages.concat();
         for piece in 1..=body.len() {
-            let mut position = MessagePosition::default();
-            body.chunks(piece).for_each(|data| position.advance(data));
-            assert_eq!((position.arrived, position.missing), (8, 253));
+            let pieces = Vec::from_iter(body.chunks(piece).map(|data| Ok::<_, Status>(data.to_vec())));
+            let room = Arc::new(Mutex::new(RequestRoom::of_stream(None)));
+            let arrivals = Arrivals::new(Body::from_stream(stream::iter(pieces)), "other", false, 0, room);
+            assert_eq!(arrivals.messages().try_collect::<Vec<_>>().await.unwrap(), messages);
         }
     }
 }

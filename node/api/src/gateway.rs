@@ -12,12 +12,12 @@ mod json;
 mod messages;
 mod methods;
 
-use crate::admission::{Entered, Metered, enter_method};
-use crate::arrival::ArrivalRoom;
+use crate::admission::{Entered, Metered, pause, turn_of};
 use crate::errors::deadline_passed;
-use crate::keyspace::Admission;
+use crate::keyspace::{Admission, ResponseMemory};
 use crate::observe::Observed;
 use crate::request_body::{RequestBody, pass_over};
+use crate::request_room::{ARRIVAL_TIMEOUT, OPERATION_BYTES, RequestRoom, SMALL_MESSAGE_BYTES};
 use crate::services::until;
 use crate::unary;
 use axum::body::BodyDataStream;
@@ -32,6 +32,9 @@ use methods::Method;
 pub use methods::PATHS;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::codec::EncodeBody;
 use tonic::service::Routes;
@@ -83,26 +86,32 @@ pub(crate) fn method_of<B>(request: &Request<B>) -> &'static str {
     method.map_or("other", |method| method.path.trim_start_matches('/'))
 }
 
-/// Answers a request through `grpc`, which reads messages of up to `bytes_max`. It is let in before any of it is read.
+/// Answers a request through `grpc`, which reads messages of up to `bytes_max`. At a limit it is refused before any of it is read.
 pub(crate) async fn answer(
     grpc: Observed<Routes>,
     mut request: Request<Metered<RequestBody>>,
     bytes_max: usize,
     admission: &dyn Admission,
+    memory: Option<&Arc<dyn ResponseMemory>>,
 ) -> Response<Body> {
     let method = match methods::find(request.method(), request.uri().path()) {
         Ok(method) => method,
         Err(status) => return refusal(&status, false),
     };
     let streams = method.descriptor.is_server_streaming();
-    if request.extensions().get::<Entered>().is_none() {
-        if let Err(status) = enter_method(admission, method.path.trim_start_matches('/')).await {
-            return refusal(&status, streams);
-        }
-        request.extensions_mut().insert(Entered);
-    }
-    let answered = translate(grpc, method, request, bytes_max, ArrivalRoom::new(admission)).await;
-    answered.unwrap_or_else(|status| refusal(&status, streams))
+    let answered = async {
+        let wait = match request.extensions_mut().insert(Entered) {
+            Some(Entered) => Duration::ZERO,
+            None => turn_of(admission, method.path.trim_start_matches('/'))?,
+        };
+        let room = if method.descriptor.is_client_streaming() {
+            RequestRoom::of_stream(memory)
+        } else {
+            RequestRoom::of_call(memory)?
+        };
+        translate(grpc, method, request, bytes_max, room, wait).await
+    };
+    answered.await.unwrap_or_else(|status| refusal(&status, streams))
 }
 
 async fn translate(
@@ -110,21 +119,23 @@ async fn translate(
     method: &Method,
     request: Request<Metered<RequestBody>>,
     bytes_max: usize,
-    room: ArrivalRoom,
+    room: RequestRoom,
+    wait: Duration,
 ) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     // grpc-gateway calls a malformed deadline an invalid request, and gRPC an internal error.
     let timeout = unary::timeout(&parts.headers).map_err(|status| Status::invalid_argument(status.message()))?;
-    let mut requests = Requests {
+    let requests = Requests {
         body: axum::body::Body::new(body).into_data_stream().fuse(),
         documents: Documents::new(bytes_max.saturating_mul(JSON_FACTOR)),
         kind: method.descriptor.input(),
         room,
     };
     let requests = if method.descriptor.is_client_streaming() {
+        pause(wait).await;
         requests.all()
     } else {
-        let request = requests.only().await?;
+        let request = requests.only(wait).await?;
         stream::iter([Ok(request)]).boxed()
     };
     // gRPC's client cancels a stream at its deadline, not the server. Here the client is the gateway.
@@ -201,17 +212,29 @@ pub(crate) fn metadata(headers: &HeaderMap) -> HeaderMap {
 struct Requests {
     body: Fuse<BodyDataStream>,
     documents: Documents,
-    room: ArrivalRoom,
+    room: RequestRoom,
     kind: MessageDescriptor,
 }
 
 impl Requests {
     async fn next(&mut self) -> Result<Option<DynamicMessage>, Status> {
+        let mut deadline = None;
         loop {
+            let held = self.documents.held_bytes();
+            self.room.grow(held)?;
             if let Some(document) = self.documents.next()? {
+                self.room.grow(held + self.documents.objects() * OPERATION_BYTES)?;
                 return json::read(self.kind.clone(), &document).map(Some);
             }
-            match self.room.wait(self.documents.held_bytes(), self.body.next()).await? {
+            let more = if held > SMALL_MESSAGE_BYTES {
+                let deadline = *deadline.get_or_insert_with(|| Instant::now() + ARRIVAL_TIMEOUT);
+                Box::pin(timeout_at(deadline, self.body.next()))
+                    .await
+                    .map_err(|_| deadline_passed())?
+            } else {
+                self.body.next().await
+            };
+            match more {
                 Some(Ok(data)) => self.documents.add(&data),
                 // The connection broke, so no client hears this.
                 Some(Err(_)) => return Err(Status::cancelled("the request ended early")),
@@ -229,11 +252,13 @@ impl Requests {
         stream::try_unfold(self, next).boxed()
     }
 
-    /// The first request; as in etcd, no body is an empty one. What follows it has no effect.
-    async fn only(&mut self) -> Result<DynamicMessage, Status> {
+    /// The first request, after a wait; as in etcd, no body is an empty one. What follows it has no effect.
+    async fn only(mut self, wait: Duration) -> Result<DynamicMessage, Status> {
         let request = self.next().await;
         self.documents = Documents::new(0);
-        self.room.wait(0, pass_over(&mut self.body)).await?;
+        let _room = request.is_ok().then_some(self.room);
+        pass_over(&mut self.body).await;
+        pause(wait).await;
         Ok(request?.unwrap_or_else(|| DynamicMessage::new(self.kind.clone())))
     }
 }

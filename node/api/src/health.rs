@@ -12,6 +12,7 @@ use althing_kv::AccessError;
 use althing_kv::ops::{KeyRange, OpError, Range};
 use axum::Router;
 use axum::extract::{RawQuery, State};
+use axum::handler::Handler;
 use axum::http::{Extensions, HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
@@ -164,8 +165,8 @@ impl Check {
 /// The plain HTTP routes: the checks of health, `/version` and `/metrics`.
 pub fn routes(keyspace: Arc<dyn Keyspace>) -> Router {
     let mut router = Router::new()
-        .route("/health", get(health))
-        .route("/version", get(version))
+        .route("/health", probe(health))
+        .route("/version", probe(version))
         .route("/metrics", get(metrics));
     for (path, checks) in [("/livez", LIVEZ), ("/readyz", READYZ)] {
         router = router.route(path, checked(checks));
@@ -181,10 +182,15 @@ pub fn routes(keyspace: Arc<dyn Keyspace>) -> Router {
     }))
 }
 
+/// HAProxy checks with `OPTIONS`, unless it is told otherwise.
+fn probe<T: 'static>(handler: impl Handler<T, Arc<Probes>>) -> MethodRouter<Arc<Probes>> {
+    get(handler.clone()).options(handler)
+}
+
 /// Runs the checks, except those that `?exclude=NAME` names. Lists their results if one failed or if `?verbose` is
 /// given.
 fn checked(checks: &'static [Check]) -> MethodRouter<Arc<Probes>> {
-    get(
+    probe(
         move |State(probes): State<Arc<Probes>>, RawQuery(query): RawQuery| async move {
             let query = query.unwrap_or_default();
             let excluded = |check: &Check| {

@@ -222,6 +222,11 @@ pub trait WatchStream: Send {
     /// for each watch instead.
     fn request_progress(&mut self);
 
+    /// Has the next progress notification come now for all watches that want them, and returns those.
+    fn notify_progress(&mut self) -> Vec<WatchId> {
+        Vec::new()
+    }
+
     /// Whether the leaders of all parts of the keyspace are known that these watches read.
     fn has_leader(&self) -> bool;
 
@@ -406,6 +411,16 @@ pub trait Admission: Send + Sync + 'static {
         Ok(())
     }
 
+    /// A request that was refused turns out to be a heartbeat of Kubernetes. Says how long it has to wait; `None`: it stays refused.
+    fn admit_heartbeat(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The same for a small conditional write.
+    fn admit_update(&self) -> Option<Duration> {
+        None
+    }
+
     /// Whether requests or bytes have a limit at all.
     fn is_limited(&self) -> bool {
         false
@@ -453,8 +468,18 @@ pub trait ResponseMemory: Send + Sync + 'static {
     /// `MemoryLimit` if there is none in time.
     async fn reserve(&self, bytes: usize) -> Result<MemoryHold, KeyspaceError>;
 
-    /// Room for a large request while it arrives, if there is some now. To wait would only leave it in the buffers of HTTP/2.
+    /// Room for a large request, if the keyspace's share has some now. To wait would only leave it in the buffers of HTTP/2.
     fn receive(&self, bytes: usize) -> Option<MemoryHold>;
+
+    /// The same for a call and its small message. Large requests take none of this room.
+    fn hold_call(&self, _bytes: usize) -> Option<MemoryHold> {
+        Some(Box::new(()))
+    }
+
+    /// The same for the keys of a watch.
+    fn hold_watch_keys(&self, _bytes: usize) -> Option<MemoryHold> {
+        Some(Box::new(()))
+    }
 
     /// Whether streams must pause.
     fn is_overdrawn(&self) -> bool;

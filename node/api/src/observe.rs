@@ -1,16 +1,19 @@
 //! Metrics and tracing of requests: each request has one call of the node's [`Observer`] and one span.
 
-use crate::admission::{Entered, PlatformRequest, beyond_share, enter_method};
+use crate::admission::{Entered, PlatformRequest, beyond_share, turn_of};
+use crate::arrival::Arrivals;
 use crate::errors::message_too_large;
 use crate::keyspace::{Admission, MemoryHold};
+use crate::request_room::RequestRoom;
 use crate::unary;
 use bytes::Bytes;
+use futures::StreamExt;
 use http::{HeaderMap, Request, Response};
 use http_body::{Body, Frame, SizeHint};
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tonic::{Code, Status};
@@ -162,11 +165,16 @@ impl Body for ObservedStream {
 pub(crate) struct ObserveLayer {
     observer: Arc<dyn Observer>,
     admission: Arc<dyn Admission>,
+    message_bytes_max: usize,
 }
 
 impl ObserveLayer {
-    pub(crate) fn new(observer: Arc<dyn Observer>, admission: Arc<dyn Admission>) -> Self {
-        Self { observer, admission }
+    pub(crate) fn new(observer: Arc<dyn Observer>, admission: Arc<dyn Admission>, message_bytes_max: usize) -> Self {
+        Self {
+            observer,
+            admission,
+            message_bytes_max,
+        }
     }
 }
 
@@ -178,6 +186,7 @@ impl<S> Layer<S> for ObserveLayer {
             inner,
             observer: Arc::clone(&self.observer),
             admission: Arc::clone(&self.admission),
+            message_bytes_max: self.message_bytes_max,
         }
     }
 }
@@ -188,11 +197,15 @@ pub(crate) struct Observed<S> {
     inner: S,
     observer: Arc<dyn Observer>,
     admission: Arc<dyn Admission>,
+    message_bytes_max: usize,
 }
 
-impl<S, B> Service<Request<B>> for Observed<S>
+impl<S> Service<Request<tonic::body::Body>> for Observed<S>
 where
-    S: Service<Request<B>, Response = Response<tonic::body::Body>, Error = Infallible>,
+    S: Clone
+        + Send
+        + 'static
+        + Service<Request<tonic::body::Body>, Response = Response<tonic::body::Body>, Error = Infallible>,
     S::Future: Send + 'static,
 {
     type Response = Response<tonic::body::Body>;
@@ -207,7 +220,7 @@ where
         clippy::disallowed_methods,
         reason = "this is the edge; the time goes to the observer and decides nothing"
     )]
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, request: Request<tonic::body::Body>) -> Self::Future {
         let started = Instant::now();
         let method = method_of(request.uri().path());
         let platform = request.extensions().get::<PlatformRequest>();
@@ -217,19 +230,29 @@ where
         let path = request.uri().clone();
         let timeout = unary::timeout(request.headers());
         let entered = request.extensions().get::<Entered>().is_some();
-        // It begins when it is first waited for.
-        let answer = self.inner.call(request);
+        let (mut inner, bytes_max) = (self.inner.clone(), self.message_bytes_max);
         Box::pin(
             async move {
                 let mut hold = None;
                 let work = async {
-                    if !entered {
-                        enter_method(&*admission, method).await?;
-                    }
-                    if is_stream(method) {
-                        hold = Some(admission.open_stream().ok_or_else(|| beyond_share("streams"))?);
-                    }
-                    Ok::<_, Status>(answer.await)
+                    let wait = if entered {
+                        Duration::ZERO
+                    } else {
+                        turn_of(&*admission, method)?
+                    };
+                    let (stream, room) = take_room(&*admission, method)?;
+                    let room = Arc::new(Mutex::new(room));
+                    hold = Some(Box::new((stream, Arc::clone(&room))) as MemoryHold);
+                    let (parts, body) = request.into_parts();
+                    let arrivals = Arrivals::new(
+                        axum::body::Body::new(body),
+                        method,
+                        unary::is_gzip(&parts.headers),
+                        bytes_max,
+                        room,
+                    );
+                    let body = read_ahead(arrivals, wait).await;
+                    Ok::<_, Status>(inner.call(Request::from_parts(parts, body)).await)
                 };
                 let response = match unary::in_time(timeout, work).await {
                     Ok(response) => response?,
@@ -255,6 +278,32 @@ where
             .instrument(span),
         )
     }
+}
+
+/// The place of a stream, and the room of any call. Probes over HTTP are never refused.
+fn take_room(admission: &dyn Admission, method: &str) -> Result<(Option<MemoryHold>, RequestRoom), Status> {
+    if is_stream(method) {
+        let stream = admission.open_stream().ok_or_else(|| beyond_share("streams"))?;
+        return Ok((Some(stream), RequestRoom::of_stream(admission.memory())));
+    }
+    Ok((
+        None,
+        RequestRoom::of_call(admission.memory().filter(|_| method != "other"))?,
+    ))
+}
+
+/// Waits, and reads the first message meanwhile.
+async fn read_ahead(arrivals: Arrivals, wait: Duration) -> tonic::body::Body {
+    let mut messages = arrivals.messages().boxed().peekable();
+    if !wait.is_zero() {
+        let read = async {
+            Pin::new(&mut messages).peek().await;
+            std::future::pending::<()>().await;
+        };
+        // It always times out.
+        let _ = tokio::time::timeout(wait, read).await;
+    }
+    tonic::body::Body::new(axum::body::Body::from_stream(messages))
 }
 
 /// Replaces statuses of tonic that differ from etcd's.

@@ -9,11 +9,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 
 /// What a client may still send after its request was answered, in bytes and time. Over HTTP/1 it reads the answer only when
 /// it has sent everything, and would lose it if the connection closed before.
 const REST_BYTES_MAX: usize = 64 << 20;
 const REST_WITHIN: Duration = Duration::from_secs(10);
+/// Places for bodies that are read so, at about 2 KiB each. Further streams are reset.
+static RESTS: Semaphore = Semaphore::const_new(8_192);
 
 /// A request's body. If it is dropped before its end, a task reads the rest and keeps none of it. Otherwise HTTP/2 would reset
 /// the stream while the client still sends, and after a thousand such streams `h2` ends the connection, with all other
@@ -65,8 +68,12 @@ impl Drop for RequestBody {
         if let Some(body) = self.0.take()
             && !body.is_end_stream()
             && let Ok(runtime) = Handle::try_current()
+            && let Ok(place) = RESTS.try_acquire()
         {
-            runtime.spawn(pass_over(AnyBody::new(body).into_data_stream()));
+            runtime.spawn(async move {
+                pass_over(AnyBody::new(body).into_data_stream()).await;
+                drop(place);
+            });
         }
     }
 }

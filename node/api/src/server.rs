@@ -1,8 +1,7 @@
 //! Serves all services of a keyspace on one port.
 
 use crate::access::Gate;
-use crate::admission::{Entered, Metered, PlatformRequest, Strangers, enter};
-use crate::arrival::{self, ArrivalRoom};
+use crate::admission::{Entered, Metered, PlatformRequest, Strangers, pause, turn};
 use crate::authority::AnyAuthority;
 use crate::client_certificate::CommonName;
 use crate::clients::Clients;
@@ -12,17 +11,18 @@ use crate::keyspace::{Admission, Keyspace, MemoryHold};
 use crate::logins::LoginSettings;
 use crate::observe::{ObserveLayer, Observed, Observer, method_of};
 use crate::origins::{self, Origins};
-use crate::pb::etcdserverpb::RangeRequest;
 use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{auth_server, cluster_server, kv_server, lease_server, maintenance_server};
 use crate::pb::v3electionpb::election_server::ElectionServer;
 use crate::pb::v3lockpb::lock_server::LockServer;
 use crate::read_turns::YieldingSocket;
 use crate::request_body::RequestBody;
+use crate::request_room::RequestRoom;
 use crate::services::{
     AuthService, Closing, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
     WatchService,
 };
+use crate::spared;
 use crate::unary::{self, Answer};
 use crate::unsent::{ResponseCopies, UnsentPieces};
 use crate::virtual_hosts::PortService;
@@ -121,9 +121,6 @@ const OPEN: [&str; 4] = [
     "etcdserverpb.Lease/LeaseKeepAlive",
 ];
 
-/// The longest range that may be a check of health, in bytes: a short key.
-const CHECK_BYTES_MAX: usize = 1024;
-
 /// The server of one keyspace's client port: etcd's services, the same over JSON, gRPC health, and the plain HTTP
 /// probes. Each request has a clone, so that is one counter and no more.
 #[derive(Clone)]
@@ -199,7 +196,7 @@ pub async fn server(
     let services = Services {
         kv: service,
         gate,
-        rest: ObserveLayer::new(Arc::clone(&observer), Arc::clone(&admission)).layer(routes),
+        rest: ObserveLayer::new(Arc::clone(&observer), Arc::clone(&admission), decoding).layer(routes),
         observer,
         admission,
         origins,
@@ -461,6 +458,7 @@ impl ClientServer {
         }
         let server = self.clone();
         let mut admission = platform.unwrap_or_else(|| Arc::clone(&self.0.admission));
+        let memory = admission.memory().cloned();
         let is_stranger = admission.is_limited() && login.is_err();
         if is_stranger {
             admission = Arc::new(Strangers);
@@ -479,12 +477,17 @@ impl ClientServer {
                 gateway::refuse_page()
             } else if gateway::serves(request.uri().path()) {
                 let services = &*server.0;
-                gateway::answer(services.rest.clone(), request, services.decoding_bytes_max, &*admission).await
+                gateway::answer(
+                    services.rest.clone(),
+                    request,
+                    services.decoding_bytes_max,
+                    &*admission,
+                    memory.as_ref(),
+                )
+                .await
             } else {
                 unary::compress_in_kind(request.headers_mut());
                 let mut rest = server.0.rest.clone();
-                let room = ArrivalRoom::new(&*admission);
-                let request = request.map(|body| arrival::bounded(axum::body::Body::new(body), room));
                 let mut response = rest.call(request.map(Body::new)).await?;
                 unary::plain_text(response.headers_mut());
                 response
@@ -537,10 +540,15 @@ impl ClientServer {
             let work = pin!(async {
                 let kv = &services.kv;
                 match call {
-                    Call::Range => run(request, services, Some(checks_health), |request| kv.range(request)).await,
-                    Call::Put => run(request, services, None, |request| kv.put(request)).await,
-                    Call::DeleteRange => run(request, services, None, |request| kv.delete_range(request)).await,
-                    Call::Txn => run(request, services, None, |request| kv.txn(request)).await,
+                    Call::Range => {
+                        run(request, services, method, Some(spared::range), |request| {
+                            kv.range(request)
+                        })
+                        .await
+                    }
+                    Call::Put => run(request, services, method, None, |request| kv.put(request)).await,
+                    Call::DeleteRange => run(request, services, method, None, |request| kv.delete_range(request)).await,
+                    Call::Txn => run(request, services, method, Some(spared::txn), |request| kv.txn(request)).await,
                 }
             });
             let (response, code) = if span.is_none() {
@@ -554,30 +562,26 @@ impl ClientServer {
     }
 }
 
-/// Whether a range is the one by which kube-apiserver (`/registry/health`) or etcdctl (`health`) finds out whether etcd answers.
-fn checks_health(range: &RangeRequest) -> bool {
-    let name = range.key.rsplit(|byte| *byte == b'/').next();
-    range.range_end.is_empty() && name == Some(&b"health"[..])
-}
-
-/// Reads a request that was refused, and lets it in after all if it only checks the keyspace's health. Such a request must not
-/// fail because the keyspace is busy: kube-apiserver would be restarted, and then list everything again.
-async fn read_check<In: prost::Message + Default>(
+/// Reads a request that was refused. If the rule spares it, returns it with its bytes and its wait.
+async fn read_spared<In: prost::Message + Default>(
     request: Request<RequestBody>,
     admission: &dyn Admission,
-    is_check: fn(&In) -> bool,
-) -> Option<(tonic::Request<In>, usize)> {
-    let (request, bytes) = unary::read(request, CHECK_BYTES_MAX, admission, &mut None).await.ok()?;
-    let enters = is_check(request.get_ref()) && admission.admit_health().is_ok();
-    enters.then_some((request, bytes))
+    method: &str,
+    room: &mut RequestRoom,
+    rule: spared::Rule<In>,
+) -> Option<((tonic::Request<In>, usize), Duration)> {
+    let read = unary::read(request, spared::BYTES_MAX, method, room);
+    let (request, bytes) = unary::in_time(Ok(Some(spared::ARRIVAL_TIMEOUT)), read).await.ok()?;
+    let wait = rule(request.get_ref(), admission)?;
+    Some(((request, bytes), wait))
 }
 
-/// Executes one call: waits for its turn, reads the message, runs `work` within the client's deadline, and encodes the
-/// answer. `is_check` says whether a message only checks the keyspace's health, if any does.
+/// Executes one call: reads the message, waits for its turn, runs `work` within the client's deadline, and encodes the answer.
 async fn run<In, Out, F>(
     request: Request<RequestBody>,
     services: &Services,
-    is_check: Option<fn(&In) -> bool>,
+    method: &str,
+    rule: Option<spared::Rule<In>>,
     work: impl FnOnce(tonic::Request<In>) -> F,
 ) -> (http::Response<Answer>, Code)
 where
@@ -588,16 +592,20 @@ where
     let timeout = unary::timeout(request.headers());
     let work = pin!(async {
         let admission = &*services.admission;
-        let mut room = None;
-        let (request, bytes) = match (enter(admission).await, is_check) {
-            (Ok(()), _) => unary::read(request, services.decoding_bytes_max, admission, &mut room).await?,
-            (Err(refused), Some(is_check)) => {
+        let mut room = RequestRoom::of_call(admission.memory())?;
+        let ((request, bytes), wait) = match (turn(admission), rule) {
+            (Ok(wait), _) => (
+                unary::read(request, services.decoding_bytes_max, method, &mut room).await?,
+                wait,
+            ),
+            (Err(refused), Some(rule)) => {
                 // Boxed, because it is rare: otherwise the futures of all requests would have room for it.
-                let checked = Box::pin(read_check(request, admission, is_check)).await;
-                checked.ok_or(refused)?
+                let spared = Box::pin(read_spared(request, admission, method, &mut room, rule)).await;
+                spared.ok_or(refused)?
             }
             (Err(refused), None) => return Err(refused),
         };
+        pause(wait).await;
         admission.transfer(bytes, false);
         work(request).await
     });

@@ -5,10 +5,11 @@
 //! the simple case; compressed messages and all other calls go to tonic.
 
 use crate::admission::PIECE_BYTES;
-use crate::errors::{RequestError, deadline_passed, message_too_large, status_of};
-use crate::keyspace::{Admission, KeyspaceError, MemoryHold};
+use crate::errors::{RequestError, deadline_passed, message_too_large};
+use crate::keyspace::Admission;
 use crate::pb::etcdserverpb::RangeResponse;
 use crate::pb::mvccpb::KeyValue;
+use crate::request_room::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body::{Body, Frame, SizeHint};
@@ -26,10 +27,6 @@ pub(crate) const PREFIX_BYTES: usize = 5;
 const LARGE_BYTES: usize = 256 << 10;
 /// Ranges above this size are encoded while they are sent, so that they are in memory only once.
 const PIECEWISE_BYTES: usize = 8 << 20;
-/// Requests above this size need room while they arrive.
-pub(crate) const COUNTED_REQUEST_BYTES: usize = 64 << 10;
-/// How long such a request may keep that room.
-pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of the field `RangeResponse.kvs`.
 const KVS_FIELD: u32 = 2;
 /// Header with the time that the client waits. Every request needs this and the next two: a plain text would be read anew
@@ -51,6 +48,10 @@ pub(crate) fn is_simple<B>(request: &Request<B>) -> bool {
     let headers = request.headers();
     let plain = headers.get(&ENCODING).is_none_or(|encoding| encoding == "identity");
     request.method() == http::Method::POST && is_grpc(headers) && plain
+}
+
+pub(crate) fn is_gzip(headers: &HeaderMap) -> bool {
+    headers.get(&ENCODING).is_some_and(|encoding| encoding == "gzip")
 }
 
 /// Has tonic compress the answer if, and only if, the request is compressed, as gRPC for Go does, and so etcd. Many
@@ -151,12 +152,12 @@ fn hex(digit: u8) -> Option<u8> {
     u8::try_from(value).ok()
 }
 
-/// Reads the message of a request. Says its bytes too. A large one takes `room`, which the caller keeps while it has the message.
+/// Reads the message of a request. Says its bytes too. The caller keeps the `room` while it has the message.
 pub(crate) async fn read<B, M>(
     request: Request<B>,
     bytes_max: usize,
-    admission: &dyn Admission,
-    room: &mut Option<MemoryHold>,
+    method: &str,
+    room: &mut RequestRoom,
 ) -> Result<(tonic::Request<M>, usize), Status>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -169,13 +170,9 @@ where
         let frame = frame.map_err(|_| Status::cancelled("the request ended early"))?;
         if let Ok(data) = frame.into_data() {
             message.add(data, bytes_max)?;
-            if let Some(bytes) = message.announced().filter(|bytes| *bytes > COUNTED_REQUEST_BYTES)
-                && let Some(memory) = admission.memory()
-            {
-                let taken = memory
-                    .receive(bytes)
-                    .ok_or_else(|| status_of(&KeyspaceError::TooManyRequests))?;
-                *room = Some(taken);
+            let bytes = message.announced().unwrap_or_default();
+            room.grow(bytes)?;
+            if bytes > SMALL_MESSAGE_BYTES {
                 Box::pin(read_rest(&mut body, &mut message, bytes)).await?;
                 break;
             }
@@ -183,6 +180,7 @@ where
     }
     let message = message.finish()?;
     let bytes = message.len();
+    room.grow(decoded_bytes(method, &message))?;
     let message = M::decode(message).map_err(|error| undecodable(&error))?;
     let request = tonic::Request::from_parts(
         MetadataMap::from_headers(parts.headers),
@@ -484,7 +482,7 @@ mod tests {
         let common_name = certificate.common_name().unwrap().clone();
         request.extensions_mut().insert(common_name.clone());
         let (message, _): (tonic::Request<RangeRequest>, _) =
-            read(request, 10, &crate::admission::Strangers, &mut None)
+            read(request, 10, "other", &mut RequestRoom::of_stream(None))
                 .await
                 .unwrap();
         assert_eq!(message.extensions().get::<CommonName>(), Some(&common_name));

@@ -21,6 +21,7 @@ use hyper::body::Incoming;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -70,11 +71,20 @@ struct NamedConnection {
     /// Counts it for the keyspace of its first request.
     hold: OnceLock<MemoryHold>,
     refused: Notify,
+    /// See [`PortService::with_identified_flag`].
+    is_identified: Option<Arc<AtomicBool>>,
 }
 
 type ResponseFuture = <ClientServer as hyper::service::Service<Request<Incoming>>>::Future;
 
 impl NamedConnection {
+    fn new(is_identified: Option<Arc<AtomicBool>>) -> Arc<Self> {
+        Arc::new(Self {
+            is_identified,
+            ..Self::default()
+        })
+    }
+
     fn call(&self, server: &ClientServer, request: Request<Incoming>) -> ResponseFuture {
         // A client of another keyspace is refused by the server, and takes nothing of this one.
         let is_stranger = || {
@@ -88,6 +98,9 @@ impl NamedConnection {
             };
             // Another request may have been first.
             let _ = self.hold.set(hold);
+            if let Some(flag) = &self.is_identified {
+                flag.store(true, Ordering::Relaxed);
+            }
         }
         hyper::service::Service::call(server, request)
     }
@@ -319,10 +332,19 @@ impl PortService {
         }
     }
 
+    /// The same for one connection to a port of all keyspaces. The flag is set once the connection counts for one of them.
+    #[must_use]
+    pub fn with_identified_flag(self, flag: Arc<AtomicBool>) -> Self {
+        Self {
+            connection: NamedConnection::new(Some(flag)),
+            ..self
+        }
+    }
+
     /// The same for a new connection, which has confirmed no name.
     pub(crate) fn for_connection(&self) -> Self {
         let mut service = Self {
-            connection: Arc::default(),
+            connection: NamedConnection::new(self.connection.is_identified.clone()),
             ..self.clone()
         };
         service.open.mark_unchanged();

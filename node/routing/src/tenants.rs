@@ -4,9 +4,12 @@
 //! `althing_shard::tenancy` decides. Here is what it decides about: the limits of the present shard map, and what each
 //! keyspace has taken since this member started.
 
+mod holds;
 pub mod memory;
+mod spared;
 mod usage;
 
+pub use holds::{ClientPool, TenantHold};
 pub use usage::TenantStream;
 
 use althing_raft::ids::{GroupId, Now};
@@ -14,6 +17,7 @@ use althing_shard::map::KeyspaceId;
 use althing_shard::meta::MetaState;
 use althing_shard::tenancy::{BURST, Bucket, DEBT_MAX, KeyspaceLimits, WEIGHT_MAX};
 use althing_store::KeyspaceError;
+use holds::HeldBytes;
 use memory::{MemoryAccount, MemoryBudget, MemoryUse};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -63,6 +67,7 @@ pub struct Tenant {
     rates: Mutex<Rates>,
     counts: Counts,
     member: Arc<MemberUsage>,
+    held_by_all: Arc<HeldBytes>,
 }
 
 /// What [`Load`] says. All threads write it with each request, so it shares no line of a processor's cache with what they only
@@ -78,6 +83,7 @@ struct Counts {
     /// Connections to the shared port.
     named_connections: AtomicUsize,
     streams: AtomicUsize,
+    held: HeldBytes,
 }
 
 #[derive(Debug, Default)]
@@ -90,6 +96,8 @@ struct Rates {
     owed: Bucket,
     /// Checks of health beyond the rate of requests.
     health: Bucket,
+    heartbeats: Bucket,
+    updates: Bucket,
 }
 
 impl Rates {
@@ -399,6 +407,7 @@ pub struct Tenants {
     memory: Arc<MemoryBudget>,
     default_quota: OnceLock<u64>,
     usage: Arc<MemberUsage>,
+    held: Arc<HeldBytes>,
     platform: OnceLock<Arc<Tenant>>,
 }
 
@@ -406,6 +415,7 @@ impl Tenants {
     fn new_tenant(&self) -> Arc<Tenant> {
         Arc::new(Tenant {
             member: Arc::clone(&self.usage),
+            held_by_all: Arc::clone(&self.held),
             ..Tenant::default()
         })
     }

@@ -8,7 +8,7 @@
 
 use crate::net::accept::Acceptor;
 use crate::net::connection::{Connection, DetachedConnection};
-use crate::net::connection_limits::{ConnectionSlots, SlotStream, Traffic};
+use crate::net::connection_limits::{AnonymousVisit, ConnectionSlots, SlotStream, Traffic};
 use crate::net::places::Visit;
 use althing_api::PortService;
 use althing_routing::tenants::{Tenant, TenantConnection, Tenants};
@@ -26,12 +26,12 @@ pub(crate) const ARRIVALS_MAX: usize = 1_024;
 type Slot = (OwnedSemaphorePermit, Option<TenantConnection>);
 
 /// A connection on its way to a thread, its slot, and the service of the port that accepted it.
-pub(crate) type Arrival = (DetachedConnection, Slot, PortService);
+pub(crate) type Arrival = (DetachedConnection, Slot, Option<AnonymousVisit>, PortService);
 
 /// Accepts connections for `port_service` until the task is aborted. Without a free slot it accepts none: the descriptors
 /// and the memory that are left are for the log, the state store and peers. If the port is that of `tenant` and has as many
-/// connections as it may have, a new one is closed; so is one beyond the share of those whose keyspace is not known. Clients of gRPC take that for a server that is not there yet, and come back
-/// after ever longer pauses.
+/// connections as it may have, a new one is closed. Clients of gRPC take that for a server that is not there yet, and come back
+/// after ever longer pauses. Connections whose keyspace is not known have one share, in which the oldest gives way to a new one.
 pub(crate) async fn accept(
     mut acceptor: Acceptor,
     worker_queues: Vec<mpsc::Sender<Arrival>>,
@@ -98,7 +98,7 @@ impl Dealer {
     /// Brings a connection to the thread whose turn it is. It counts for its keyspace from now on, and not before its handshake:
     /// connections without a certificate would take the places of the keyspace's clients. So would those of other keyspaces'
     /// clients, which hear with each request that they are wrong here.
-    async fn deal(&self, (socket, port_service): (Connection, PortService), slot: OwnedSemaphorePermit) {
+    async fn deal(&self, (socket, mut port_service): (Connection, PortService), slot: OwnedSemaphorePermit) {
         let certificate = socket.certificate();
         let is_stranger = certificate.is_some_and(|certificate| !port_service.is_open_to(&certificate));
         let tenant = self.tenant.as_ref().filter(|_| !is_stranger);
@@ -106,7 +106,7 @@ impl Dealer {
         let (open, free) = (self.client_slots.taken() - 1, self.client_slots.free() + 1);
         let has_share = match tenant {
             Some(tenant) => tenant.admits_connection(free),
-            None => self.tenants.admits_anonymous_connection(open, free),
+            None => self.tenants.admits_anonymous_connection(open, free) || self.client_slots.end_oldest_anonymous(),
         };
         if !has_share {
             return;
@@ -124,9 +124,15 @@ impl Dealer {
                 return;
             }
         };
+        let anonymous = tenant.is_none().then(|| self.client_slots.anonymous());
+        if let Some(anonymous) = &anonymous {
+            port_service = port_service.with_identified_flag(Arc::clone(&anonymous.is_identified));
+        }
         let turn = self.client_slots.next_turn() % self.worker_queues.len();
         // Without a receiver the node goes down.
-        let _ = self.worker_queues[turn].send((socket, slot, port_service)).await;
+        let _ = self.worker_queues[turn]
+            .send((socket, slot, anonymous, port_service))
+            .await;
     }
 }
 
@@ -136,17 +142,21 @@ pub(crate) async fn serve(
     mut drained: watch::Receiver<bool>,
     traffic: Arc<Traffic>,
 ) {
-    let connections =
-        ReceiverStream::new(arrivals).filter_map(move |(socket, slot, port_service)| match socket.attach() {
+    let connections = ReceiverStream::new(arrivals).filter_map(move |(socket, slot, anonymous, port_service)| {
+        match socket.attach() {
             Ok(socket) => {
                 let port_service = port_service.with_certificate(socket.certificate());
-                Some((SlotStream::new(socket, slot, Arc::clone(&traffic)), port_service))
+                Some((
+                    SlotStream::new(socket, slot, Arc::clone(&traffic)).with_visit(anonymous),
+                    port_service,
+                ))
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot serve a client");
                 None
             }
-        });
+        }
+    });
     let until = async {
         // The other end dropped means the same.
         let _ = drained.wait_for(|drained| *drained).await;

@@ -35,6 +35,8 @@ use tokio::time::Instant;
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// From a replica's departure until its clients are asked to reconnect. By then the keyspace's Service leads elsewhere.
 pub(crate) const RECONNECT_DELAY: Duration = Duration::from_secs(30);
+/// What Kubernetes takes to update the endpoints of one Service, at the default rate of its controller manager.
+const SERVICE_UPDATE: Duration = Duration::from_millis(50);
 
 /// What is wanted of a keyspace's endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -65,6 +67,14 @@ fn wanted(shard_map: &ShardMap, member: MemberId, outdated: &BTreeSet<String>) -
         (record.name.clone(), wanted)
     });
     keyspaces.collect()
+}
+
+/// How long Kubernetes takes to drop a member from the Services of its keyspaces.
+pub(crate) fn withdrawal_time(shard_map: &ShardMap, member: MemberId) -> Duration {
+    let all = wanted(shard_map, member, &BTreeSet::new()).into_values();
+    all.filter(|wanted| wanted.has_replica && wanted.port.is_some())
+        .map(|_| SERVICE_UPDATE)
+        .sum()
 }
 
 /// How keyspaces are served.
@@ -211,12 +221,19 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
             port.accepting.abort();
             drop((&mut port.accepting).await);
         }
+        // After a drain, the Services of all other keyspaces may be ahead in Kubernetes' queue.
+        let queue: Duration = wanted
+            .values()
+            .filter_map(|wanted| wanted.port)
+            .skip(1)
+            .map(|_| SERVICE_UPDATE)
+            .sum();
         // Two may have changed ports with each other.
         for (name, endpoint) in &mut self.open {
             endpoint.port.take_if(|open| {
                 wanted
                     .get(name)
-                    .is_none_or(|wanted| !open.follow(wanted, self.config.reconnect_delay))
+                    .is_none_or(|wanted| !open.follow(wanted, self.config.reconnect_delay + queue))
             });
         }
         for (name, endpoint) in &mut self.open {

@@ -21,6 +21,8 @@ use tokio::task::{AbortHandle, JoinHandle};
 
 /// How long requests under way may take when the node goes down.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long clients are still served after they were asked to leave: longer than watches wait for their last progress notification.
+const DISMISSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The client port. Every worker thread serves a part of its connections.
 pub(crate) struct ClientPort {
@@ -112,11 +114,16 @@ impl ClientPort {
         (port, endpoints)
     }
 
-    /// Accepts no more connections, and waits for the requests under way, for `DRAIN_TIMEOUT` at most.
-    pub(crate) async fn finish(&mut self, clock: Clock) {
+    /// Accepts no more connections, asks all clients to leave, and gives them a moment.
+    pub(crate) async fn dismiss(&self) {
         self.accepting.iter().for_each(AbortHandle::abort);
-        // There is no receiver if the port failed before.
-        let _ = self.drain.send(true);
+        self.drain.send_replace(true);
+        // `finish` waits for the others.
+        let _ = tokio::time::timeout(DISMISSAL_TIMEOUT, self.drain.closed()).await;
+    }
+
+    /// After [`Self::dismiss`]: waits for the requests under way, for `DRAIN_TIMEOUT` at most.
+    pub(crate) async fn finish(&mut self, clock: Clock) {
         let end = clock.instant() + DRAIN_TIMEOUT;
         for serving in &mut self.serving {
             if tokio::time::timeout_at(end.into(), serving).await.is_err() {

@@ -22,6 +22,8 @@ const DELETION_MIN: u64 = 16 << 20;
 
 /// Watches and the streams of clients get one part in so many of the limit. Responses get what they leave.
 const WATCHES_SHARE: u64 = 6;
+/// The keys of watches get one part in so many: enough for all watches at the lengths that Kubernetes has.
+const WATCH_KEYS_SHARE: u64 = 16;
 /// About the bytes of a watch: its places in its client's stream and in the feed of its shard.
 pub(crate) const WATCH_BYTES: u64 = 1_300;
 
@@ -105,6 +107,12 @@ impl Budgets {
     #[must_use]
     pub(crate) fn watches(self) -> usize {
         usize::try_from(self.total / WATCHES_SHARE / WATCH_BYTES).unwrap_or(usize::MAX)
+    }
+
+    /// Most bytes of their keys.
+    #[must_use]
+    pub(crate) fn watch_keys(self) -> u64 {
+        self.total / WATCH_KEYS_SHARE
     }
 
     /// Bytes that one deletion may take beside key indexes of so many bytes.

@@ -75,6 +75,8 @@ pub(crate) struct ConnectionSlots {
     count: usize,
     free: Arc<Semaphore>,
     greetings: Visits,
+    /// Connections that count for no keyspace yet.
+    anonymous: Visits,
     /// Clients wait, and the log says so.
     told: AtomicBool,
     turns: AtomicUsize,
@@ -92,6 +94,7 @@ impl ConnectionSlots {
             count,
             free: Arc::new(Semaphore::new(count)),
             greetings: Visits::default(),
+            anonymous: Visits::default(),
             told: AtomicBool::new(false),
             turns: AtomicUsize::new(0),
             traffic: Arc::default(),
@@ -146,6 +149,19 @@ impl ConnectionSlots {
         self.greetings.begin()
     }
 
+    /// A connection with a slot has yet to name its keyspace.
+    pub(crate) fn anonymous(&self) -> AnonymousVisit {
+        AnonymousVisit {
+            visit: Some(self.anonymous.begin()),
+            is_identified: Arc::default(),
+        }
+    }
+
+    /// Ends the oldest of those, or of the handshakes if they are more. Says whether there was one.
+    pub(crate) fn end_oldest_anonymous(&self) -> bool {
+        std::cmp::max_by_key(&self.greetings, &self.anonymous, |visits| visits.len()).end_quietest()
+    }
+
     /// What a person should know: that clients wait.
     #[must_use]
     pub(crate) fn problem(&self) -> Option<String> {
@@ -170,11 +186,19 @@ pub(crate) struct Traffic {
     pub(crate) sent: AtomicU64,
 }
 
+/// Has a connection give way to newer ones until it names its keyspace.
+pub(crate) struct AnonymousVisit {
+    /// `None` once it is over.
+    visit: Option<Visit>,
+    pub(crate) is_identified: Arc<AtomicBool>,
+}
+
 /// A connection that gives its place back when it ends.
 pub(crate) struct SlotStream<P = OwnedSemaphorePermit> {
     socket: Connection,
     traffic: Arc<Traffic>,
     _place: P,
+    anonymous: Option<AnonymousVisit>,
 }
 
 impl<P> SlotStream<P> {
@@ -185,7 +209,21 @@ impl<P> SlotStream<P> {
             socket,
             traffic,
             _place: place,
+            anonymous: None,
         }
+    }
+
+    pub(crate) fn with_visit(self, anonymous: Option<AnonymousVisit>) -> Self {
+        Self { anonymous, ..self }
+    }
+
+    fn must_give_way(&mut self, context: &mut Context<'_>) -> bool {
+        self.anonymous
+            .take_if(|anonymous| anonymous.is_identified.load(Ordering::Relaxed));
+        self.anonymous.as_mut().is_some_and(|anonymous| {
+            anonymous.visit.take_if(|visit| visit.poll_over(context).is_ready());
+            anonymous.visit.is_none()
+        })
     }
 
     fn wrote(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -199,6 +237,9 @@ impl<P> SlotStream<P> {
 impl<P: Unpin> AsyncRead for SlotStream<P> {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        if this.must_give_way(context) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         let before = buffer.filled().len();
         let polled = Pin::new(&mut this.socket).poll_read(context, buffer);
         let bytes = buffer.filled().len() - before;

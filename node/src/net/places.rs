@@ -81,6 +81,10 @@ impl Visits {
         self.table().present.pop_first().is_some()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.table().present.len()
+    }
+
     /// Whether there is none.
     pub(crate) fn is_empty(&self) -> bool {
         self.table().present.is_empty()

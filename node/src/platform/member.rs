@@ -58,7 +58,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 
 /// From here on it is noted what a command has waited for: less makes no request slow.
 const EXPLAINED_MIN: Duration = Duration::from_millis(20);
@@ -112,8 +111,7 @@ struct Inner {
     volume: Arc<VolumeStatus>,
     memory_limit: Arc<MemoryLimit>,
     command_bytes_max: usize,
-    /// Bytes of large requests that are arriving.
-    arriving: Arc<Semaphore>,
+    client_pools: memory::PoolCapacities,
     /// Where long tasks run. Most others begin on a thread that serves sockets, and stay there.
     runtime: Handle,
 }
@@ -153,7 +151,7 @@ impl Member {
             volume,
             memory_limit: Arc::clone(&setup.memory_limit),
             command_bytes_max: largest_command(setup.config.wal_segment_bytes),
-            arriving: Arc::new(Semaphore::new(setup.budgets.requests)),
+            client_pools: setup.budgets.into(),
             runtime: Handle::current(),
         }))
     }

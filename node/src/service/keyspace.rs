@@ -21,7 +21,7 @@ use althing_api::user_and_keyspace;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::keyspace::{KeyspaceRouter, grows};
 use althing_routing::local::failed;
-use althing_routing::platform::Replicas as _;
+use althing_routing::platform::{Env as _, Replicas as _};
 use althing_routing::tenants::Tenant;
 use althing_shard::map::{KeyspaceId, RouteTable};
 use althing_shard::meta::tenants::TenantMap;
@@ -382,6 +382,14 @@ impl Admission for RoutedKeyspace {
 
     fn admit_health(&self) -> Result<(), KeyspaceError> {
         self.router.admit_health()
+    }
+
+    fn admit_heartbeat(&self) -> Option<Duration> {
+        self.router.tenant().admit_heartbeat(self.layer.platform.now())
+    }
+
+    fn admit_update(&self) -> Option<Duration> {
+        self.router.tenant().admit_update(self.layer.platform.now())
     }
 
     fn is_limited(&self) -> bool {

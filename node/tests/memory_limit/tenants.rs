@@ -5,7 +5,7 @@ use super::loads::page;
 use crate::connections::raise_own_limit;
 use crate::keyspaces::{asked, channel};
 use crate::many_tenants::{create_all, create_as, replicated, tenant};
-use crate::support::requests::{changes_of, put};
+use crate::support::requests::{changes_of, next, put};
 use crate::support::{Node, eventually, leader_of};
 use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
@@ -268,7 +268,13 @@ async fn floods(scale: Scale) {
         .await;
     }
 
-    // They name no keyspace, so they can keep others from the shared port, but from no tenant's own.
+    // They name no keyspace, and give way to newer ones.
+    let mut stream = WatchClient::new(all.flooding("named").await)
+        .watch(tokio_stream::once(watch_request(0)))
+        .await
+        .unwrap()
+        .into_inner();
+    assert!(next(&mut stream).await.created);
     let mut silent = Vec::new();
     for _ in 0..CONNECTIONS {
         silent.push(TcpStream::connect(node.client_address()).await.unwrap());
@@ -277,6 +283,19 @@ async fn floods(scale: Scale) {
         .range(one_key())
         .await
         .unwrap();
+    use_quietly(node, &tenant(0)).await.unwrap();
+    KvClient::new(all.flooding("named").await)
+        .put(PutRequest {
+            key: "w0".into(),
+            ..PutRequest::default()
+        })
+        .await
+        .unwrap();
+    assert_eq!(
+        next(&mut stream).await.events.len(),
+        1,
+        "an older connection with a keyspace stays"
+    );
     drop(silent);
     all.cluster.check("floods").await;
 }

@@ -109,6 +109,10 @@ impl WatchStream for GuardedWatches {
         self.watches.request_progress();
     }
 
+    fn notify_progress(&mut self) -> Vec<WatchId> {
+        self.watches.notify_progress()
+    }
+
     fn has_leader(&self) -> bool {
         self.watches.has_leader()
     }

@@ -23,6 +23,7 @@ pub(super) struct Documents {
     /// Number of open brackets.
     depth: usize,
     place: Place,
+    objects: usize,
     bytes_max: usize,
 }
 
@@ -33,6 +34,7 @@ impl Documents {
             held: BytesMut::new(),
             seen: 0,
             depth: 0,
+            objects: 0,
             place: Place::Structure,
             bytes_max,
         }
@@ -40,6 +42,11 @@ impl Documents {
 
     pub(super) fn held_bytes(&self) -> usize {
         self.held.len()
+    }
+
+    /// The objects at all levels of the last one.
+    pub(super) fn objects(&self) -> usize {
+        self.objects
     }
 
     pub(super) fn add(&mut self, bytes: &[u8]) {
@@ -58,7 +65,7 @@ impl Documents {
                         self.held.advance(1);
                         continue;
                     }
-                    b'{' => {}
+                    b'{' => self.objects = 0,
                     _ => return Err(Status::invalid_argument("a request is a JSON object")),
                 }
             }
@@ -67,7 +74,8 @@ impl Documents {
                 return Err(message_too_large(self.held.len(), self.bytes_max));
             }
             match (self.place, byte) {
-                (Place::Structure, b'{' | b'[') => self.depth += 1,
+                (Place::Structure, b'{') => (self.depth, self.objects) = (self.depth + 1, self.objects + 1),
+                (Place::Structure, b'[') => self.depth += 1,
                 (Place::Structure, b'}' | b']') => self.depth -= 1,
                 (Place::Structure, b'"') | (Place::Escape, _) => self.place = Place::Text,
                 (Place::Text, b'"') => self.place = Place::Structure,

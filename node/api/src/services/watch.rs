@@ -5,25 +5,29 @@
 //! would encode them for each.
 
 mod arrivals;
+mod farewell;
 mod frames;
 mod responses;
 
-use super::stream::{Answers, LeaderWatch, closed, until};
+use super::stream::{Answers, LeaderWatch, closed};
 use crate::access::{Gate, asks_for_retained};
 use crate::admission::{PIECE_BYTES, PlatformRequest};
 use crate::clients::StreamWatches;
 use crate::errors::{WatchRefusal, status_of};
-use crate::keyspace::{Keyspace, KeyspaceError, MemoryHold, WatchStream};
+use crate::keyspace::{Keyspace, KeyspaceError, MemoryHold, ResponseMemory, WatchStream};
 use crate::pb::etcdserverpb as pb;
 use crate::unary::grpc_response;
-use althing_kv::watch::WatchUpdate;
+use althing_kv::watch::{WatchId, WatchUpdate};
 use arrivals::{Arrivals, Outcome};
+use bytes::Bytes;
+use farewell::Farewell;
 use frames::WatchFrames;
 use futures::future::{BoxFuture, FutureExt, pending, poll_fn};
-use futures::stream;
+use futures::{StreamExt, stream};
 use http::HeaderValue;
 pub(crate) use responses::WATCHES_MAX;
 use responses::{Action, Responses, WatchResponse};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -41,6 +45,10 @@ const PATH: &str = "/etcdserverpb.Watch/Watch";
 const ENCODING: &str = "grpc-encoding";
 /// How long a stream pauses while unsent responses have filled the memory.
 const MEMORY_PAUSE: Duration = Duration::from_millis(100);
+/// Memory of a watch from its request until its cancellation, also while the keyspace does not have it, without its keys.
+const REQUESTED_BYTES: usize = 128;
+/// Copies of those: its own, and one in a read of history.
+const KEY_COPIES: usize = 2;
 
 /// The Watch service of one keyspace's client port.
 #[derive(Clone)]
@@ -78,10 +86,10 @@ impl WatchService {
         let (end, leader) = (closed(&request), LeaderWatch::of(&request));
         let of_client = StreamWatches::new(self.gate.counts_for(&request));
         let retained = asks_for_retained(&request);
-        let is_platform = request.extensions().get::<PlatformRequest>().is_some();
+        let platform = request.extensions().get::<PlatformRequest>().cloned();
         let (keyspace, requests) = self.gate.admit_stream(request)?;
         let mut watches = keyspace.watch();
-        if is_platform {
+        if platform.is_some() {
             watches.count_for_platform();
         }
         if retained {
@@ -89,6 +97,12 @@ impl WatchService {
         }
         let session = Session {
             leader,
+            farewell: Farewell::at(end),
+            memory: platform
+                .as_ref()
+                .map_or(keyspace.memory(), |platform| platform.0.memory())
+                .cloned(),
+            keys: BTreeMap::new(),
             requests,
             more_requests: true,
             watches,
@@ -102,7 +116,7 @@ impl WatchService {
             let response = session.next().await;
             Some((response, session))
         });
-        Ok(Response::new(until(responses, end)))
+        Ok(Response::new(responses.boxed()))
     }
 }
 
@@ -149,6 +163,10 @@ async fn next_update(watches: &mut dyn WatchStream, keyspace: &dyn Keyspace) -> 
 /// One client's stream.
 struct Session {
     leader: LeaderWatch,
+    farewell: Farewell,
+    /// Where `keys` count.
+    memory: Option<Arc<dyn ResponseMemory>>,
+    keys: BTreeMap<WatchId, MemoryHold>,
     requests: Streaming<pb::WatchRequest>,
     /// Whether the client may still send requests. Its watches go on when it has sent the last one.
     more_requests: bool,
@@ -172,12 +190,16 @@ impl Session {
                 return Ok(response);
             }
             self.unsent = None;
+            if let Some(status) = self.farewell.end() {
+                return Err(status);
+            }
             let listens = self.more_requests && !self.responses.crowded();
             tokio::select! {
                 request = self.requests.message(), if listens => match request? {
                     Some(request) => self.execute(request).await?,
                     None => self.more_requests = false,
                 },
+                status = &mut self.farewell.due => self.farewell.advance(status, || self.watches.notify_progress()),
                 update = next_update(&mut *self.watches, &*self.keyspace) => self.take(update)?,
                 () = async {
                     match arrival {
@@ -197,6 +219,7 @@ impl Session {
     }
 
     fn take(&mut self, update: WatchUpdate) -> Result<(), Status> {
+        self.farewell.note(&update);
         if let WatchUpdate::Events { events, .. } = &update {
             let kvs = events
                 .iter()
@@ -217,6 +240,7 @@ impl Session {
             match outcome {
                 Outcome::Create(id, spec) => self.watches.create(id, spec),
                 Outcome::Refuse(id) => {
+                    self.keys.remove(&id);
                     self.responses
                         .refuse(id, WatchRefusal::TooManyRequests, self.keyspace.header());
                 }
@@ -225,7 +249,22 @@ impl Session {
         self.arrivals.due(now)
     }
 
-    async fn execute(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
+    /// Takes room for the keys of a new watch, and copies them: as slices they would keep the decoder's buffer.
+    fn hold_keys(&self, request: &mut pb::WatchRequest) -> Result<Option<MemoryHold>, WatchRefusal> {
+        let (Some(pb::watch_request::RequestUnion::CreateRequest(create)), Some(memory)) =
+            (&mut request.request_union, &self.memory)
+        else {
+            return Ok(None);
+        };
+        let bytes = REQUESTED_BYTES + KEY_COPIES * (create.key.len() + create.range_end.len());
+        let hold = memory.hold_watch_keys(bytes).ok_or(WatchRefusal::TooManyRequests)?;
+        for key in [&mut create.key, &mut create.range_end] {
+            *key = Bytes::copy_from_slice(key);
+        }
+        Ok(Some(hold))
+    }
+
+    async fn execute(&mut self, mut request: pb::WatchRequest) -> Result<(), Status> {
         let refusal = match responses::keys_of(&request) {
             Some(keys) => match self.watches.permit(&keys).await {
                 Ok(()) => None,
@@ -238,9 +277,17 @@ impl Session {
             },
             None => None,
         };
+        let (hold, refusal) = match refusal.map_or_else(|| self.hold_keys(&mut request), Err) {
+            Ok(hold) => (hold, None),
+            Err(refusal) => (None, Some(refusal)),
+        };
         match self.responses.request(request, refusal, self.keyspace.header()) {
-            Some(Action::Create(id, spec)) => self.arrivals.add(Instant::now(), id, spec),
+            Some(Action::Create(id, spec)) => {
+                self.keys.extend(hold.map(|hold| (id, hold)));
+                self.arrivals.add(Instant::now(), id, spec);
+            }
             Some(Action::Cancel(id)) => {
+                self.keys.remove(&id);
                 self.arrivals.remove(id);
                 // A watch that has ended by itself is cancelled too, for the client.
                 self.watches.cancel(id);

@@ -56,6 +56,8 @@ pub struct WatchSession<P: Platform> {
     /// The newest present revision that was found.
     present: Revision,
     bookmarks: Bookmarks,
+    /// Watches whose progress notification is due ahead of its time.
+    urged: Vec<WatchId>,
     /// The newest revision that the client has heard of from any watch.
     told: Revision,
     /// Bytes of changes that wait for slower shards.
@@ -106,6 +108,7 @@ impl<P: Platform> WatchSession<P> {
             question: None,
             present: Revision(0),
             bookmarks: Bookmarks::new(PROGRESS_INTERVAL),
+            urged: Vec::new(),
             told: Revision(0),
             waiting_bytes: 0,
         }
@@ -168,6 +171,13 @@ impl<P: Platform> WatchSession<P> {
     /// to reach its start revision; the client asks again.
     pub fn request_progress(&mut self) {
         self.bookmarks.ask();
+    }
+
+    /// Has the next progress notification come now for all watches that want them, and returns those.
+    pub fn notify_progress(&mut self) -> Vec<WatchId> {
+        let notified = self.all.iter().filter(|(_, watch)| watch.spec.progress_notify);
+        self.urged = notified.map(|(id, _)| *id).collect();
+        self.urged.clone()
     }
 
     /// The shards that its watches read now; one may come several times.
@@ -292,7 +302,7 @@ impl<P: Platform> WatchSession<P> {
 
     /// The watches whose client has heard nothing of them for the interval.
     fn take_idle(&mut self, now: Now) -> Vec<WatchId> {
-        let (interval, mut idle) = (self.bookmarks.interval(), Vec::new());
+        let (interval, mut idle) = (self.bookmarks.interval(), std::mem::take(&mut self.urged));
         while let Some((_, id)) = self.bookmarks.take_due(now) {
             let Some(watch) = self.all.get_mut(&id) else { continue };
             let mut due = watch.heard.after(interval);

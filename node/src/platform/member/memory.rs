@@ -1,11 +1,13 @@
 //! Reads and responses within the member's memory budget.
 
 use super::Member;
+use crate::config::memory::Budgets;
 use althing_api::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::{CallError, Env, Replicas};
 use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget, MemoryUse, Reservation, result_bytes};
+use althing_routing::tenants::{ClientPool, Tenant};
 use althing_shard::map::KeyspaceId;
 use althing_store::{CommandResult, StoreError};
 use async_trait::async_trait;
@@ -29,7 +31,12 @@ impl Member {
     /// The budget as the API of a keyspace uses it.
     pub(crate) fn response_memory(&self, keyspace: KeyspaceId) -> Arc<dyn ResponseMemory> {
         let member = self.clone();
-        Arc::new(KeyspaceMemory { member, keyspace })
+        let tenant = self.0.tenants.get(keyspace);
+        Arc::new(KeyspaceMemory {
+            member,
+            keyspace,
+            tenant,
+        })
     }
 
     /// Reads on another thread. A read that does not fit waits without a thread, and begins again with its memory.
@@ -104,9 +111,35 @@ impl Member {
     }
 }
 
+/// The bytes of each [`ClientPool`].
+pub(super) struct PoolCapacities {
+    /// Of calls, and as many of large messages.
+    requests: u64,
+    watch_keys: u64,
+}
+
+impl From<Budgets> for PoolCapacities {
+    fn from(budgets: Budgets) -> Self {
+        Self {
+            requests: budgets.requests as u64,
+            watch_keys: budgets.watch_keys(),
+        }
+    }
+}
+
 struct KeyspaceMemory {
     member: Member,
     keyspace: KeyspaceId,
+    tenant: Arc<Tenant>,
+}
+
+impl KeyspaceMemory {
+    /// Responses get what these bytes leave.
+    fn hold(&self, pool: ClientPool, capacity: u64, bytes: usize) -> Option<MemoryHold> {
+        let share = self.tenant.hold(pool, capacity, bytes as u64)?;
+        let charge = self.member.budget().charge(MemoryAccount::BACKGROUND, bytes as u64);
+        Some(Box::new((share, charge)))
+    }
 }
 
 #[async_trait]
@@ -127,13 +160,17 @@ impl ResponseMemory for KeyspaceMemory {
     }
 
     fn receive(&self, bytes: usize) -> Option<MemoryHold> {
-        let room = Arc::clone(&self.member.0.arriving)
-            .try_acquire_many_owned(u32::try_from(bytes).ok()?)
-            .ok()?;
-        Some(Box::new((
-            room,
-            self.member.budget().charge(MemoryAccount::BACKGROUND, bytes as u64),
-        )))
+        self.hold(ClientPool::Messages, self.member.0.client_pools.requests, bytes)
+    }
+
+    fn hold_call(&self, bytes: usize) -> Option<MemoryHold> {
+        // Every request comes here, so it is spared the lock of the responses' budget.
+        let capacity = self.member.0.client_pools.requests;
+        Some(Box::new(self.tenant.hold(ClientPool::Calls, capacity, bytes as u64)?))
+    }
+
+    fn hold_watch_keys(&self, bytes: usize) -> Option<MemoryHold> {
+        self.hold(ClientPool::WatchKeys, self.member.0.client_pools.watch_keys, bytes)
     }
 
     fn is_overdrawn(&self) -> bool {

@@ -48,6 +48,10 @@ impl WatchStream for Watches {
         self.session.request_progress();
     }
 
+    fn notify_progress(&mut self) -> Vec<WatchId> {
+        self.session.notify_progress()
+    }
+
     fn has_leader(&self) -> bool {
         // A holder that is cut off from the meta group does not hear that the keyspace is gone.
         let first = self.first_shard.and_then(|group| self.member.stores.get(group));

@@ -1,0 +1,195 @@
+//! What clients make a member hold before and beside their commands, and what passes a rate limit.
+
+use super::cluster::{LimitedCluster, Scale};
+use crate::keyspaces::{asked, channel, put};
+use crate::many_tenants::create_as;
+use crate::support::requests::{self, changes_of, next};
+use crate::support::{Node, eventually};
+use althing_admin::{KeyspaceLimits, KeyspaceRequest};
+use althing_api::pb::etcdserverpb::kv_client::KvClient;
+use althing_api::pb::etcdserverpb::watch_client::WatchClient;
+use althing_api::pb::etcdserverpb::watch_request::RequestUnion;
+use althing_api::pb::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest, WatchRequest, request_op};
+use althing_api::pb::v3electionpb::LeaderRequest;
+use althing_api::pb::v3electionpb::election_client::ElectionClient;
+use futures::future::join_all;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tonic::codec::CompressionEncoding;
+
+const TOO_MANY: &str = "etcdserver: too many requests";
+
+async fn loud_and_quiet(limits: KeyspaceLimits) -> LimitedCluster {
+    let cluster = LimitedCluster::start(Scale::Quick, 1).await;
+    create_as(&cluster.nodes, "loud", &KeyspaceRequest { limits, ..asked(1) }).await;
+    create_as(&cluster.nodes, "quiet", &asked(1)).await;
+    cluster
+}
+
+async fn neighbour_is_served(node: &Node) {
+    let (quiet, large) = (channel(node, 2379, "quiet").await, "x".repeat(200_000));
+    put(&quiet, "k", &large).await;
+    let endpoint = node.endpoint().origin("http://quiet".parse().unwrap());
+    let mut watch = requests::open(&endpoint, vec![changes_of(&large, "", 0)])
+        .await
+        .unwrap();
+    assert!(!next(&mut watch).await.canceled);
+}
+
+/// Begins calls on one connection. Each announces a message of this length, and never sends it.
+pub(super) async fn stall(node: &Node, tenant: &str, path: &str, calls: usize, length: usize) -> TcpStream {
+    const DATA: [u8; 2] = [0, 0];
+    const HEADERS: [u8; 2] = [1, 4];
+    let number = |number: usize| u32::try_from(number).unwrap().to_be_bytes();
+    let frame = |kind: [u8; 2], stream, body: &[u8]| [&number(body.len())[1..], &kind, &number(stream), body].concat();
+    let text = |text: &str| [&number(text.len())[3..], text.as_bytes()].concat();
+    let fields = [
+        (":method", "POST"),
+        (":scheme", "http"),
+        (":path", path),
+        (":authority", tenant),
+        ("content-type", "application/grpc"),
+    ];
+    let headers = fields
+        .map(|(name, value)| [vec![0], text(name), text(value)].concat())
+        .concat();
+    let mut sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
+    for stream in (1..2 * calls).step_by(2) {
+        sent.extend(frame(HEADERS, stream, &headers));
+        sent.extend(frame(DATA, stream, &[&[0][..], &number(length)].concat()));
+    }
+    let mut socket = TcpStream::connect(node.client_address()).await.unwrap();
+    socket.write_all(&sent).await.unwrap();
+    socket
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_calls_use_up_only_their_own_tenants_share() {
+    let mut cluster = loud_and_quiet(KeyspaceLimits::default()).await;
+    let node = &cluster.nodes[0];
+    let loud = KvClient::new(channel(node, 2379, "loud").await);
+    for (path, calls, length) in [
+        ("/etcdserverpb.KV/Put", 150, 500_000),
+        ("/etcdserverpb.KV/Put", 1_000, 30_000),
+        ("/v3lockpb.Lock/Lock", 150, 500_000),
+        ("/etcdserverpb.Watch/Watch", 150, 500_000),
+    ] {
+        let range = RangeRequest {
+            key: vec![7; 2 * length].into(),
+            ..RangeRequest::default()
+        };
+        let read = async || {
+            loud.clone()
+                .range(range.clone())
+                .await
+                .map_err(|status| status.message().to_owned())
+        };
+        eventually("the share is free", read).await;
+        let _stalled = stall(node, "loud", path, calls, length).await;
+        // A read among the first calls would leave its room free.
+        neighbour_is_served(node).await;
+        let refusal = eventually(path, || async {
+            let reads = join_all([read(), read(), read()]).await;
+            reads.into_iter().find_map(Result::err).ok_or("served".to_owned())
+        });
+        assert_eq!(refusal.await, TOO_MANY);
+        neighbour_is_served(node).await;
+    }
+    cluster.check("stalled calls").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_keys_names_and_operations_count_by_their_memory() {
+    let mut cluster = loud_and_quiet(KeyspaceLimits::default()).await;
+    let node = &cluster.nodes[0];
+    let loud = channel(node, 2379, "loud").await;
+    let create = RequestUnion::CreateRequest(changes_of(&"k".repeat(1_000_000), "", 0));
+    let creates = vec![
+        WatchRequest {
+            request_union: Some(create)
+        };
+        300
+    ];
+    let mut watches = WatchClient::new(loud.clone())
+        .watch(tokio_stream::iter(creates))
+        .await
+        .unwrap()
+        .into_inner();
+    let mut reasons = Vec::new();
+    for _ in 0..300 {
+        reasons.push(next(&mut watches).await.cancel_reason);
+    }
+    reasons.dedup();
+    assert_eq!(reasons, ["", TOO_MANY]);
+
+    // Less than a megabyte, with 74,088 ranges.
+    let level = |request| TxnRequest {
+        success: vec![RequestOp { request: Some(request) }; 42],
+        ..TxnRequest::default()
+    };
+    let range = RangeRequest {
+        key: "k".into(),
+        ..RangeRequest::default()
+    };
+    let nested = (0..2).fold(level(request_op::Request::RequestRange(range)), |txn, _| {
+        level(request_op::Request::RequestTxn(txn))
+    });
+    assert_eq!(
+        KvClient::new(loud.clone()).txn(nested).await.unwrap_err().message(),
+        TOO_MANY
+    );
+
+    let (mut election, mut observers) = (
+        ElectionClient::new(loud)
+            .send_compressed(CompressionEncoding::Gzip)
+            .accept_compressed(CompressionEncoding::Gzip),
+        Vec::new(),
+    );
+    for _ in 0..8 {
+        observers.push(
+            election
+                .observe(LeaderRequest {
+                    name: vec![7; 1_000_000].into(),
+                })
+                .await,
+        );
+    }
+    assert!(
+        observers[0].is_ok()
+            && observers[7]
+                .as_ref()
+                .is_err_and(|status| status.message().starts_with(TOO_MANY))
+    );
+    neighbour_is_served(node).await;
+    cluster.check("large keys").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_its_rate_a_control_plane_keeps_its_heartbeats_and_small_updates_wait() {
+    let cluster = loud_and_quiet(KeyspaceLimits {
+        requests_per_second: Some(20),
+        ..KeyspaceLimits::default()
+    })
+    .await;
+    let kv = KvClient::new(channel(&cluster.nodes[0], 2379, "loud").await);
+    let served = async |count: usize, key: &str, bytes: usize| {
+        let update = TxnRequest {
+            compare: vec![Compare {
+                key: key.to_owned().into(),
+                ..Compare::default()
+            }],
+            success: vec![requests::put(key, &"v".repeat(bytes))],
+            failure: Vec::new(),
+        };
+        let all = join_all((0..count).map(async |_| kv.clone().txn(update.clone()).await)).await;
+        all.into_iter().flatten().count()
+    };
+    let (large, small, heartbeats) = tokio::join!(
+        biased;
+        served(200, "/registry/secrets/a/b", 20_000),
+        served(15, "/registry/pods/a/b", 2_000),
+        served(35, "/registry/leases/kube-node-lease/b", 500),
+    );
+    assert!(large < 200);
+    assert_eq!((small, heartbeats), (15, 35));
+}
