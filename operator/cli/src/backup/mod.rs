@@ -17,6 +17,7 @@ mod reach;
 mod replace;
 mod save;
 mod save_all;
+mod save_queue;
 mod stages;
 mod writer;
 

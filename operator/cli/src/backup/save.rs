@@ -142,7 +142,7 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Failure> 
         mut fields,
         head,
         ..
-    } = run.save(&reach, &name).await?;
+    } = run.save(reach.source().await?, &reach, &name).await?;
     let (cluster, mark) = (
         head.cluster,
         Mark {
@@ -227,8 +227,8 @@ impl BackupRun<'_> {
         }
     }
 
-    async fn connect(&self, reach: &Reach, name: &str) -> Result<Connected, Error> {
-        let mut source = reach.source().await?.without_lost_values();
+    async fn identify(&self, source: EtcdSource, reach: &Reach, name: &str) -> Result<Connected, Error> {
+        let mut source = source.without_lost_values();
         let (head, mut uid) = source.pin_tenant().await?;
         // After a downgrade of this member, the others still know which tenant a rollback has given the keyspace.
         if !source.tells_tenant().await {
@@ -251,7 +251,7 @@ impl BackupRun<'_> {
         let args = self.args;
         let Connected {
             source, head, folder, ..
-        } = self.connect(reach, name).await?;
+        } = self.identify(reach.source().await?, reach, name).await?;
         let meter = Meter::new("backing up");
         lacks_users(&source, &meter).await?;
         meter.say(&format!(
@@ -302,14 +302,14 @@ impl BackupRun<'_> {
     }
 
     /// Saves one keyspace once.
-    pub(super) async fn save(&self, reach: &Reach, name: &str) -> Result<Saved, Error> {
+    pub(super) async fn save(&self, source: EtcdSource, reach: &Reach, name: &str) -> Result<Saved, Error> {
         let (args, url, retention) = (self.args, &self.args.place.url, self.retention());
         let Connected {
             source,
             mut head,
             uid,
             folder,
-        } = self.connect(reach, name).await?;
+        } = self.identify(source, reach, name).await?;
         let meter = Meter::new("backing up");
         let lacks_users = lacks_users(&source, &meter).await?;
         let report = |progress| meter.show(progress);

@@ -13,15 +13,16 @@ use althing_backup::storage::Storage;
 use althing_backup::target::admin::{AdminTarget, settings};
 use althing_backup::writers::BackupWriter;
 use althing_crds::names::DEFAULT_KEYSPACE;
+use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use serde_json::json;
 
 use super::failure::Failure;
 use super::follower_status::FollowerStatus;
 use super::reach::Reach;
 use super::save::{BackupRun, now};
+use super::save_queue::{SaveQueue, Timeouts};
 use super::writer::{announce, checkpoint};
 use super::{sum, tell};
 use crate::error::Error;
@@ -32,8 +33,6 @@ const LIST_INTERVAL: Duration = Duration::from_secs(5);
 const STABLE_SEGMENTS: u64 = 3;
 /// How often tenants and layouts are listed until both lists agree. They differ if a tenant is deleted in between.
 const LIST_TRIES_MAX: u32 = 5;
-/// Tenants that are asked at a time whether they serve. One that does not takes its place for a minute.
-const PROBES_MAX: usize = 32;
 
 pub(super) fn needs_backup(tenant: &TenantInfo) -> bool {
     !tenant.temporary
@@ -132,27 +131,6 @@ pub(super) async fn writer(reach: &Reach) -> Result<BackupWriter, Error> {
     ))
 }
 
-/// Saves one item at a time, each when its probe has succeeded. So one that does not respond holds up no other.
-async fn save_when_reachable<T, S, E>(
-    items: &[T],
-    probe: impl AsyncFn(&T) -> Result<(), E>,
-    save: impl AsyncFn(&T) -> Result<S, E>,
-) -> Vec<(&T, Result<S, E>)> {
-    let turn = tokio::sync::Mutex::new(());
-    let attempt = async |item: &T| {
-        probe(item).await?;
-        let _turn = turn.lock().await;
-        save(item).await
-    };
-    let attempts = items
-        .iter()
-        .map(|item| attempt(item).map(move |outcome| (item, outcome)));
-    futures::stream::iter(attempts)
-        .buffer_unordered(PROBES_MAX)
-        .collect()
-        .await
-}
-
 /// Saves each keyspace once.
 pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Failure> {
     let cluster = reach.target()?;
@@ -161,25 +139,25 @@ pub(super) async fn save(run: &BackupRun<'_>, reach: &Reach) -> Result<(), Failu
     for TenantInfo { name, .. } in tenants.extract_if(.., |tenant| tenant.phase == TenantPhase::Loading) {
         eprintln!("{name} is being loaded, and is not backed up");
     }
-    let probe = async |tenant: &TenantInfo| {
-        reach.of_keyspace(&tenant.name).source().await?.head().await?;
-        Ok(())
+    let queue = SaveQueue {
+        connect: async |tenant: &TenantInfo| {
+            let source = reach.of_keyspace(&tenant.name).source().await?;
+            source.head().await?;
+            Ok(source)
+        },
+        save: async |TenantInfo { name, .. }: &TenantInfo, source| {
+            let backup = run.save(source, &reach.of_keyspace(name), name).await;
+            backup.inspect(|backup| eprintln!("{}", backup.sentence))
+        },
+        timeouts: Timeouts::DEFAULT,
     };
-    let save = async |TenantInfo { name, .. }: &TenantInfo| {
-        run.save(&reach.of_keyspace(name), name)
-            .await
-            .inspect(|backup| eprintln!("{}", backup.sentence))
-    };
-    let (first, others) = tenants.split_at(tenants.partition_point(|tenant| tenant.name == DEFAULT_KEYSPACE));
-    for group in [first, others] {
-        for (tenant, outcome) in save_when_reachable(group, &probe, &save).await {
-            match outcome {
-                Ok(backup) => {
-                    uids.insert(backup.uid.as_ref().unwrap_or(&tenant.uid).clone());
-                    saved.insert(backup.head.keyspace_id.unwrap_or(tenant.keyspace_id), backup);
-                }
-                Err(error) => failures.push((&tenant.uid, format!("keyspace {}: {error}", tenant.name))),
+    for (tenant, outcome) in tenants.iter().zip(queue.run(&tenants).await) {
+        match outcome {
+            Ok(backup) => {
+                uids.insert(backup.uid.as_ref().unwrap_or(&tenant.uid).clone());
+                saved.insert(backup.head.keyspace_id.unwrap_or(tenant.keyspace_id), backup);
             }
+            Err(error) => failures.push((&tenant.uid, format!("keyspace {}: {error}", tenant.name))),
         }
     }
     let (list, url) = (present(&cluster).await?, &run.args.place.url);
@@ -305,34 +283,5 @@ pub(super) async fn follow(run: &BackupRun<'_>, reach: &Reach, status: &Follower
                 Some(_) = followers.next() => {}
             }
         };
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_tenant_without_a_leader_holds_up_no_other_and_fails_by_its_name() {
-        let others_saved = tokio::sync::Semaphore::new(0);
-        let probe = async |name: &&str| {
-            if *name != "lost" {
-                return Ok(());
-            }
-            drop(others_saved.acquire_many(2).await);
-            Err("no leader")
-        };
-        let save = async |_: &&str| {
-            others_saved.add_permits(1);
-            Ok(())
-        };
-        let outcomes = tokio::time::timeout(
-            LIST_INTERVAL,
-            save_when_reachable(&["lost", "blue", "green"], probe, save),
-        );
-        assert_eq!(
-            outcomes.await.unwrap(),
-            [(&"blue", Ok(())), (&"green", Ok(())), (&"lost", Err("no leader"))]
-        );
     }
 }
