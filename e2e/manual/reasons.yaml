@@ -33,6 +33,7 @@ sections:
       NoSpareVoter: One more failure would cost the quorum.
       QuorumLost: A majority of a group's voters is unreachable.
       DataLost: The cluster existed, and no volume has its data.
+      ShardSuspended: A member cannot apply an entry of a shard, and has set that shard aside. Follow the runbook AlthingShardSuspended.
       DataCorrupt: A member has found damage and rebuilds itself, or replicas differ. The message says if a backup is needed.
       LastVoter: The only voter has lost its volume. Bring it back, or restore a backup.
       NoMemberReady: There is a leader, but no member is ready, so the Service has no endpoint.
@@ -49,7 +50,7 @@ sections:
       Draining NoHome: A member that leaves or is evacuated is handing over its replicas, or no member can take them yet.
       FinishingGrowth: A member leaves only after new ones have joined.
       NoSuccessor: No voter has caught up to take over leadership.
-      RestartPending: A member waits for its turn in a rolling restart.
+      RestartPending: A member waits for its turn in a rolling restart, or until the tenants' Services have dropped it.
       WouldLoseQuorum ShardAtRisk: The next step would endanger the meta group, or a shard.
       UnknownMember: A Raft member is none of this cluster's pods.
       OtherCluster: A volume belongs to another cluster.
@@ -83,6 +84,7 @@ sections:
       Sequencing Splitting Merging Moving: An operation on shards is in progress.
       Resharding: The number of shards is not as declared, for example for lack of keys to split at.
       Loading: A restore or import is in progress; clients are refused.
+      Suspended: It refuses its clients, because an entry of its log cannot be applied. Follow the runbook AlthingShardSuspended.
       Frozen: A rollback has stopped its writes. If none runs, the message says how to end that.
       TenantDeleted: A deleted tenant keeps the name. The message says how to bring it back, or purge it.
       TenantNotFound: The tenant of `spec.tenantUID` does not exist, and no empty one is created.

@@ -7,6 +7,7 @@ mod planning;
 mod ports;
 mod reporting;
 mod retained;
+mod stops;
 mod tenants;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use self::execution::{execute, tell_refusals};
 use self::planning::PlannedCluster;
 use self::reporting::{export, report, status_report, with_certificates};
 use crate::apply::namespace_of;
+use crate::assigned_ports::PortHistory;
 use crate::backup::initial;
 use crate::context::Context;
 use crate::error::{Error, ErrorAction};
@@ -32,7 +34,7 @@ use crate::memory::{ClusterInputs, LastLook, Seen};
 use crate::observe::{ask, read};
 use crate::outcome::Outcome;
 use crate::update_status::{StatusReport, is_told, unreadable};
-use crate::{apply, certificates, installation, placement, turn};
+use crate::{apply, certificates, installation, placement, turn, upkeep};
 
 /// After steps. Short, so that scaling takes seconds.
 const AFTER_STEPS: Duration = Duration::from_millis(300);
@@ -162,6 +164,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
     let answers = ask(&context.admin(&key), &raw, &objects.pods).await;
     let mut planned = PlannedCluster::new(context, &raw, &cluster, objects.clone(), held.clone(), answers).await;
     planned.try_pods(context, &cluster).await;
+    planned.await_services(context, &cluster);
     if planned.tenants.is_none() {
         let unlisted = Error::Stale("the ShardLayouts and their Services are not listed yet".to_owned());
         outcome.enter("ReadLayouts", None, Err(unlisted));
@@ -170,6 +173,10 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
     tell_refusals(context, &raw, &key, &outcome).await;
     let status_report = status_report(&raw, &cluster, &planned, &outcome);
     let unchanged = report(context, &raw, &status_report).await?;
+    // After the status, whose write expects the version that was read.
+    if let Some(tenants) = planned.tenants.as_ref().filter(|_| planned.acts()) {
+        upkeep::port_history(context, &raw, &cluster, &tenants.assigned_ports(), &mut outcome).await;
+    }
     let is_settled = outcome.is_idle() && !must_read_certificates();
     let next = next_turn(&cluster, &planned);
     if let Some(status) = unchanged {
@@ -210,7 +217,8 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
         return Some(next);
     }
     let (objects, held) = (known.objects.clone(), known.held.clone());
-    let planned = PlannedCluster::new(context, raw, cluster, objects, held, seen.answers.clone()).await;
+    let mut planned = PlannedCluster::new(context, raw, cluster, objects, held, seen.answers.clone()).await;
+    planned.await_services(context, cluster);
     // Why a member that ran is silent, only the API server can tell: its pod may be gone, or its node lost. One that does
     // not start may stay so for days, and the watches report when it does.
     let mut slots = planned.world.observed.slots.values();
@@ -223,8 +231,11 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
     let tenants = planned.tenants.as_ref()?;
     let is_current = (!planned.acts()
         || apply::is_applied(context, cluster, &planned.resources(context, cluster, tenants))
+            && PortHistory::of(raw).with(&tenants.assigned_ports()) == PortHistory::of(raw)
             && retained::chores(&cluster.name, tenants, &planned.world).is_empty())
-        && tenants.label_changes(&cluster.name, &planned.world).is_empty();
+        && tenants
+            .label_changes(&cluster.name, &planned.world, &planned.withdrawal)
+            .is_empty();
     let told = status_report(raw, cluster, &planned, &Outcome::default());
     if !planned.plan.steps.is_empty() || !as_remembered || !is_current || !is_told(raw, &told) {
         return None;
@@ -238,17 +249,25 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
     // So does a grace period.
     let is_in_grace =
         |state: &ConditionState| (state.kind, state.status) == (ConditionKind::Degraded, ConditionStatus::Unknown);
-    let awaits_members = tenants.awaits_members(&cluster.name, &planned.world);
-    if all_answer && !has_news && !awaits_members && !told.conditions.iter().any(is_in_grace) {
+    if all_answer && !has_news && !awaits_services(cluster, &planned) && !told.conditions.iter().any(is_in_grace) {
         known.last_look.set(seen, next);
     }
     Some(next)
 }
 
-fn next_turn(cluster: &ValidatedCluster, planned: &PlannedCluster) -> Duration {
+/// No watch starts a reconciliation when a tenant's Service or its endpoints change.
+fn awaits_services(cluster: &ValidatedCluster, planned: &PlannedCluster) -> bool {
     let tenants = planned.tenants.as_ref();
-    let awaits_members = tenants.is_some_and(|tenants| tenants.awaits_members(&cluster.name, &planned.world));
-    next_look(&planned.plan).min(if awaits_members { WHILE_WAITING } else { SETTLED })
+    !planned.withdrawal.unlisted.is_empty()
+        || tenants.is_some_and(|tenants| tenants.awaits_members(&cluster.name, &planned.world))
+}
+
+fn next_turn(cluster: &ValidatedCluster, planned: &PlannedCluster) -> Duration {
+    next_look(&planned.plan).min(if awaits_services(cluster, planned) {
+        WHILE_WAITING
+    } else {
+        SETTLED
+    })
 }
 
 fn next_look(plan: &Plan) -> Duration {

@@ -18,6 +18,7 @@ use crate::secret_watch::SecretWatch;
 use crate::settings::Settings;
 use crate::tenant_mark::TenantMark;
 use crate::watch_store::WatchStore;
+use crate::withdrawal::{KeyspaceSlice, WithdrawalNotes};
 
 /// The wait after the first failure.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
@@ -46,6 +47,7 @@ pub(crate) struct Context {
     told: Told,
     pub(crate) layouts: WatchStore<DeclaredLayout>,
     pub(crate) services: WatchStore<KeyspaceService>,
+    pub(crate) slices: WatchStore<KeyspaceSlice>,
     pub(crate) layout_cache: LayoutCache,
     keyspace_secrets: Mutex<KeyspaceSecrets>,
     /// The Secrets of keyspaces.
@@ -64,6 +66,7 @@ pub(crate) struct ClusterNotes {
     pub(crate) told_hours: Option<u64>,
     /// The keyspaces on its Service, by port; `None` until that was read.
     pub(crate) ports: Option<BTreeMap<u16, String>>,
+    pub(crate) withdrawal: WithdrawalNotes,
 }
 
 /// The layouts whose Secrets were up to date, by `namespace/cluster` and the layout's name.
@@ -89,6 +92,7 @@ impl Context {
             told: Told::default(),
             layouts: WatchStore::default(),
             services: WatchStore::default(),
+            slices: WatchStore::default(),
             layout_cache: LayoutCache::new(),
             keyspace_secrets: Mutex::default(),
             secrets: WatchStore::default(),

@@ -15,6 +15,7 @@
 mod admin;
 mod apply;
 mod apply_status;
+mod assigned_ports;
 mod backup;
 mod build;
 mod certificates;
@@ -55,6 +56,7 @@ mod turn;
 mod update_status;
 mod upkeep;
 mod watch_store;
+mod withdrawal;
 
 use std::process::ExitCode;
 

@@ -66,14 +66,26 @@ impl MemberSet {
     /// Whether its pods have the label.
     pub(crate) fn is_labelled(&self, pods: &BTreeMap<Ordinal, Pod>) -> bool {
         let label = self.label();
-        let mut own = self.0.iter().filter_map(|ordinal| pods.get(ordinal)).peekable();
+        let mut own = self
+            .0
+            .iter()
+            .filter_map(|ordinal| pods.get(ordinal))
+            .filter(|pod| stays(pod))
+            .peekable();
         own.peek().is_some() && own.all(|pod| pod.labels().contains_key(&label))
     }
 }
 
-/// The labels that each pod has to get, or to lose (`None`), so that exactly these sets can be selected.
+/// A pod that is being deleted gets no new clients, and a change of its labels would cost an update of each Service.
+fn stays(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_none()
+}
+
+/// The labels that each pod has to get, or to lose (`None`), so that exactly these sets can be selected, but for the
+/// `withdrawn` labels.
 pub(crate) fn label_changes(
     sets: &BTreeSet<MemberSet>,
+    withdrawn: &BTreeSet<(Ordinal, String)>,
     pods: &BTreeMap<Ordinal, Pod>,
 ) -> BTreeMap<Ordinal, BTreeMap<String, Option<&'static str>>> {
     let mut wanted: BTreeMap<Ordinal, BTreeSet<String>> = BTreeMap::new();
@@ -83,7 +95,10 @@ pub(crate) fn label_changes(
             wanted.entry(*ordinal).or_default().insert(label.clone());
         }
     }
-    let changes = pods.iter().map(|(ordinal, pod)| {
+    for (ordinal, label) in withdrawn {
+        wanted.entry(*ordinal).or_default().remove(label);
+    }
+    let changes = pods.iter().filter(|(_, pod)| stays(pod)).map(|(ordinal, pod)| {
         let wanted = wanted.remove(ordinal).unwrap_or_default();
         let present = pod.labels().keys().filter(|key| key.starts_with(LABEL_PREFIX));
         let present: BTreeSet<String> = present.cloned().collect();

@@ -286,8 +286,16 @@ async fn clusters(
         memory.forget(&format!("{namespace}/{cluster}"));
         ObjectRef::new(&cluster).within(&namespace)
     }));
-    // A layout notices a change of its Service at its next check.
     let of_keyspaces = watcher::Config::default().labels(names::LABEL_KEYSPACE_OF);
+    // A cluster that waits for them looks again every second.
+    let slices = stored(
+        context,
+        scope,
+        (api::<EndpointSlice>(context, scope), of_keyspaces.clone()),
+        |context| &context.slices,
+    );
+    let controller = controller.reconcile_on(slices.filter_map(|_| std::future::ready(None)));
+    // A layout notices a change of its Service at its next check.
     let services = stored(
         context,
         scope,

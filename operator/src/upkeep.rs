@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use crate::apply::namespace;
+use crate::assigned_ports::{self, PortHistory};
 use crate::build;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::Error;
@@ -88,6 +89,24 @@ pub(crate) async fn enlarged_volumes(
         let patch = json!({"metadata": {"uid": raw.uid(), "annotations": annotations}});
         let result = change(context, cluster, raw, "record the volumes' sizes in", &patch).await;
         outcome.apply("KeepVolume", None, result);
+    }
+}
+
+/// Records on the cluster that its tenants use these ports.
+pub(crate) async fn port_history(
+    context: &Context,
+    raw: &RaftCluster,
+    cluster: &ValidatedCluster,
+    used: &BTreeSet<u16>,
+    outcome: &mut Outcome,
+) {
+    let recorded = PortHistory::of(raw);
+    let history = recorded.with(used);
+    if history != recorded {
+        let annotations = json!({(assigned_ports::ANNOTATION): history.text()});
+        let patch = json!({"metadata": {"uid": raw.uid(), "annotations": annotations}});
+        let result = change(context, cluster, raw, "record the tenants' ports in", &patch).await;
+        outcome.apply("KeepPorts", None, result);
     }
 }
 

@@ -507,7 +507,7 @@ fn available(desired: &Desired, observed: &ClusterState, ready_members: u32) -> 
             kind,
             False,
             Reason::NoLeader,
-            "no member leads the cluster, so none is ready; shards that have a quorum of their own keep their data"
+            "no member leads the cluster, so layouts and users cannot change; keyspaces with a quorum of their own may still serve"
                 .to_owned(),
         )
     } else {
@@ -540,7 +540,11 @@ fn degraded(desired: &Desired, observed: &Observed, plan: &Plan, members: &[Memb
     use ConditionStatus::{False, True};
     let kind = ConditionKind::Degraded;
     // Before a lost quorum, whose cause it may be.
-    if let Some(wait) = plan.blocked.iter().find(|wait| wait.reason == Reason::DataCorrupt) {
+    if let Some(wait) = plan
+        .blocked
+        .iter()
+        .find(|wait| Reason::includes(&[Reason::DataCorrupt, Reason::ShardSuspended], wait.reason))
+    {
         return from_plan(kind, True, wait.reason, wait.message.clone());
     }
     let lost = quorum_lost(observed);

@@ -62,6 +62,7 @@ pub fn plan_cluster(desired: &Desired, observed: &ClusterState) -> ClusterPlan {
     }
     if !desired.deleting {
         corrupt_members(&mut draft);
+        suspended_shards(&mut draft);
         refused_writes(&mut draft);
         tell_held(&mut draft);
     }
@@ -99,6 +100,16 @@ fn corrupt_members(draft: &mut Draft<'_>) {
                 Reason::DataCorrupt,
                 format!("{name} reports corrupt data: {why}"),
             );
+        }
+    }
+}
+
+fn suspended_shards(draft: &mut Draft<'_>) {
+    for ordinal in draft.observed.slots.keys() {
+        if let Some(why) = draft.observed.condition(*ordinal, MemberConditionKind::ShardSuspended) {
+            let name = draft.name(*ordinal);
+            let message = format!("{name} reports: {why}; follow the runbook AlthingShardSuspended");
+            draft.block(&name, Reason::ShardSuspended, message);
         }
     }
 }

@@ -35,14 +35,14 @@ reasons! {
     RestartPending, WouldLoseQuorum, ShardAtRisk, UnknownMember, OtherCluster, RetainedVolume, VolumeGrowing,
     VolumeTerminating, VolumesDeleted, VersionRefused, VersionPending, PodSpecRefused, WritesRefused, FullSoon,
     NoMemberAnswers, NodeEach, NodeShared, OneVoter, OneNodeHoldsQuorum, NoVoterSeen, VotersUnknown, Deleting,
-    PodRefused, PlannedChange, Settling, QuotasOvercommitted, MemberUnreachable,
+    PodRefused, PlannedChange, Settling, QuotasOvercommitted, MemberUnreachable, ShardSuspended,
     // Certificates
     Valid, NotSigned, CertificatePending, EndsSoon, Ended, AuthorityChanges, ClientsMove, CertificateRefused,
     SecretUnavailable, TlsHeld,
     // ShardLayout
     Sequencing, Splitting, Merging, Moving, Resharding, Loading, QuotaExceeded, TooFewMembers, KeyspaceTaken,
     PortTaken, PartitioningDiffers, ClientCARefused, PortNotServed, ServicePending, DeliveryRefused, UsersRefused,
-    Frozen, TenantDeleted, TenantNotFound, TenantDiffers, RevocationPending, UpgradePending,
+    Frozen, TenantDeleted, TenantNotFound, TenantDiffers, RevocationPending, UpgradePending, Suspended,
     // Backups and restores
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
     NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,

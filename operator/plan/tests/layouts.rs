@@ -772,7 +772,7 @@ fn bounds_are_set_and_removed_but_never_sent_to_a_leader_that_would_ignore_them(
 
 #[test]
 fn conditions_decide_whatever_the_sentence_and_an_older_leaders_sentence_gives_the_same() {
-    use KeyspaceCondition::{Frozen, Loading, OverMemoryShare, OverQuota, Unknown};
+    use KeyspaceCondition::{Frozen, Loading, OverMemoryShare, OverQuota, Suspended, Unknown};
     for (condition, sentence, reason, advises_quota, available) in [
         (Frozen, "it is frozen for a rollback", "Frozen", false, Some(false)),
         (Loading, "", "Loading", false, None),
@@ -790,6 +790,7 @@ fn conditions_decide_whatever_the_sentence_and_an_older_leaders_sentence_gives_t
             false,
             Some(true),
         ),
+        (Suspended, "", "Suspended", false, Some(false)),
         (Unknown, "", "AsDeclared", false, Some(true)),
     ] {
         let present = KeyspaceStatus {
@@ -803,7 +804,10 @@ fn conditions_decide_whatever_the_sentence_and_an_older_leaders_sentence_gives_t
             message: sentence.into(),
             ..present.clone()
         }]);
-        assert!(older == listed || condition == Unknown, "{older:?}");
+        assert!(
+            older == listed || [Suspended, Unknown].contains(&condition),
+            "{older:?}"
+        );
         // A replica moves meanwhile.
         let moving = OperationStatus {
             kind: OperationKind::Move,

@@ -268,6 +268,28 @@ fn quotas_that_exceed_a_volume_together_are_a_warning() {
 }
 
 #[test]
+fn a_suspended_shard_and_a_member_that_steps_back_are_told_and_nothing_is_replaced() {
+    for (kind, ready, reason) in [
+        (MemberConditionKind::ShardSuspended, true, "ShardSuspended"),
+        (MemberConditionKind::SteppedBack, false, "MemberNotReady"),
+    ] {
+        let mut world = World::settled(3);
+        let mut state = ClusterState::from(world.observe());
+        state.slots.get_mut(&Ordinal(2)).unwrap().report.as_mut().unwrap().ready = ready;
+        state
+            .conditions
+            .insert(Ordinal(2), vec![MemberCondition::new(kind, "why".into())]);
+        let plan = plan_cluster(&world.desired, &state);
+        let conditions = assess_cluster(&world.desired, &state, &plan).assessment.conditions;
+        let degraded = conditions
+            .iter()
+            .find(|one| one.kind == ConditionKind::Degraded)
+            .unwrap();
+        assert_eq!((degraded.reason.as_str(), plan.steps.len()), (reason, 0));
+    }
+}
+
+#[test]
 fn one_condition_of_a_member_hides_no_other() {
     let mut world = World::settled(3);
     let mut state = ClusterState::from(world.observe());

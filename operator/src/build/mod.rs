@@ -10,11 +10,12 @@ mod pod;
 mod prune_marks;
 mod service;
 mod service_account;
+mod shutdown;
 mod volume;
 mod workload_fields;
 mod workload_hash;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use althing_crds::{ExtraMetadata, RaftCluster, ValidatedCluster, names};
 use althing_plan::model::Ordinal;
@@ -59,6 +60,8 @@ pub(crate) struct Follows {
     pub(crate) ports: Vec<(String, u16)>,
     /// Whether a keyspace has a Service.
     pub(crate) has_services: bool,
+    /// Those in use.
+    pub(crate) assigned_ports: BTreeSet<u16>,
 }
 
 pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: Access<'_>) -> Resources {
@@ -70,7 +73,7 @@ pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: A
         disruption_budget: follows.min_available.map(|pods| disruption_budget(cluster, pods)),
         network_policy: network_policy::network_policy(cluster, &follows.ports, access).map(|policy| {
             if follows.has_services {
-                network_policy::with_services(policy, access)
+                network_policy::with_services(policy, &follows.assigned_ports, access)
             } else {
                 policy
             }

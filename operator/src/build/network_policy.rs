@@ -1,5 +1,7 @@
 //! Decides which pods may connect to which port of a member, if the network enforces policies.
 
+use std::collections::BTreeSet;
+
 use althing_crds::{ValidatedCluster, names};
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
@@ -8,6 +10,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use crate::settings::Access;
+
+/// The most ports that Amazon's VPC CNI takes in one rule.
+const RULE_PORTS_MAX: usize = 24;
 
 /// All pods may connect to the client ports, unless other policies name the clients. Only the cluster's members may
 /// connect to the peer port, and only the named pods to the admin port, which needs no password. The cluster's own backups
@@ -40,11 +45,16 @@ pub(super) fn network_policy(
     let client_ports = [names::CLIENT_PORT]
         .into_iter()
         .chain(keyspaces.iter().map(|(_, port)| *port));
-    let rules = vec![
-        rule(client_ports, (!access.clients).then(|| vec![backups])),
+    let (client_ports, clients) = (Vec::from_iter(client_ports), (!access.clients).then(|| vec![backups]));
+    let mut rules = Vec::from_iter(
+        client_ports
+            .chunks(RULE_PORTS_MAX)
+            .map(|ports| rule(ports.iter().copied(), clients.clone())),
+    );
+    rules.extend([
         rule([names::PEER_PORT].into_iter(), Some(vec![peers])),
         rule([names::ADMIN_PORT].into_iter(), Some(admins)),
-    ];
+    ]);
     Some(NetworkPolicy {
         metadata: super::metadata(cluster, cluster.name.clone()),
         spec: Some(NetworkPolicySpec {
@@ -57,7 +67,7 @@ pub(super) fn network_policy(
 }
 
 /// Opens the assigned ports like the other client ports, and lets the operator manage users at the shared one.
-pub(super) fn with_services(mut policy: NetworkPolicy, access: Access<'_>) -> NetworkPolicy {
+pub(super) fn with_services(mut policy: NetworkPolicy, used: &BTreeSet<u16>, access: Access<'_>) -> NetworkPolicy {
     let rules = policy.spec.get_or_insert_default().ingress.get_or_insert_default();
     if access.clients {
         let mut assigned = rule([*names::ASSIGNED_PORTS.start()].into_iter(), None);
@@ -65,6 +75,12 @@ pub(super) fn with_services(mut policy: NetworkPolicy, access: Access<'_>) -> Ne
             port.end_port = Some(i32::from(*names::ASSIGNED_PORTS.end()));
         }
         rules.push(assigned);
+        // For network plugins without ranges. Whole blocks, so that few new tenants change the policy.
+        let all = Vec::from_iter(names::ASSIGNED_PORTS);
+        let blocks = all
+            .chunks(RULE_PORTS_MAX)
+            .filter(|block| block.iter().any(|port| used.contains(port)));
+        rules.extend(blocks.map(|block| rule(block.iter().copied(), None)));
     } else {
         rules.push(rule([names::CLIENT_PORT].into_iter(), Some(access.admins.to_vec())));
     }
@@ -90,6 +106,40 @@ mod tests {
     use super::*;
     use expect_test::expect;
     use serde_json::json;
+
+    #[test]
+    fn a_plugin_without_ranges_opens_the_ports_of_all_tenants_by_short_rules() {
+        let (admins, assigned) = (
+            [NetworkPolicyPeer::default()],
+            BTreeSet::from_iter((12001..13000).chain([13999])),
+        );
+        let access = Access {
+            admins: &admins,
+            clients: true,
+        };
+        let declared = Vec::from_iter((3000..3050).map(|port| (format!("t{port}"), port)));
+        let policy = with_services(
+            network_policy(&cluster(), &declared, access).unwrap(),
+            &assigned,
+            access,
+        );
+        let public = policy
+            .spec
+            .unwrap()
+            .ingress
+            .unwrap()
+            .into_iter()
+            .filter(|rule| rule.from.is_none());
+        let lists = public
+            .map(|rule| rule.ports.unwrap())
+            .inspect(|ports| assert!(ports.len() <= 24));
+        let open = Vec::from_iter(lists.flatten().filter_map(|port| port.port));
+        assert!(
+            (3000..3050)
+                .chain(assigned)
+                .all(|port| open.contains(&IntOrString::Int(port.into())))
+        );
+    }
 
     #[test]
     fn clients_come_from_everywhere_members_from_the_cluster_and_the_admin_port_is_for_the_named_only() {

@@ -16,15 +16,13 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::certificates;
 use super::config_map::FILE;
+use super::shutdown::{self, GRACE_SECONDS};
 use crate::settings::{MemberUser, NodeImage};
 
 pub(crate) const CONTAINER: &str = names::CONTAINER;
 
 /// User and group of the process and of its volume. The image has the same user.
 const USER: i64 = 65532;
-
-/// Seconds to transfer leadership and finish requests before the process is killed.
-const GRACE_SECONDS: i64 = 30;
 
 /// Default requests of a member. Without requests, its pod would be evicted first, and a namespace with a quota would
 /// refuse it.
@@ -71,6 +69,10 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
         .filter(|container| container.name == CONTAINER)
     {
         container.resources.get_or_insert_with(default_resources);
+        shutdown::delay(
+            container,
+            spec.termination_grace_period_seconds.unwrap_or(GRACE_SECONDS),
+        );
     }
     let mut metadata = ObjectMeta {
         labels: Some(labels),
@@ -367,8 +369,15 @@ mod tests {
                 - --advertise-client=http://orders-2.orders-peers.shop.svc:2379
                 - --advertise-peer=orders-2.orders-peers.shop.svc:2380
                 - --advertise-admin=http://orders-2.orders-peers.shop.svc:2381
+                env:
+                - name: ALTHING_SHUTDOWN_DELAY_MAX_SECONDS
+                  value: "60"
                 image: localhost/althing-node:0.1.0
                 imagePullPolicy: IfNotPresent
+                lifecycle:
+                  preStop:
+                    sleep:
+                      seconds: 5
                 livenessProbe:
                   failureThreshold: 6
                   httpGet:
@@ -427,7 +436,7 @@ mod tests {
                   type: RuntimeDefault
               serviceAccountName: orders
               subdomain: orders-peers
-              terminationGracePeriodSeconds: 30
+              terminationGracePeriodSeconds: 90
               volumes:
               - name: data
                 persistentVolumeClaim:
@@ -544,6 +553,8 @@ mod tests {
               env:
               - name: TZ
                 value: UTC
+              - name: ALTHING_SHUTDOWN_DELAY_MAX_SECONDS
+                value: "30"
               resources:
                 limits:
                   memory: 1Gi

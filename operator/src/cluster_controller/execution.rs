@@ -48,7 +48,7 @@ pub(super) async fn execute(
             context,
             cluster,
             world,
-            tenants.label_changes(&cluster.name, world),
+            tenants.label_changes(&cluster.name, world, &planned.withdrawal),
             outcome,
         )
         .await;

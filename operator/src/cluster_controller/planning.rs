@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use althing_crds::{RaftCluster, RejectedImage, ValidatedCluster};
 use althing_plan::model::{Desired, Held, Observed};
 use althing_plan::release::Program;
-use althing_plan::{ClusterPlan, Reason, min_available, plan_cluster, release, volume_hours};
+use althing_plan::{ClusterPlan, Reason, plan_cluster, release, volume_hours};
 use kube::Api;
 
 use super::tenants::ClusterTenants;
 use crate::backup::initial;
 use crate::build::{Follows, Resources};
 use crate::certificates::Standing;
-use crate::context::{ClusterNotes, Context};
+use crate::context::Context;
 use crate::observe::{MemberAnswers, Objects, ObservedCluster, find_lost_nodes, observe};
 use crate::served::Served;
 use crate::settings::NodeImage;
+use crate::withdrawal::Withdrawal;
 use crate::{apply, build, dry_run, rejected_image, upkeep};
 
 /// What one reconciliation observed of a cluster, and the plan.
@@ -32,6 +33,8 @@ pub(super) struct PlannedCluster {
     pub(super) plan: ClusterPlan,
     /// `None` before their watches have reported.
     pub(super) tenants: Option<ClusterTenants>,
+    /// Empty before [`Self::await_services`].
+    pub(super) withdrawal: Withdrawal,
 }
 
 impl PlannedCluster {
@@ -48,13 +51,11 @@ impl PlannedCluster {
         let standing = context.standings().get(&key).cloned();
         let restoring = initial::restore_cluster(context, raw, answers.loading).await;
         let mut world = observe(context.admin(&key), raw, cluster, objects, answers);
-        let notes = context.notes().get(&key).cloned().unwrap_or_default();
+        let mut notes = context.notes().get(&key).cloned().unwrap_or_default();
         world.observed.told_hours = notes.told_hours;
         let tenants = ClusterTenants::of(context, cluster, &world, notes.ports).await;
-        let notes = ClusterNotes {
-            told_hours: volume_hours(&world.observed),
-            ports: tenants.as_ref().map(|tenants| tenants.ports.clone()),
-        };
+        notes.told_hours = volume_hours(&world.observed);
+        notes.ports = tenants.as_ref().map(|tenants| tenants.ports.clone());
         context.notes().insert(key, notes);
         if standing.as_ref().and_then(Standing::unasked).is_none() {
             find_lost_nodes(&context.client, &mut world).await;
@@ -103,6 +104,7 @@ impl PlannedCluster {
         desired.held.extend(restoring);
         let plan = plan_cluster(&desired, &world.observed);
         Self {
+            withdrawal: Withdrawal::default(),
             tenants,
             world,
             image,
@@ -154,8 +156,9 @@ impl PlannedCluster {
         let mut ports = Vec::from_iter(tenants.ports.iter().map(|(port, keyspace)| (keyspace.clone(), *port)));
         ports.sort_unstable();
         let follows = Follows {
-            min_available: min_available(&self.desired, &self.world.observed, &self.plan),
+            min_available: self.min_available(),
             ports,
+            assigned_ports: tenants.assigned_ports(),
             has_services: !tenants.services.is_empty() || tenants.layouts.values().any(|layout| layout.has_service),
         };
         build::resources(cluster, &follows, context.settings.access())

@@ -132,7 +132,7 @@ pub(super) fn status_report(
         availability: match &world.available {
             Some(each) => KeyspaceAvailability::Each(for_clients(each, &cluster.name, planned)),
             None if lacks_quorum && world.observed.consensus.is_none() && cluster.members.get() > 0 => {
-                KeyspaceAvailability::NoQuorum
+                KeyspaceAvailability::NoQuorum(world.self_reliant.clone())
             }
             None => KeyspaceAvailability::Unknown,
         },

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_crds::ValidatedCluster;
+use althing_crds::{ValidatedCluster, names};
 use althing_plan::layout::ownership::{LayoutClaim, owners};
 use althing_plan::model::Ordinal;
 use k8s_openapi::jiff::Timestamp;
@@ -15,6 +15,7 @@ use crate::member_sets::{MemberSet, label_changes};
 use crate::observe::ObservedCluster;
 use crate::tenant_mark::TenantMark;
 use crate::watch_store::Summaries;
+use crate::withdrawal::Withdrawal;
 
 /// For so many seconds, the members of a new keyspace are awaited at short intervals.
 const NEW_SECONDS: i64 = 600;
@@ -53,6 +54,14 @@ impl ClusterTenants {
         })
     }
 
+    /// Those to which a Service leads.
+    pub(super) fn assigned_ports(&self) -> BTreeSet<u16> {
+        let own = self.services.values().filter_map(|service| service.target_port);
+        own.chain(self.ports.keys().copied())
+            .filter(|port| names::ASSIGNED_PORTS.contains(port))
+            .collect()
+    }
+
     /// The declared keyspaces that are closed, cannot be created, or are not their layouts' tenants.
     pub(super) fn unserved<'a>(&'a self, world: &'a ObservedCluster) -> impl Iterator<Item = &'a String> {
         let present: BTreeSet<&String> = world.keyspaces.iter().map(|keyspace| &keyspace.name).collect();
@@ -88,6 +97,7 @@ impl ClusterTenants {
         &self,
         cluster: &str,
         world: &ObservedCluster,
+        withdrawal: &Withdrawal,
     ) -> BTreeMap<Ordinal, BTreeMap<String, Option<&'static str>>> {
         let selected = self.services.values().filter_map(|service| service.members.clone());
         let next = self
@@ -103,12 +113,12 @@ impl ClusterTenants {
             .filter(|keyspace| served.contains(&keyspace.name));
         let retained = retained.filter_map(|keyspace| MemberSet::of(cluster, keyspace));
         let sets: BTreeSet<MemberSet> = selected.chain(next).chain(retained).collect();
-        let mut changes = label_changes(&sets, &world.pods);
+        let mut changes = label_changes(&sets, &withdrawal.labels, &world.pods);
         if world.keyspaces.is_empty() {
             // Without the shard map, it is not known which sets are next.
-            changes
-                .values_mut()
-                .for_each(|labels| labels.retain(|_, value| value.is_some()));
+            for (ordinal, labels) in &mut changes {
+                labels.retain(|label, value| value.is_some() || withdrawal.labels.contains(&(*ordinal, label.clone())));
+            }
             changes.retain(|_, labels| !labels.is_empty());
         }
         changes
@@ -118,10 +128,7 @@ impl ClusterTenants {
     pub(super) fn awaits_members(&self, cluster: &str, world: &ObservedCluster) -> bool {
         let since = Timestamp::now().as_second() - NEW_SECONDS;
         let holders = self.holders(cluster, world);
-        let has_service = |claim: &LayoutClaim| {
-            self.services
-                .contains_key(&althing_crds::names::keyspace_service(&claim.layout))
-        };
+        let has_service = |claim: &LayoutClaim| self.services.contains_key(&names::keyspace_service(&claim.layout));
         holders
             .iter()
             .any(|(claim, _)| claim.born > since && !has_service(claim))

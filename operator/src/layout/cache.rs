@@ -44,6 +44,8 @@ pub(super) struct LayoutRecord {
     first_read: Option<(Option<String>, Instant)>,
     /// When its last request to the meta group ended.
     pub(super) stepped_at: Option<Instant>,
+    /// The cluster and the map version of the last revocation that the tenant's shard has committed.
+    pub(super) committed_revocation: Option<(String, u64)>,
     pub(super) credentials: Option<Checked<KeyspaceCredentials>>,
     pub(super) delivered: Option<Checked<()>>,
     /// With `status.passwordsVersion`.

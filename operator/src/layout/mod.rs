@@ -318,7 +318,7 @@ impl<'a> LayoutTurn<'a> {
     ) -> Result<NextTurn, Error> {
         let context = self.context;
         self.notice_revocation().await?;
-        let unconfirmed = self.spread_revocation().await;
+        let unconfirmed = self.spread_revocation(record).await;
         let (mut credentials, mut trespass, mut unreadable_ca) = (None, None, None);
         let (is_in_charge, has_service) = (self.is_in_charge(), self.raw.spec.service.is_some());
         if is_in_charge {

@@ -1,5 +1,6 @@
 //! Carries the removal of a client CA to members that are cut off from the meta group. They forget it at a restart, so the status
-//! keeps it, and each reconciliation tells those that still lag.
+//! keeps it, and each reconciliation tells those that still lag. The tenant's shard commits it too, because that serves without the
+//! meta group.
 
 use althing_crds::latest::Revocation;
 use althing_plan::Reason;
@@ -8,6 +9,8 @@ use althing_plan::model::Ordinal;
 use futures::future::join_all;
 
 use super::LayoutTurn;
+use super::cache::LayoutRecord;
+use crate::admin::AdminError;
 use crate::certificates::authority_digests;
 use crate::error::Error;
 use crate::observe::{meta_index, recorded_id};
@@ -35,8 +38,9 @@ impl LayoutTurn<'_> {
         Ok(())
     }
 
-    /// Returns an obstacle while a running holder has neither applied the last revocation nor acknowledged it.
-    pub(super) async fn spread_revocation(&mut self) -> Option<Obstacle> {
+    /// Returns an obstacle while a running holder has neither applied the last revocation nor acknowledged it, or while the
+    /// shard could serve without it.
+    pub(super) async fn spread_revocation(&mut self, record: &mut LayoutRecord) -> Option<Obstacle> {
         let (holders, snapshot, layout) = (self.holders(), &self.snapshot, &self.layout);
         let cluster = recorded_id(snapshot.cluster.as_ref()?)?;
         self.status
@@ -67,16 +71,31 @@ impl LayoutTurn<'_> {
             Some(applied) => applied < index,
             None => !revocation.applied,
         };
-        let lagging: Vec<Ordinal> = holders?.ordinals().filter(lags).collect();
-        revocation.applied = lagging.is_empty();
-        let unsure = lagging
+        let holders = holders?;
+        let lagging: Vec<Ordinal> = holders.ordinals().filter(lags).collect();
+        let this = Some((cluster.to_owned(), version));
+        let mut is_committed = revocation.applied || record.committed_revocation == this;
+        if let Some(leader) = snapshot.listeners.leader.as_ref().filter(|_| !is_committed)
+// Members without this path do not serve without the meta group.
+&& let Ok(()) | Err(AdminError::Strange { status: 404, .. }) = snapshot.admin.revoke(leader, &layout.keyspace, version).await
+        {
+            (is_committed, record.committed_revocation) = (true, this);
+        }
+        revocation.applied = is_committed && lagging.is_empty();
+        let is_majority_told =
+            holders.ordinals().filter(|holder| told.contains(holder)).count() > holders.ordinals().count() / 2;
+        let unsure = match lagging
             .iter()
-            .find(|holder| running.contains_key(holder) && !told.contains(holder))?;
+            .find(|holder| running.contains_key(holder) && !told.contains(holder))
+        {
+            Some(holder) => holder.member(&layout.cluster),
+            None if is_committed || is_majority_told => return None,
+            None => "the keyspace's shard".to_owned(),
+        };
         Some(Obstacle {
             reason: Reason::RevocationPending.word(),
             message: format!(
-                "{} has not confirmed the revocation, and may still accept the former certificates: see RaftCluster {}",
-                unsure.member(&layout.cluster),
+                "{unsure} has not confirmed the revocation, and may still accept the former certificates: see RaftCluster {}",
                 layout.cluster
             ),
             stuck: false,

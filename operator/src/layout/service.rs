@@ -16,6 +16,7 @@ use serde_json::json;
 use super::LayoutTurn;
 use super::cache::SharedRecord;
 use crate::apply::{exactly, namespace_of};
+use crate::assigned_ports::PortHistory;
 use crate::build;
 use crate::context::{Context, FIELD_MANAGER};
 use crate::error::{Error, is_not_found};
@@ -132,8 +133,10 @@ impl LayoutTurn<'_> {
             let declared = self.layouts.values().filter_map(|layout| layout.claim.port);
             let published = self.services.values().filter_map(|service| service.target_port);
             let used: BTreeSet<u16> = declared.chain(published).chain(assigned.values().copied()).collect();
-            let mut all = names::ASSIGNED_PORTS;
-            all.find(|port| !used.contains(port) && !self.snapshot.ports.contains(port))
+            let history = self.snapshot.cluster.as_ref().map(PortHistory::of).unwrap_or_default();
+            history
+                .candidates()
+                .find(|port| !used.contains(port) && !self.snapshot.ports.contains(port))
         })?;
         assigned.insert(self.layout.name.clone(), port);
         Some(port)

@@ -21,8 +21,8 @@ fn labels(namespace: &str, cluster: &str, keyspace: &str) -> KeyspaceLabels {
 pub(crate) enum KeyspaceAvailability {
     #[default]
     Unknown,
-    /// No member leads the meta group, which all of them need.
-    NoQuorum,
+    /// No member leads the meta group. Only these serve.
+    NoQuorum(BTreeSet<String>),
     /// Of all that have clients, by name.
     Each(BTreeMap<String, bool>),
 }
@@ -55,9 +55,11 @@ impl KeyspaceMetrics {
                     self.available.remove(&labels(name));
                 }
             }
-            KeyspaceAvailability::NoQuorum => {
+            KeyspaceAvailability::NoQuorum(serving) => {
                 for name in &names {
-                    self.available.get_or_create(&labels(name)).set(0);
+                    self.available
+                        .get_or_create(&labels(name))
+                        .set(i64::from(serving.contains(name)));
                 }
             }
             KeyspaceAvailability::Each(each) => {
@@ -106,7 +108,7 @@ mod tests {
             Some(1)
         );
         assert_eq!(after(KeyspaceAvailability::Unknown), None);
-        assert_eq!(after(KeyspaceAvailability::NoQuorum), Some(0));
+        assert_eq!(after(KeyspaceAvailability::NoQuorum(BTreeSet::new())), Some(0));
         assert_eq!(after(KeyspaceAvailability::Each(BTreeMap::new())), None);
         assert!(metrics.backed_up.get(&labels("shop", "orders", "blue")).is_none());
     }

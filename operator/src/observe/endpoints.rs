@@ -13,6 +13,9 @@ use crate::apply::namespace_of;
 use crate::build::CONTAINER;
 use crate::error::{Error, is_forbidden};
 
+/// On an EndpointSlice.
+pub(crate) const LABEL_SERVICE_NAME: &str = "kubernetes.io/service-name";
+
 /// The uids of the pods that the cluster's Service lists as ready. Unknown without an EndpointSlice, or the right to list them:
 /// the pods' own conditions decide then.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +25,7 @@ impl Endpoints {
     pub(super) async fn read(client: &Client, cluster: &RaftCluster) -> Result<Self, Error> {
         let slices: Api<EndpointSlice> = Api::namespaced(client.clone(), &namespace_of(cluster));
         let name = cluster.name_any();
-        let of_service = ListParams::default().labels(&format!("kubernetes.io/service-name={name}"));
+        let of_service = ListParams::default().labels(&format!("{LABEL_SERVICE_NAME}={name}"));
         match slices.list(&of_service).await {
             Ok(slices) => Ok(Self::of(&slices.items)),
             Err(error) if is_forbidden(&error) => Ok(Self(None)),
@@ -31,9 +34,7 @@ impl Endpoints {
     }
 
     fn of(slices: &[EndpointSlice]) -> Self {
-        let endpoints = slices.iter().flat_map(|slice| slice.endpoints.iter().flatten());
-        let ready = endpoints.filter(|one| one.conditions.as_ref().is_none_or(|state| state.ready != Some(false)));
-        let uids = ready.filter_map(|one| one.target_ref.as_ref()?.uid.clone());
+        let uids = slices.iter().flat_map(ready_pods);
         Self((!slices.is_empty()).then(|| uids.collect()))
     }
 
@@ -47,6 +48,18 @@ impl Endpoints {
             .is_some_and(|uid| self.0.as_ref().is_none_or(|uids| uids.contains(&uid)));
         (!is_listed).then_some(UnreachableCause::NotListed)
     }
+}
+
+/// Their uids.
+pub(crate) fn ready_pods(slice: &EndpointSlice) -> impl Iterator<Item = String> {
+    let endpoints = slice.endpoints.iter().flatten();
+    let ready = endpoints.filter(|one| one.conditions.as_ref().is_none_or(|state| state.ready != Some(false)));
+    ready.filter_map(|one| one.target_ref.as_ref()?.uid.clone())
+}
+
+/// It serves some tenant then. That says nothing of its member's disk, or of the meta group.
+pub(crate) fn is_ready(pod: &Pod) -> bool {
+    condition(pod, "Ready") == Some(true)
 }
 
 fn condition(pod: &Pod, kind: &str) -> Option<bool> {

@@ -17,6 +17,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
 pub(crate) use claims::{made_by_another, reached, requested};
+pub(crate) use endpoints::{LABEL_SERVICE_NAME, is_ready, ready_pods};
 pub(crate) use nodes::{Listeners, MemberAnswers, ask, meta_index};
 pub(crate) use objects::{Objects, Taken, read};
 
@@ -44,6 +45,8 @@ pub(crate) struct ObservedCluster {
     pub(crate) volume_formats: BTreeMap<Ordinal, u32>,
     /// Whether each keyspace serves; `None` if the leader does not say.
     pub(crate) available: Option<BTreeMap<String, bool>>,
+    /// Without a leader of the meta group: the keyspaces that serve all the same.
+    pub(crate) self_reliant: BTreeSet<String>,
     /// The keyspaces that refuse their clients until they are loaded.
     pub(crate) closed: BTreeSet<String>,
     /// Why members that are silent may serve all the same.
@@ -203,6 +206,7 @@ pub(crate) fn observe(
         keyspaces: answers.keyspaces,
         volume_formats: answers.volume_formats,
         available: answers.available,
+        self_reliant: answers.self_reliant,
         closed: answers.closed,
         doubt: answers.doubt,
         admin_urls,

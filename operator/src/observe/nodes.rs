@@ -14,7 +14,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-use super::Objects;
+use super::{Objects, is_ready};
 use crate::admin::AdminClient;
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -33,6 +33,8 @@ pub(crate) struct MemberAnswers {
     pub(super) volume_formats: BTreeMap<Ordinal, u32>,
     /// Whether each keyspace serves; `None` if the leader does not say.
     pub(super) available: Option<BTreeMap<String, bool>>,
+    /// See [`self_reliant`]; empty while the meta group has a leader.
+    pub(super) self_reliant: BTreeSet<String>,
     /// The keyspaces that refuse their clients until they are loaded.
     pub(super) closed: BTreeSet<String>,
     pub(super) conditions: BTreeMap<Ordinal, Vec<MemberCondition>>,
@@ -47,10 +49,6 @@ fn unanswered(
     urls: &BTreeMap<Ordinal, String>,
     statuses: &BTreeMap<Ordinal, NodeStatus>,
 ) -> Vec<String> {
-    let is_ready = |pod: &Pod| {
-        let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
-    };
     let silent = urls.keys().filter(|ordinal| !statuses.contains_key(ordinal));
     let ready = silent.filter(|ordinal| pods.get(ordinal).is_some_and(is_ready));
     ready.map(|ordinal| ordinal.member(cluster)).collect()
@@ -63,6 +61,23 @@ fn doubt(unanswered: &[String], statuses: &BTreeMap<Ordinal, NodeStatus>) -> Opt
     groups.all(|group| group.leader.is_some() || group.hibernating == Some(true)).then(|| {
         format!("members such as {first} are ready, and do not answer the operator in time; it may be overloaded, or cut off from them")
     })
+}
+
+/// The keyspaces of one group that has a quorum, and a leader that a ready pod knows.
+fn self_reliant(statuses: &BTreeMap<Ordinal, NodeStatus>, pods: &BTreeMap<Ordinal, Pod>) -> BTreeSet<String> {
+    let up = BTreeSet::from_iter(statuses.values().map(|status| &status.member_id));
+    let mut keyspaces: BTreeMap<&String, BTreeMap<u64, bool>> = BTreeMap::new();
+    for (ordinal, status) in statuses {
+        for shard in &status.shards {
+            let Some(keyspace) = &shard.keyspace else { continue };
+            let has_quorum = shard.voters.iter().filter(|id| up.contains(id)).count() > shard.voters.len() / 2;
+            let is_led = shard.leader.is_some() || shard.hibernating == Some(true);
+            *keyspaces.entry(keyspace).or_default().entry(shard.id).or_default() |=
+                has_quorum && is_led && is_ready(&pods[ordinal]);
+        }
+    }
+    keyspaces.retain(|_, groups| groups.values().eq([&true]));
+    keyspaces.into_keys().cloned().collect()
 }
 
 /// The admin URL of a pod.
@@ -149,7 +164,7 @@ pub(crate) struct Listeners {
     pub(crate) leader: Option<String>,
     /// The ports of keyspaces, by the name of each member that gets clients and reports them.
     pub(crate) ports: BTreeMap<String, BTreeSet<u16>>,
-    /// The members that are ready, and that clients reach.
+    /// The members that clients reach, also those that only forward them.
     pub(crate) endpoints: BTreeSet<Ordinal>,
     /// The admin URL of each running member, and its [`meta_index`] if it responds.
     pub(crate) running: BTreeMap<Ordinal, (String, Option<u64>)>,
@@ -181,7 +196,9 @@ pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, object
         leader: leader(&statuses).and_then(|(ordinal, _)| urls.get(&ordinal).cloned()),
         endpoints: statuses
             .iter()
-            .filter(|(ordinal, status)| status.ready && objects.endpoints.obstacle(&pods[ordinal]).is_none())
+            .filter(|(ordinal, status)| {
+                (status.ready || is_ready(&pods[ordinal])) && objects.endpoints.obstacle(&pods[ordinal]).is_none()
+            })
             .map(|(ordinal, _)| *ordinal)
             .collect(),
         ports: statuses
@@ -241,6 +258,11 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
     }
     MemberAnswers {
         conditions,
+        self_reliant: if consensus.is_none() {
+            self_reliant(&statuses, pods)
+        } else {
+            BTreeSet::new()
+        },
         closed: layout
             .iter()
             .flat_map(|layout| &layout.keyspaces)

@@ -42,6 +42,10 @@ pub(super) struct Harness {
     net: u8,
     /// No node accepts pods.
     pub(super) unschedulable: bool,
+    /// The operator may not watch EndpointSlices.
+    pub(super) hides_slices: bool,
+    /// Running pods have the condition `Ready`, whatever their members report.
+    pub(super) has_ready_pods: bool,
     /// A tag for which there is no image; empty if every image exists.
     pub(super) missing_tag: &'static str,
     /// A tag whose image reads no existing volume; empty if there is none.
@@ -72,6 +76,8 @@ impl Harness {
             members,
             net,
             unschedulable: false,
+            hides_slices: false,
+            has_ready_pods: false,
             missing_tag: "",
             outdated_tag: "",
             lost: BTreeSet::new(),
@@ -126,6 +132,9 @@ impl Harness {
             context.layout_cache.expire_snapshots();
             list(&context.layouts, "shardlayouts", &objects);
             list(&context.services, "services", &objects);
+            if !self.hides_slices {
+                list(&context.slices, "endpointslices", &objects);
+            }
             list(&context.secrets, "secrets", &objects);
             for (key, object) in objects.iter().chain(&self.watched) {
                 if key.0 == "secrets" && objects.get(key) != self.watched.get(key) {
@@ -473,6 +482,9 @@ impl Harness {
                     {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "0/3 nodes are available"}
                 ]}),
             };
+            if self.has_ready_pods && status["podIP"].is_string() {
+                status["conditions"] = json!([{"type": "Ready", "status": "True"}]);
+            }
             let sidecar = server.get("pods", &pod).map(|pod| &pod["spec"]["containers"][1]);
             let missing = format!("exporter:{}", self.missing_tag);
             if sidecar.is_some_and(|sidecar| sidecar["image"] == missing) && status["phase"] == "Running" {

@@ -148,6 +148,20 @@ async fn a_deleted_tenant_comes_back_only_by_its_uid_and_takes_its_objects_along
 }
 
 #[tokio::test]
+async fn the_port_of_a_purged_tenant_is_not_the_next_one_also_after_a_restart() {
+    let mut harness = cluster(95, 1).await;
+    apply(&mut harness, "blue", json!({"deletionPolicy": "Delete"})).await;
+    assert_eq!(target_port(&harness, "blue-keyspace"), 12000);
+    delete(&mut harness, "blue").await;
+    harness.group().rows.deleted.clear();
+    rounds(&mut harness, 2).await;
+    assert!(way_in(&harness, "blue").iter().all(Value::is_null));
+    harness.restart();
+    apply(&mut harness, "amber", json!({})).await;
+    assert_eq!(target_port(&harness, "amber-keyspace"), 12001);
+}
+
+#[tokio::test]
 async fn the_next_tenant_of_a_name_gets_new_credentials_and_a_restored_one_keeps_its_own() {
     let mut harness = cluster(196, 1).await;
     apply(&mut harness, "blue", json!({})).await;

@@ -34,6 +34,8 @@ pub(super) struct Group {
     pub(super) taken_port: Option<u16>,
     /// No member is ready, although all have a leader.
     pub(super) unready: bool,
+    /// A version whose members are not ready, and forward their clients.
+    pub(super) sick_version: Option<String>,
     /// Every volume is full, so members refuse writes.
     pub(super) full: bool,
     /// What each member says is free on its volume.
@@ -197,7 +199,10 @@ async fn status(State(here): State<Here>) -> Answer {
             protocol: 1,
             oldest_reader,
         }),
-        ready: votes && group.leader.is_some() && !group.unready,
+        ready: votes
+            && group.leader.is_some()
+            && !group.unready
+            && group.versions.get(&here.ordinal) != group.sick_version.as_ref(),
         not_ready_reason: "it has no vote".into(),
         uptime_seconds: 1,
         process_id: None,

@@ -29,6 +29,7 @@ mod revocations;
 mod rollbacks;
 mod scenarios;
 mod shards;
+mod stops;
 mod tenant_backups;
 mod tenant_rows;
 mod tenants;

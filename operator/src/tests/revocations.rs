@@ -97,3 +97,18 @@ async fn a_member_that_is_cut_off_is_told_for_as_long_as_it_lags() {
     assert_ready(&harness, "blue");
     assert_eq!(told(&harness), []);
 }
+
+#[tokio::test]
+async fn a_revocation_is_pending_until_the_tenants_shard_has_committed_it() {
+    let mut harness = cluster(97, 3).await;
+    apply(&mut harness, "blue", json!({})).await;
+    harness.group().rows.cannot_commit = true;
+    revoke(&harness);
+    rounds(&mut harness, 3).await;
+    assert_eq!(harness.layout_condition("blue", "Ready").1, "RevocationPending");
+    harness.restart();
+    harness.group().rows.cannot_commit = false;
+    rounds(&mut harness, 3).await;
+    assert_ready(&harness, "blue");
+    assert_eq!(harness.group().rows.committed_revocations, 1);
+}

@@ -23,6 +23,9 @@ pub(super) struct TenantRows {
     pub(super) orders: Vec<Order>,
     /// A member that applies nothing of the meta group.
     pub(super) cut_off: Option<u32>,
+    /// Tenants' shards commit no revocation.
+    pub(super) cannot_commit: bool,
+    pub(super) committed_revocations: usize,
     /// Who was told of which keyspace's revocation.
     pub(super) revocations: Vec<(u32, String)>,
 }
@@ -126,7 +129,13 @@ async fn revoke(State(here): State<Here>, Path(name): Path<String>, Json(request
             request.version <= group.layout.version,
             "the member would never trust the keyspace again"
         );
-        group.rows.revocations.push((here.ordinal, name));
+        if group.rows.cut_off == Some(here.ordinal) {
+            group.rows.revocations.push((here.ordinal, name));
+        } else if group.rows.cannot_commit {
+            return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, ProblemReason::Unavailable));
+        } else {
+            group.rows.committed_revocations += 1;
+        }
         done()
     })
 }

@@ -1,11 +1,11 @@
 //! The control plane: the apiserver's store, kube-apiserver, kube-controller-manager and kube-scheduler on one machine.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::pki::Pki;
-use super::{PodNetwork, Site, Store};
+use super::{PodNetwork, Site, Store, Testbed};
 use crate::command::{run, wait_until};
 use crate::error::{Error, Result};
 use crate::machine::{Machine, check_alive};
@@ -58,6 +58,31 @@ pub(super) fn start(machine: &mut Machine, site: &Site<'_>, store: Store) -> Res
         "--leader-elect=false".to_owned(),
     ];
     start(machine, "kube-scheduler", &scheduler).map(drop)
+}
+
+impl Testbed {
+    /// Restarts the controller manager of a bed with IPv4, with these further flags.
+    ///
+    /// # Errors
+    /// It does not end, or does not start.
+    pub fn restart_controller_manager(&self, more: &[&str]) -> Result<()> {
+        const NAME: &str = "kube-controller-manager";
+        // The record has the process of the last restart.
+        let mut testbed = Self::load(self.folder())?;
+        let mut control = testbed.control()?.clone();
+        control.process(NAME)?.kill()?;
+        let mut flags = controller_manager(&Pki::open(self.folder.path("pki")), PodNetwork::Ipv4);
+        flags.extend(more.iter().map(|flag| (*flag).to_owned()));
+        control.start(
+            NAME,
+            &self.folder.log(NAME),
+            self.search_path(),
+            Path::new(NAME),
+            &flags,
+        )?;
+        testbed.record.control = Some(control);
+        testbed.save()
+    }
 }
 
 /// The flags of a kube-apiserver. `store_flags` say where its state is.

@@ -18,6 +18,11 @@ pub(super) struct Pki {
 }
 
 impl Pki {
+    /// The identities that [`Pki::create`] has left in `folder`.
+    pub(super) fn open(folder: PathBuf) -> Self {
+        Self { folder }
+    }
+
     /// Creates all identities of a bed in `folder`.
     ///
     /// # Errors

@@ -20,6 +20,8 @@ pub(crate) enum DayTwo {
     Tenants(Tenants),
     /// Destroy a deleted tenant's keys before its grace period ends; cannot be undone
     Purge(Purge),
+    /// Have the holders of a suspended shard try its entry again
+    RetryShard(RetryShard),
     /// Split busy shards at the keys that the status of their ShardLayout suggests
     Split(Split),
     /// Collect objects, events, logs and metrics in one archive, without Secrets
@@ -33,6 +35,7 @@ impl DayTwo {
     pub(crate) fn of_members(&self) -> Option<&str> {
         match self {
             DayTwo::TransferLeader(args) => Some(&args.cluster),
+            DayTwo::RetryShard(args) => Some(&args.cluster),
             DayTwo::Top(args) => Some(&args.cluster),
             DayTwo::Tenants(args) => Some(&args.cluster),
             DayTwo::Purge(args) => Some(&args.cluster),
@@ -69,6 +72,15 @@ pub(crate) struct TransferLeader {
     /// The member that takes over [default: for each shard, the most up-to-date one]
     #[arg(long, value_name = "MEMBER")]
     pub(crate) to: Option<String>,
+}
+
+/// Flags of `retry-shard`.
+#[derive(Args, Debug)]
+pub(crate) struct RetryShard {
+    /// The name of the cluster
+    pub(crate) cluster: String,
+    /// The id of the shard
+    pub(crate) shard: u64,
 }
 
 /// Flags of `drain-check`.

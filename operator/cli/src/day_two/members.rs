@@ -6,6 +6,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use althing_admin::conditions::RETRY_PATH;
 use althing_admin::disruption::{self, DisruptionReport};
 use althing_admin::history::{History, HistoryQuery};
 use althing_admin::tenants::{self, DeletionRequest, TenantList};
@@ -334,6 +335,11 @@ impl Member {
         let shards: ShardList = parsed(&self.call(Method::POST, &path, request).await?)?;
         let moved = shards.shards.into_iter().find(|status| status.id == shard);
         Ok(moved.and_then(|status| status.leader))
+    }
+
+    pub(super) async fn retry(&self, shard: u64) -> Result<(), String> {
+        let path = RETRY_PATH.replace("{id}", &shard.to_string());
+        self.call(Method::POST, &path, Vec::new()).await.map(drop)
     }
 
     pub(super) async fn tenants(&self) -> Result<TenantList, String> {

@@ -9,6 +9,7 @@ mod drain;
 mod drain_notes;
 mod members;
 mod recover;
+mod retry;
 mod split;
 mod tenants;
 mod top;
@@ -47,6 +48,10 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
             let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
             tenants::purge(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
+        DayTwo::RetryShard(args) => {
+            let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
+            retry::run(&args, Where::Kubernetes(kubernetes), &cluster).await
+        }
         DayTwo::DrainCheck(args) => drain::run(&args, kubernetes).await,
         DayTwo::Split(args) => split::run(&args, kubernetes).await,
         DayTwo::SupportBundle(args) => bundle::run(&args, kubernetes).await,
@@ -58,6 +63,7 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
 pub(crate) async fn run_here(command: DayTwo, read: impl AsyncFn() -> Result<RaftCluster, Error>) -> Result<(), Error> {
     match command {
         DayTwo::TransferLeader(args) => transfer::run(&args, Where::ThisMachine, &read().await?).await,
+        DayTwo::RetryShard(args) => retry::run(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::Top(args) => top::run(&args, Where::ThisMachine, read).await,
         DayTwo::Tenants(args) => tenants::list(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::Purge(args) => tenants::purge(&args, Where::ThisMachine, &read().await?).await,

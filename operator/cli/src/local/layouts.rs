@@ -30,7 +30,8 @@ use crate::view::hosts;
 use crate::view::paint::Tone;
 
 /// Reasons of a layout that is not ready although nothing is being done: its keyspace lacks something.
-const LACKS: [Reason; 5] = [
+const LACKS: [Reason; 6] = [
+    Reason::Suspended,
     Reason::Frozen,
     Reason::Resharding,
     Reason::NotAsDeclared,

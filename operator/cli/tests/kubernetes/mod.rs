@@ -157,6 +157,29 @@ fn the_leader_gives_its_shards_to_another_member() {
 }
 
 #[test]
+fn a_shard_is_tried_again_at_all_holders_that_answer_and_the_others_are_named() {
+    let bed = Bed::new();
+    bed.members[1].page("/v1/shards/0/retry", json!({}));
+    let failed = bed.run("retry-shard orders 0").unwrap_err();
+    assert!(
+        failed.contains("orders-0: ") && !failed.contains("orders-1"),
+        "{failed}"
+    );
+    assert!(
+        bed.members[1]
+            .content()
+            .requests
+            .join("\n")
+            .contains("POST /v1/shards/0/retry")
+    );
+    assert!(
+        bed.run("retry-shard orders 99")
+            .unwrap_err()
+            .contains("no member that answers holds shard 99")
+    );
+}
+
+#[test]
 fn a_drain_is_held_by_the_budget_until_the_silent_member_is_back() {
     let bed = Bed::new();
     let budget = |allowed: i32| {

@@ -213,6 +213,14 @@ fn judged(
             Reason::Creating,
             format!("the first shard of keyspace {} is being made", present.name),
         ),
+        (KeyspaceState::Active, _, _) if held.contains(&KeyspaceCondition::Suspended) => (
+            False,
+            Reason::Suspended,
+            format!(
+                "keyspace {} cannot apply an entry, and refuses its clients; follow the runbook AlthingShardSuspended",
+                present.name
+            ),
+        ),
         (KeyspaceState::Active, _, _) if present.loading => (
             False,
             Reason::Loading,
@@ -268,6 +276,7 @@ fn judged(
             (True, doing(operation.kind), format!("{under_way}; {}", present.message))
         }
         Some(operation) => (True, doing(operation.kind), under_way),
+        None if ready.1 == Reason::Suspended => ready.clone(),
         None if ready.0 == False => (if present.full { False } else { True }, ready.1, ready.2.clone()),
         None => (False, Reason::AsDeclared, "nothing is left to do".to_owned()),
     };
@@ -276,6 +285,7 @@ fn judged(
     let headless = leaderless.filter(|shard| !shard.voters.is_empty());
     let degraded = match headless {
         Some(_) if present.state == KeyspaceState::Active => (True, ready.1, ready.2.clone()),
+        None if ready.1 == Reason::Suspended => (True, ready.1, ready.2.clone()),
         None if present.full => (True, Reason::QuotaExceeded, refusal(present, held)),
         Some(_) | None => (
             False,
@@ -493,7 +503,7 @@ pub fn availability(layout: &LayoutStatus, is_up: impl Fn(&str) -> bool) -> BTre
     keyspace_availability(layout, &legacy::of_keyspaces(&layout.keyspaces), is_up)
 }
 
-/// Whether each keyspace serves: it is not frozen, and all its groups have a leader, and a majority of members that are up, by their
+/// Whether each keyspace serves: it is neither frozen nor suspended, and all its groups have a leader, and a majority of members that are up, by their
 /// ids. Keyspaces that are being created, loaded or dropped are left out.
 #[must_use]
 pub fn keyspace_availability(
@@ -516,7 +526,9 @@ pub fn keyspace_availability(
         .iter()
         .filter(|one| one.state == KeyspaceState::Active && !one.loading);
     let is_available = |one: &KeyspaceStatus| {
-        !listed.of_keyspace(&one.name).contains(&KeyspaceCondition::Frozen)
+        let held = listed.of_keyspace(&one.name);
+        !held.contains(&KeyspaceCondition::Frozen)
+            && !held.contains(&KeyspaceCondition::Suspended)
             && one.shards.iter().chain(&one.sequencer).all(serves)
     };
     open.map(|one| (one.name.clone(), is_available(one))).collect()
