@@ -6,21 +6,47 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock};
 
+/// How far a member serves.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Standing {
+    /// Its clients should go elsewhere.
+    Unready,
+    /// It stays in the Services, and a rollout stops: it is sick, or lacks the meta group.
+    Degraded,
+    Ready,
+}
+
 /// Ready or why not.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Readiness {
-    /// Whether it serves.
-    pub(crate) ready: bool,
-    /// Why not, for a person; empty when ready.
+    pub(crate) standing: Standing,
+    /// Why it is not ready, for a person.
     pub(crate) reason: String,
+}
+
+impl Readiness {
+    pub(crate) fn unready(reason: impl Into<String>) -> Self {
+        Self {
+            standing: Standing::Unready,
+            reason: reason.into(),
+        }
+    }
+
+    pub(crate) fn degraded(reason: impl Into<String>) -> Self {
+        Self {
+            standing: Standing::Degraded,
+            reason: reason.into(),
+        }
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.standing == Standing::Ready
+    }
 }
 
 impl Default for Readiness {
     fn default() -> Self {
-        Self {
-            ready: false,
-            reason: "the node is starting".to_owned(),
-        }
+        Self::unready("the node is starting")
     }
 }
 
@@ -46,11 +72,18 @@ impl Health {
         self.readiness.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Whether this member is ready, and all its replicas of a keyspace serve.
+    pub(crate) fn standing(&self) -> Standing {
+        self.readiness.read().unwrap_or_else(PoisonError::into_inner).standing
+    }
+
+    pub(crate) fn takes_clients(&self) -> bool {
+        self.standing() != Standing::Unready
+    }
+
+    /// Whether this member takes clients, and all its replicas of a keyspace serve.
     #[must_use]
     pub(crate) fn serves(&self, keyspace: KeyspaceId) -> bool {
-        let is_ready = self.readiness.read().unwrap_or_else(PoisonError::into_inner).ready;
-        is_ready
+        self.takes_clients()
             && !self
                 .impaired
                 .read()
@@ -101,7 +134,7 @@ impl Health {
         self.changes.load(Ordering::Relaxed)
     }
 
-    /// Whether this node has served since it started.
+    /// Whether this node has been ready since it started.
     #[must_use]
     pub(crate) fn has_been_ready(&self) -> bool {
         self.has_been_ready.load(Ordering::Acquire)
@@ -109,10 +142,10 @@ impl Health {
 
     /// Sets it; says what it was.
     pub(crate) fn set_readiness(&self, readiness: Readiness) -> Readiness {
-        self.has_been_ready.fetch_or(readiness.ready, Ordering::AcqRel);
+        self.has_been_ready.fetch_or(readiness.is_ready(), Ordering::AcqRel);
         let mut present = self.readiness.write().unwrap_or_else(PoisonError::into_inner);
         self.changes
-            .fetch_add(u64::from(present.ready != readiness.ready), Ordering::Relaxed);
+            .fetch_add(u64::from(present.standing != readiness.standing), Ordering::Relaxed);
         std::mem::replace(&mut *present, readiness)
     }
 

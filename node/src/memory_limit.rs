@@ -14,6 +14,8 @@ const BUSY_CONNECTION_BYTES: u64 = 96 << 10;
 const AGAIN_SHARE: u64 = 16;
 /// Retained history is shortened when less than this share of the budget is free, as a divisor: before writes are refused.
 const CROWDED_SHARE: u64 = 8;
+/// Share of their budget by which the indexes may exceed it, as a divisor. A third of it is spare memory.
+const EXHAUSTED_SHARE: u64 = 8;
 
 /// What the key indexes take of their budget.
 pub(crate) struct MemoryLimit {
@@ -55,6 +57,17 @@ impl MemoryLimit {
     #[must_use]
     pub(crate) fn is_reached(&self) -> bool {
         self.is_reached.load(Ordering::Relaxed)
+    }
+
+    /// Bytes by which the indexes may still grow.
+    pub(crate) fn index_room(&self) -> u64 {
+        let free = self.index_budget().saturating_sub(self.indexes.load(Ordering::Relaxed));
+        if self.is_reached() { 0 } else { free }
+    }
+
+    /// Whether members with more memory have taken the indexes so far beyond their budget that replicas must stop growing.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.indexes.load(Ordering::Relaxed) >= self.index_budget() + self.index_budget() / EXHAUSTED_SHARE
     }
 
     /// Whether the indexes have no room for what the member can do without.

@@ -57,6 +57,7 @@ use althing_api::{Clients, ServerSettings};
 use althing_raft::ids::{GroupId, MemberId, Term};
 use althing_raft::message::Message;
 use althing_routing::auto_compaction::AutoCompactor;
+use althing_routing::health::HealthMonitor;
 use althing_routing::keyspace::publish_terms;
 use althing_routing::lifecycle::{LifecycleError, ReplicaRegister, forget_groups};
 use althing_routing::member_info::MemberInfo;
@@ -336,6 +337,7 @@ impl Node {
         let rpc = Arc::clone(&transport.rpc);
         let platform = Member::new(&setup, &replicas, Arc::clone(&steps), rpc, Arc::clone(&disk), boot);
         let layer = RequestLayer::new(platform.clone(), boot);
+        let monitor = HealthMonitor::new(&layer, setup.config.election_timeout);
         let peer_service = PeerService::start(&layer, &transport.rpc, Arc::clone(&setup.requests));
         let scheduler = Scheduler::new(&layer, Limits::PRODUCTION);
 
@@ -486,6 +488,7 @@ impl Node {
         }
         tasks.spawn(publish_terms(Arc::clone(&layer), Arc::clone(&scheduler)));
         tasks.spawn(scheduler.run());
+        tasks.spawn(monitor.run());
         tasks.spawn(forget_groups(shard_maps));
         tasks.spawn(start_born(platform, born));
         tasks.spawn(Arc::clone(&layer.cross_shard).sweep());
@@ -522,7 +525,7 @@ impl Node {
 
     /// Ends when the node serves clients, and the list of members says where they reach it.
     pub async fn ready(&self) {
-        while !((self.member.health.readiness().ready || self.follows_as_learner()) && self.is_listed()) {
+        while !((self.member.health.takes_clients() || self.follows_as_learner()) && self.is_listed()) {
             tokio::time::sleep(READY_INTERVAL).await;
         }
     }

@@ -218,12 +218,11 @@ impl Batch {
     }
 }
 
-/// Whether a committed item may take long: it does not name each key that it touches. Such an item ends its
+/// Whether a committed item may take long: it does not name each key that it touches, or copies values. Such an item ends its
 /// batch.
 #[must_use]
 pub fn may_take_long(item: &Item) -> bool {
     match &item.work {
-        EntryWork::Command { command, .. } if codec::is_put(command) => false,
         EntryWork::Command { command, .. } => decode_command(command.clone()).is_ok_and(|command| !is_small(&command)),
         EntryWork::Noop | EntryWork::Reads { .. } | EntryWork::Configure { .. } => false,
     }
@@ -231,7 +230,7 @@ pub fn may_take_long(item: &Item) -> bool {
 
 fn is_small(command: &Command) -> bool {
     match command {
-        Command::Put(_) => true,
+        Command::Put(put) => put.value.is_some(),
         Command::Delete(delete) => is_one(&delete.keys),
         Command::Txn(txn) => names_its_keys(txn),
         Command::Compact(_) | Command::Shard(_) => false,
@@ -254,7 +253,8 @@ fn names_its_keys(txn: &Txn) -> bool {
     txn.compares.iter().all(|compare| is_one(&compare.keys))
         && txn.success.iter().chain(&txn.failure).all(|op| match op {
             Op::Range(range) => is_one(&range.keys),
-            Op::Put(_) => true,
+            // It writes what is stored, however short it is.
+            Op::Put(put) => put.value.is_some(),
             Op::Delete(delete) => is_one(&delete.keys),
             // A lease may have any number of keys.
             Op::Lease(op) => !matches!(op, LeaseOp::Revoke { .. }),

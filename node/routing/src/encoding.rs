@@ -34,6 +34,13 @@ fn room_for(command: &Command) -> usize {
     }
 }
 
+/// A control message, or its response.
+pub(crate) fn json(value: &impl serde::Serialize) -> Bytes {
+    serde_json::to_vec(value)
+        .expect("invariant: numbers always serialise")
+        .into()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -93,6 +93,11 @@ impl GroupStatus {
         self.known().led.iter().copied().collect()
     }
 
+    /// The groups whose leader this member does not know.
+    pub fn leaderless_groups(&self) -> Vec<GroupId> {
+        self.known().leaderless.iter().copied().collect()
+    }
+
     /// Grows whenever [`Self::softs`] changes.
     #[must_use]
     pub fn changes(&self) -> u64 {

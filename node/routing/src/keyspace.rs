@@ -4,6 +4,7 @@
 //! What only some requests need is awaited in a `Box`. Otherwise the futures of all requests would have room for it, and
 //! they are copied several times.
 
+mod access;
 mod auth;
 pub(crate) mod contention;
 mod freeze;
@@ -21,6 +22,7 @@ pub use terms::publish_terms;
 use crate::cross_shard::CrossShard;
 use crate::encoding::encoded;
 use crate::forwarding::RequestForwarder;
+use crate::health::{defers_to_peers, serves};
 use crate::leases::renewals::Renewals;
 use crate::local::LocalReplicas;
 use crate::message::{ReadTerms, ShardRequest};
@@ -34,6 +36,7 @@ use crate::shard_map::ShardMapCache;
 use crate::tenants::Tenant;
 use crate::tenants::memory::{MemoryAccount, MemoryUse};
 use crate::watch::{WatchSession, Watches};
+use crate::write_admission::WriteAdmission;
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
@@ -72,6 +75,7 @@ pub struct KeyspaceRouter<P> {
     renewals: Arc<Renewals<P>>,
     watches: Arc<Watches<P>>,
     tenant: Arc<Tenant>,
+    admission: Arc<WriteAdmission<P>>,
     auth: auth::AuthCache,
     answered: headers::Answered,
     quota: quota::QuotaMeter,
@@ -111,20 +115,14 @@ pub fn grows(command: &Command) -> bool {
     }
 }
 
-/// Whether a member that is short of memory refuses a command. The end of a cross-shard transaction passes.
-fn needs_memory(command: &Command) -> bool {
+/// Whether a shard without room refuses a command. The end of a cross-shard transaction passes.
+pub(crate) fn needs_room(command: &Command) -> bool {
     match command {
         Command::Put(put) => counts(put),
         Command::Txn(txn) | Command::Shard(ShardCommand::Prepare { part: txn, .. }) => adds(txn),
         Command::Shard(ShardCommand::Load { batch }) => *batch != LoadBatch::default(),
         Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => false,
     }
-}
-
-/// Whether this member refuses a command of a keyspace for want of memory. A restore may take more than the keyspace's share.
-pub(crate) fn lacks_memory(platform: &impl Platform, command: &Command, keyspace: impl FnOnce() -> KeyspaceId) -> bool {
-    let is_load = matches!(command, Command::Shard(ShardCommand::Load { .. }));
-    (platform.short_of_memory() || (!is_load && platform.tenants().is_over_share(keyspace))) && needs_memory(command)
 }
 
 impl<P: Platform> KeyspaceRouter<P> {
@@ -143,6 +141,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             renewals: Arc::clone(&layer.renewals),
             watches: Arc::clone(&layer.watches),
             tenant: layer.platform.tenants().get(id),
+            admission: Arc::clone(&layer.admission),
             auth: auth::AuthCache::default(),
             answered: headers::Answered::default(),
             quota: quota::QuotaMeter::default(),
@@ -233,7 +232,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         if terms.settled {
             self.platform.soft(group).is_some_and(|soft| soft.role == Role::Leader)
         } else {
-            self.platform.is_voter(group)
+            serves(&self.platform, group)
         }
     }
 
@@ -308,7 +307,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                     Some(is_full) => is_full,
                     None => Box::pin(self.measure_quota(&table, bytes.len())).await,
                 };
-            if is_full || lacks_memory(&self.platform, &command, || self.id) {
+            if is_full {
                 return Err(OpError::NoSpace.into());
             }
             let tried = self
@@ -343,9 +342,10 @@ impl<P: Platform> KeyspaceRouter<P> {
         // A request that met a lock waits at the shard's leader.
         let wait = retry.lock_wait(|| self.platform.now());
         if wait.is_none()
-            && self.platform.is_voter(route.group)
+            && serves(&self.platform, route.group)
             && self.shard_maps.leader_if_leaving(route.group).is_none()
         {
+            let permit = self.admission.admit(route.group, command, bytes.len()).await?;
             let memory = match command {
                 Command::Put(Put { prev_kv: false, .. }) => None,
                 Command::Put(_) | Command::Delete(_) | Command::Txn(_) | Command::Compact(_) | Command::Shard(_) => {
@@ -353,6 +353,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                 }
             };
             let (mut answer, timeline) = self.local.execute(route.group, bytes).await?;
+            permit.end();
             if let (Some(memory), Ok(result)) = (memory, &mut answer.result) {
                 memory.attach_to_result(result);
             }
@@ -440,7 +441,7 @@ impl<P: Platform> KeyspaceRouter<P> {
 
     /// A replica that has just left, or has no vote yet, says nothing about this member: the request tries again.
     fn unless_moved(&self, group: GroupId, failure: KeyspaceError) -> KeyspaceError {
-        if matches!(failure, KeyspaceError::Stopped | KeyspaceError::Learner) && !self.platform.is_voter(group) {
+        if matches!(failure, KeyspaceError::Stopped | KeyspaceError::Learner) && !serves(&self.platform, group) {
             return KeyspaceError::NoLeader;
         }
         failure
@@ -504,9 +505,9 @@ impl<P: Platform> KeyspaceRouter<P> {
             settled: true,
             ..ReadTerms::default()
         };
-        let is_voter = self.platform.is_voter(group);
-        let _counted = (!is_voter).then(|| self.forwarder.count_request());
-        let here = if is_voter {
+        let is_here = serves(&self.platform, group);
+        let _counted = (!is_here).then(|| self.forwarder.count_request());
+        let here = if is_here {
             self.settled_reads.upto(group, &route.replicas).await?
         } else if let Some(answer) = self.forwarder.read(route, range, retry.end()).await {
             let answer = answer?;
@@ -590,7 +591,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                 // Each shard weighs its part itself. Those that are here refuse before any lock is taken.
                 let (mut bytes, tenants) = (0, self.platform.tenants());
                 for (group, part) in parts.each() {
-                    if self.local.has(*group) {
+                    if self.local.has(*group) && !defers_to_peers(&self.platform, *group) {
                         bytes += self.local.weigh(*group, Weighing::of_txn(part)).await?;
                     }
                 }

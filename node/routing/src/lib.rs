@@ -13,6 +13,9 @@
 //! | [`request_layer`] | all parts of one member, and the answers to other members |
 //! | [`keyspace`] | a client's request: routes, tries, retries |
 //! | [`tenants`] | the limits of keyspaces, and their shares of this member |
+//! | `write_admission` | what a write costs, against its shard's allowance |
+//! | [`health`] | sick members step back; calls go around cut links |
+//! | `access_floor` | confirms a keyspace's users without the meta group |
 //! | [`cross_shard`] | requests over several shards, and the release of locks that dead members left |
 //! | [`local`], [`lock_queues`] | replicas of this member, and requests that wait for locks |
 //! | [`watch`] | changes for the clients that watch keys |
@@ -34,6 +37,7 @@
 //! | [`task`] | work that goes on when its request has ended |
 //! | [`message`], [`replica_command`], [`member_info`] | what members send each other |
 
+mod access_floor;
 mod address_reports;
 pub mod apply;
 pub mod auto_compaction;
@@ -43,6 +47,7 @@ pub mod effects;
 mod encoding;
 mod forwarding;
 pub mod group_status;
+pub mod health;
 pub mod keyspace;
 pub mod leases;
 pub mod lifecycle;
@@ -78,3 +83,4 @@ pub mod stored_append;
 pub mod task;
 pub mod tenants;
 pub mod watch;
+mod write_admission;

@@ -5,6 +5,7 @@
 //! compiler checks it where the node spawns or boxes a future with concrete types, so an error about `Send` appears
 //! there.
 
+use crate::health::{MemberHealth, MemberVitals};
 use crate::keyspace::COMMAND_BYTES_MAX;
 use crate::lifecycle::{LifecycleError, ReplicaRegister};
 use crate::lock_queues::LockQueues;
@@ -21,6 +22,7 @@ use althing_raft::roster::{Footprint, ReadSpec};
 use althing_shard::load::MemberCapacity;
 use althing_shard::meta::MetaState;
 use althing_shard::multi_raft::GroupView;
+use althing_shard::multi_raft::Participation;
 use althing_shard::scheduler::Plan;
 use althing_shard::{Done, Event, Refusal};
 use althing_store::ops::{OpError, OpResult, Range, Revision, Txn};
@@ -207,6 +209,17 @@ pub trait Replicas: Sized {
     fn led_groups(&self) -> Vec<GroupId> {
         let led = self.softs().into_iter().filter(|(_, soft)| soft.role == Role::Leader);
         led.map(|(group, _)| group).collect()
+    }
+
+    /// The groups whose leader it does not know.
+    fn leaderless_groups(&self) -> Vec<GroupId> {
+        let unled = self.softs().into_iter().filter(|(_, soft)| soft.leader.is_none());
+        unled.map(|(group, _)| group).collect()
+    }
+
+    /// What its [`crate::health::HealthMonitor`] has found. `None`: it never steps back.
+    fn health(&self) -> Option<&MemberHealth> {
+        None
     }
 
     /// See [`crate::group_status::GroupStatus::member_removals`].
@@ -447,10 +460,23 @@ pub trait Platform: Env + Rpc + Replicas + Lifecycle + Clone + 'static {
         false
     }
 
-    /// Whether this member's key indexes have filled their memory, so that it proposes no command that needs more.
+    /// Whether this member's key indexes have filled their memory.
     fn short_of_memory(&self) -> bool {
         false
     }
+
+    /// Bytes of its volume that clients may still fill.
+    fn disk_room(&self) -> u64 {
+        u64::MAX
+    }
+
+    /// How its machine and its state machines are. It must not wait for the disk.
+    fn vitals(&self) -> MemberVitals {
+        MemberVitals::healthy()
+    }
+
+    /// See [`althing_shard::MultiRaft::set_participation`].
+    fn set_participation(&self, _group: GroupId, _participation: Participation) {}
 
     /// This member's room for replicas; `None` if it has no limits.
     fn capacity(&self) -> Option<MemberCapacity> {

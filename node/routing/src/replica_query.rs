@@ -1,5 +1,7 @@
 //! Asks another member about its replica of a shard, for a member that has none.
 
+use crate::encoding::json;
+use crate::health::{relay, serves};
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
 use crate::queue::within;
@@ -30,7 +32,7 @@ pub(crate) struct ReplicaState {
 
 impl ReplicaState {
     fn here(platform: &impl Platform, group: GroupId) -> Option<Self> {
-        let store = platform.store(group).filter(|_| platform.is_voter(group))?;
+        let store = platform.store(group).filter(|_| serves(platform, group))?;
         (!platform.lacks_state(group)).then_some(Self {
             leader: platform.soft(group)?.leader.map(|leader| leader.0),
             applied: store.applied().position.index.0,
@@ -45,11 +47,6 @@ impl ReplicaState {
     }
 }
 
-fn json(value: &impl Serialize) -> Bytes {
-    let json = serde_json::to_vec(value);
-    json.expect("invariant: numbers always serialise").into()
-}
-
 impl ReplicaQuery {
     pub(crate) fn answer(&self, platform: &impl Platform) -> Bytes {
         json(&ReplicaState::here(platform, GroupId(self.replica_of)))
@@ -62,7 +59,7 @@ pub(crate) async fn query<P: Platform>(platform: &P, client: &ShardClient<P>, ro
         let request = ShardRequest::Control(json(&ReplicaQuery {
             replica_of: route.group.0,
         }));
-        let Ok(ShardResponse::Control(json)) = platform.call(member, request, CALL_TIMEOUT).await else {
+        let Ok(ShardResponse::Control(json)) = relay::call(platform, member, &request, CALL_TIMEOUT).await else {
             return None;
         };
         serde_json::from_slice::<ReplicaState>(&json).ok()

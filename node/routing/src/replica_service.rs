@@ -1,5 +1,8 @@
 //! Carries out the scheduler's commands to this member about its replicas.
 
+use crate::access_floor::{AccessFloor, FloorQuery};
+use crate::encoding;
+use crate::health::{VitalsQuery, relay};
 use crate::keyspace::quota::SizesQuery;
 use crate::lifecycle::{self, LifecycleError};
 use crate::platform::{Env, GroupRequest, Platform};
@@ -99,6 +102,15 @@ impl<P: Platform> ReplicaService<P> {
                 if let Ok(query) = serde_json::from_slice::<ReplicaQuery>(json) {
                     return query.answer(platform);
                 }
+                if let Ok(query) = serde_json::from_slice::<VitalsQuery>(json) {
+                    return query.answer(platform).unwrap_or_default();
+                }
+                if let Ok(query) = serde_json::from_slice::<FloorQuery>(json) {
+                    return encoding::json(&query.answer(platform).await);
+                }
+                if let Some(response) = relay::answer(platform, json.clone()).await {
+                    return response;
+                }
                 ReplicaReport::No(format!("not understood: {error}"))
             }
         };
@@ -166,7 +178,7 @@ impl<P: Platform> ReplicaService<P> {
                 }
                 let configure = GroupRequest::Configure {
                     step: step.into(),
-                    context: context.into(),
+                    context: self.with_floor(GroupId(group), context.into(), Index(expected))?,
                     expected: Index(expected),
                 };
                 self.ask(group, configure).await?;
@@ -194,6 +206,22 @@ impl<P: Platform> ReplicaService<P> {
             }
         }
         Ok(ReplicaReport::Done)
+    }
+
+    /// A new entry of a shard's member table inherits the [`AccessFloor`].
+    fn with_floor(&self, group: GroupId, context: Bytes, expected: Index) -> Result<Bytes, String> {
+        let store = self
+            .layer
+            .platform
+            .store(group)
+            .filter(|store| store.applied().config.index >= expected);
+        let store = store.ok_or_else(|| format!("group {group} has not come to entry {expected} yet"))?;
+        let floor = AccessFloor::of_shard::<P>(&store);
+        Ok(if context.is_empty() || floor == AccessFloor::default() {
+            context
+        } else {
+            floor.written_into(&context)
+        })
     }
 
     async fn open(&self, group: GroupId) -> Result<(), String> {

@@ -2,11 +2,12 @@
 
 use crate::cross_shard::CrossShard;
 use crate::forwarding::RequestForwarder;
-use crate::keyspace::lacks_memory;
+use crate::health::defers_to_peers;
 use crate::leases::lessors::Lessors;
+use crate::leases::message::LeaseRequest;
 use crate::leases::renewals::Renewals;
 use crate::local::{LocalReplicas, executed, refused};
-use crate::message::{ShardRequest, ShardResponse};
+use crate::message::{ReadTerms, ShardRequest, ShardResponse};
 use crate::platform::Platform;
 use crate::sequencers::Sequencers;
 use crate::settled_reads::SettledReads;
@@ -15,10 +16,11 @@ use crate::shard_map::ShardMapCache;
 use crate::shared_allocations::SharedAllocations;
 use crate::tenants::memory::Reservation;
 use crate::watch::Watches;
+use crate::write_admission::WriteAdmission;
 use althing_raft::ids::GroupId;
 use althing_shard::{AllocationId, Event};
 use althing_store::codec::decode_command;
-use althing_store::ops::{Command, OpError, Revision};
+use althing_store::ops::{OpError, Revision};
 use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -47,6 +49,7 @@ pub struct RequestLayer<P> {
     /// Reads that its own replicas answer in keyspaces of several shards.
     pub(crate) settled_reads: Arc<SettledReads<P>>,
     pub(crate) forwarder: Arc<RequestForwarder<P>>,
+    pub(crate) admission: Arc<WriteAdmission<P>>,
     allocations: Arc<SharedAllocations<P>>,
 }
 
@@ -91,6 +94,7 @@ impl<P: Platform> RequestLayer<P> {
                 Arc::clone(&shard_client),
             )),
             allocations: Arc::new(SharedAllocations::new(platform.clone(), Arc::clone(&shard_client))),
+            admission: Arc::new(WriteAdmission::new(platform.clone())),
             lessors: Arc::new(lessors),
             renewals: Arc::new(Renewals::new(platform.clone(), Arc::clone(&shard_client))),
             sequencers: Arc::new(Sequencers::new(platform.clone(), local.clone())),
@@ -107,6 +111,9 @@ impl<P: Platform> RequestLayer<P> {
     /// Answers a request of a member on behalf of its clients. Commands about replicas are for
     /// [`crate::replica_service::ReplicaService`].
     pub async fn answer(&self, request: ShardRequest) -> ShardResponse {
+        if let Some(refusal) = self.refusal(&request) {
+            return executed(Err(refusal));
+        }
         match request {
             ShardRequest::Execute { group, command, wait } => self.execute(group, command, wait).await,
             ShardRequest::Read { group, terms, txn } => match self.local.read(group, terms, txn).await {
@@ -140,9 +147,29 @@ impl<P: Platform> RequestLayer<P> {
         }
     }
 
-    pub(crate) fn lacks_memory(&self, group: GroupId, command: &Command) -> bool {
-        let keyspace = || self.platform.tenants().shares().of(group).keyspace;
-        lacks_memory(&self.platform, command, keyspace)
+    /// Why a request is not begun: another replica is to answer it, or its lease needs room. Those that only a leader takes are
+    /// refused by others in any case.
+    fn refusal(&self, request: &ShardRequest) -> Option<KeyspaceError> {
+        if let ShardRequest::Execute {
+            group,
+            wait: Duration::ZERO,
+            ..
+        }
+        | ShardRequest::Read {
+            group,
+            terms: ReadTerms { settled: false, .. },
+            ..
+        }
+        | ShardRequest::Hash { group, .. } = request
+        {
+            return defers_to_peers(&self.platform, *group).then_some(KeyspaceError::Stopped);
+        }
+        let ShardRequest::Lease { group, request } = request else {
+            return None;
+        };
+        let is_full = (matches!(request, LeaseRequest::Grant { .. }) && self.admission.room(*group, false) == 0)
+            || (matches!(request, LeaseRequest::Revoke { .. }) && self.platform.out_of_space());
+        (is_full && self.local.led_term(*group).is_ok()).then(|| OpError::NoSpace.into())
     }
 
     async fn execute(&self, group: GroupId, command: Bytes, wait: Duration) -> ShardResponse {
@@ -155,20 +182,19 @@ impl<P: Platform> RequestLayer<P> {
             let relayed = Box::pin(self.shard_client.ask(group, &[leader], &request, timeout)).await;
             return relayed.unwrap_or_else(ShardResponse::Failure);
         }
-        let decoded = decode_command(command.clone()).ok();
-        // The member that sends it may have no replica of the shard, and room in its own memory.
-        if decoded
-            .as_ref()
-            .is_some_and(|command| self.lacks_memory(group, command))
-        {
-            return ShardResponse::Answer(refused(OpError::NoSpace));
+        // Before admission: a sick follower must not refuse what its leader would take.
+        if !wait.is_zero() && defers_to_peers(&self.platform, group) {
+            return ShardResponse::Failure(KeyspaceError::NotLeader);
         }
-        let admitted = match &decoded {
-            Some(command) => self.local.admit(group, command).await,
-            None => Ok(Reservation::default()),
+        let admitted = async {
+            let Ok(decoded) = decode_command(command.clone()) else {
+                return Ok((None, Reservation::default()));
+            };
+            let permit = self.admission.admit(group, &decoded, command.len()).await?;
+            Ok((Some(permit), self.local.admit(group, &decoded).await?))
         };
-        let memory = match admitted {
-            Ok(memory) => memory,
+        let (permit, memory) = match admitted.await {
+            Ok(admitted) => admitted,
             Err(refused) => return executed(Err(refused)),
         };
         let mut answer = if wait.is_zero() {
@@ -176,6 +202,9 @@ impl<P: Platform> RequestLayer<P> {
         } else {
             Box::pin(self.local.execute_in_turn(group, command, wait)).await
         };
+        if let Some(permit) = permit.filter(|_| !matches!(answer, Err(KeyspaceError::Timeout))) {
+            permit.end();
+        }
         if let Ok(CommandResult { result: Ok(result), .. }) = &mut answer {
             memory.attach_to_result(result);
         }

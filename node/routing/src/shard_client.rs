@@ -1,6 +1,7 @@
 //! Sends a request to the replicas of a shard, the likely leader first.
 
 use crate::forwarding::message::BatchKind;
+use crate::health::relay;
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{CallError, Platform};
 use althing_raft::ids::{GroupId, MemberId};
@@ -76,7 +77,7 @@ impl<P: Platform> ShardClient<P> {
     ) -> Result<ShardResponse, KeyspaceError> {
         let mut last = KeyspaceError::NoLeader;
         for (refusals, member) in self.order(group, replicas).into_iter().enumerate() {
-            match judge(ask, self.platform.call(member, ask.clone(), timeout).await) {
+            match judge(ask, relay::call(&self.platform, member, ask, timeout).await) {
                 Verdict::Done(reply) => {
                     let mut guides = self.guides();
                     if guides.len() >= GUIDES_MAX {

@@ -2,6 +2,7 @@
 //!
 //! It follows the changed rows. All rows are read only at the start, and after more changes than the history has.
 
+use crate::health::lacks_meta_group;
 use crate::platform::{Platform, PlatformEvent};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_raft::roster::Footprint;
@@ -300,8 +301,10 @@ impl<P: Platform> ShardMapCache<P> {
 
     /// A map with every change that was committed before this was called. Without a quorum it may be older.
     pub async fn fresh(&self) -> Arc<ShardMap> {
-        // A failure shows where the map is used: the request goes to the same wrong place again.
-        let _ = self.platform.catch_up(GroupId::META, Footprint::All).await;
+        if !lacks_meta_group(&self.platform) {
+            // A failure shows where the map is used: the request goes to the same wrong place again.
+            let _ = self.platform.catch_up(GroupId::META, Footprint::All).await;
+        }
         self.or_last_found(self.latest())
     }
 }

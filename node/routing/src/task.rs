@@ -5,6 +5,7 @@
 
 use crate::cross_shard::{CrossShard, SizeRefusal, WriteAnswer};
 use crate::forwarding::{PendingCall, RequestForwarder};
+use crate::health::probe;
 use crate::keyspace::contention::ContendedKeys;
 use crate::leases::LeaseWork;
 use crate::lifecycle::campaign;
@@ -28,6 +29,7 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// One piece of work, for [`Platform::spawn`].
 pub struct Task<P: Platform>(pub(crate) Work<P>);
@@ -134,6 +136,13 @@ pub(crate) enum Work<P: Platform> {
     ForwardCall {
         forwarder: Arc<RequestForwarder<P>>,
         call: PendingCall,
+    },
+    /// Exchanges vitals with a peer.
+    HealthProbe {
+        platform: P,
+        peer: MemberId,
+        relays: Vec<MemberId>,
+        timeout: Duration,
     },
     /// Work on leases.
     Lease(LeaseWork<P>),
@@ -254,6 +263,12 @@ impl<P: Platform> Task<P> {
             Work::Allocate { allocations, sequencer } => allocations.run(sequencer).await,
             Work::ForwardRounds { forwarder, peer } => forwarder.run_rounds(peer).await,
             Work::ForwardCall { forwarder, call } => forwarder.call(call).await,
+            Work::HealthProbe {
+                platform,
+                peer,
+                relays,
+                timeout,
+            } => Box::pin(probe(&platform, peer, relays, timeout)).await,
             Work::Lease(work) => Box::pin(work.run()).await,
             Work::Campaign {
                 platform,

@@ -3,6 +3,7 @@
 use super::Context;
 use super::error::refuse;
 use super::shards::shard_statuses;
+use crate::health::Standing;
 use crate::storage::formats::formats;
 use althing_admin::conditions::MemberCondition;
 use althing_admin::{ClientsStatus, NodeStatus, ProblemReason, ShardStatus, StorageStatus, paths};
@@ -28,14 +29,14 @@ pub(super) async fn healthz() -> &'static str {
     "ok\n"
 }
 
-/// The member serves linearizable requests
+/// The member serves linearizable requests, if only by forwarding them, or for tenants that outlive the meta group
 #[utoipa::path(get, path = paths::READYZ, responses(
     (status = 200, description = "ready", body = String),
     (status = 503, description = "not ready, with the reason", body = String),
 ))]
 pub(super) async fn readyz(State(context): State<Context>) -> Response {
     let readiness = context.member.health.readiness();
-    if readiness.ready {
+    if readiness.standing != Standing::Unready {
         "ok\n".into_response()
     } else {
         (
@@ -53,6 +54,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
     let readiness = member.health.readiness();
     let metrics = &member.scraper.metrics;
     let (no_space, no_memory) = (volume.writes_refused(), member.memory_limit.writes_refused());
+    let ready = readiness.is_ready();
     let conditions = super::conditions::of_member(context, readiness.reason);
     NodeStatus {
         name: node.advertised.name.clone(),
@@ -63,7 +65,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
         peer_address: node.advertised.peer_address.clone(),
         client_urls: node.advertised.client_urls.clone(),
         admin_url: node.admin_url.clone(),
-        ready: readiness.ready,
+        ready,
         not_ready_reason: conditions.first().map(MemberCondition::sentence).unwrap_or_default(),
         uptime_seconds: context.clock.uptime().as_secs(),
         process_id: Some(std::process::id()),

@@ -149,6 +149,7 @@ fn router(context: Context) -> Router {
         .route(paths::REVISION, get(retention::revision))
         .route(paths::OPERATION, delete(layout::cancel))
         .route(paths::SHARDS, get(shards::shards))
+        .route(althing_admin::conditions::RETRY_PATH, post(conditions::retry_shard))
         .route(paths::TRANSFER_LEADER, post(shards::transfer_leader))
         .route(paths::READS, put(reads::set))
         .route_layer(from_fn_with_state(context.clone(), health::require_meta_state))

@@ -117,6 +117,7 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         retention::revision,
         shards::shards,
         shards::transfer_leader,
+        super::conditions::retry_shard,
         reads::set,
     )
 )]

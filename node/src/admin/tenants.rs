@@ -26,6 +26,9 @@ use std::time::Duration;
 /// How long one attempt waits for shards that may be lost: about an election.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How long a revocation waits for its shard: less than its caller waits.
+const REVOCATION_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The map as a change has left it.
 pub(super) struct UpdatedMap {
     pub(super) state: MetaState,
@@ -237,11 +240,11 @@ pub(super) async fn put_order(
     )))
 }
 
-/// Closes a keyspace's port at this member until its shard map has a version; needs no quorum
+/// Keeps members whose shard map is older than a version from serving a keyspace. Such a member closes its port, without a quorum
 #[utoipa::path(post, path = REVOCATION_PATH, request_body = RevocationRequest,
     params(("name" = String, Path, description = "name of the keyspace")), responses(
     (status = 200, description = "within six seconds, no revoked client is served here"),
-    (status = 503, description = "the member cannot read its shard map yet", body = Problem),
+    (status = 503, description = "the member cannot read its shard map yet, or has that version and the keyspace has no quorum", body = Problem),
 ))]
 pub(super) async fn revocation(
     State(context): State<Context>,
@@ -249,11 +252,27 @@ pub(super) async fn revocation(
     Json(request): Json<RevocationRequest>,
 ) -> Result<Json<Value>, ApiError> {
     let map = context.shard_maps.latest().map_err(|error| conducted(&error))?;
-    if map.state.version < request.version && !context.member.health.await_version(name, request.version) {
+    let (is_behind, id) = (
+        map.state.version < request.version,
+        map.state.keyspace(&name).map(|(id, _)| id),
+    );
+    drop(map);
+    if is_behind && !context.member.health.await_version(name, request.version) {
         return Err(refuse(
             ProblemReason::Unavailable,
             "too many revocations wait for the shard map",
         ));
+    }
+    if let Some(id) = id {
+        // For members that are down or cut off, and for this one after a restart.
+        let router = KeyspaceRouter::new(id, &context.layer);
+        let committed = tokio::time::timeout(REVOCATION_TIMEOUT, router.require_map_version(request.version)).await;
+        if !is_behind && committed != Ok(Ok(())) {
+            return Err(refuse(
+                ProblemReason::Unavailable,
+                "the keyspace's first shard has not recorded the revocation",
+            ));
+        }
     }
     Ok(Json(json!({})))
 }

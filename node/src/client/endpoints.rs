@@ -7,7 +7,7 @@
 //! Clients of a port reconnect after this member has given up the keyspace's last replica, and after the keyspace's authorities have changed.
 
 use crate::client::connections::{self, Arrival};
-use crate::health::Health;
+use crate::health::{Health, Standing};
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::net::socket_options::Caller;
@@ -37,6 +37,9 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const RECONNECT_DELAY: Duration = Duration::from_secs(30);
 /// What Kubernetes takes to update the endpoints of one Service, at the default rate of its controller manager.
 const SERVICE_UPDATE: Duration = Duration::from_millis(50);
+
+/// How often a member that is not ready asks the clients of keyspaces that it does not serve to reconnect. Longer than an election.
+const SHED_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What is wanted of a keyspace's endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -182,6 +185,7 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
     /// Follows the shard map, and keeps the health services up to date, until the task is aborted; that closes the ports.
     pub(crate) async fn run(mut self, shard_maps: Arc<ShardMapCache>, health: Arc<Health>, member: MemberId) {
         let mut followed = None;
+        let (mut shed_at, mut unserved) = (Instant::now(), BTreeSet::new());
         loop {
             let shard_map = shard_maps.current();
             let versions = (shard_map.state.version, health.changes());
@@ -192,8 +196,29 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
                 followed = (!self.open.values().any(Endpoint::is_waiting)).then_some(versions);
             }
             drop(shard_map);
+            if shed_at <= Instant::now() {
+                (shed_at, unserved) = (Instant::now() + SHED_INTERVAL, self.shed(&health, &unserved));
+            }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
+    }
+
+    /// A Service ends no connection, and its other endpoints may serve. Returns the keyspaces that this member does not; those that
+    /// were `unserved` before lose their clients.
+    fn shed(&self, health: &Health, unserved: &BTreeSet<u32>) -> BTreeSet<u32> {
+        if health.standing() == Standing::Ready || health.is_draining() {
+            return BTreeSet::new();
+        }
+        let failing = || {
+            self.open
+                .values()
+                .filter(|endpoint| !health.serves(KeyspaceId(endpoint.id)))
+        };
+        let ports = failing()
+            .filter(|endpoint| unserved.contains(&endpoint.id))
+            .filter_map(|endpoint| endpoint.port.as_ref());
+        ports.for_each(|port| port.open.close_connections());
+        failing().map(|endpoint| endpoint.id).collect()
     }
 
     /// Closes what is not wanted any more and opens what is.

@@ -1,10 +1,10 @@
 //! Whether this member serves linearizable requests, found out by doing one. It is ready while it reaches the meta group and
-//! serves some keyspace: one tenant's lost shard must not take the others off the Service.
+//! serves some keyspace: one tenant's lost shard must not take the others off the Service. Without the meta group, or sick, it is degraded.
 
 mod replicas;
 
 use crate::clock::Clock;
-use crate::health::{Health, Readiness};
+use crate::health::{Health, Readiness, Standing};
 use crate::node_info::NodeInfo;
 use crate::platform::ShardMapCache;
 use crate::replica::Replicas;
@@ -20,6 +20,7 @@ use althing_raft::ids::{GroupId, Now};
 use althing_raft::io::Role;
 use althing_raft::roster::{ReadMode, ReadSpec};
 use althing_routing::group_status::GroupStatus;
+use althing_routing::health::{MemberHealth, Sickness};
 use althing_routing::platform::ReplicaError;
 use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Tenants;
@@ -45,6 +46,8 @@ const EVENT_LOOP_TIMEOUT: Duration = Duration::from_secs(4);
 const DISK_WAIT_ELECTION_TIMEOUTS: u32 = 2;
 /// Probes that must fail one after the other before a ready member counts as not ready: one is an election.
 const FAILURES_MAX: u32 = 2;
+/// Election timeouts for which a member that has started waits for the meta group, before it takes clients without it.
+const META_WAIT_ELECTION_TIMEOUTS: u32 = 4;
 /// Replicas that are probed at a time. Each probe wakes its group.
 const PROBES_MAX: usize = 16;
 
@@ -57,6 +60,7 @@ pub(crate) struct ReadinessProbe {
     stores: Arc<Groups>,
     membership: Arc<Membership>,
     tenants: Arc<Tenants>,
+    peer_health: Arc<MemberHealth>,
     volume: Arc<VolumeStatus>,
     clock: Clock,
     /// How new shards answer reads.
@@ -66,9 +70,11 @@ pub(crate) struct ReadinessProbe {
     /// Whether this process has seen non-voters.
     was_large: bool,
     election_timeout: Duration,
-    /// When the meta group first answered a probe.
+    /// When it first looked at its replicas.
     reached: Option<Now>,
-    /// Groups that have answered one.
+    /// Whether it has taken clients since its start.
+    has_served: bool,
+    /// Groups that have answered a probe.
     caught_up: BTreeSet<GroupId>,
     /// Keyspaces with a replica that did not serve at the last look.
     suspects: BTreeSet<KeyspaceId>,
@@ -95,6 +101,7 @@ impl ReadinessProbe {
             replicas: Arc::clone(&replicas.handle),
             status: Arc::clone(&replicas.status),
             stores: Arc::clone(&replicas.stores),
+            peer_health: Arc::clone(&replicas.health),
             membership: Arc::clone(&replicas.membership),
             tenants: Arc::clone(&replicas.tenants),
             volume,
@@ -104,12 +111,13 @@ impl ReadinessProbe {
             was_large: false,
             election_timeout: setup.config.election_timeout,
             reached: None,
+            has_served: false,
             caught_up: BTreeSet::new(),
             suspects: BTreeSet::new(),
             all_served: None,
         };
         if let Some(reason) = probe.obstacle() {
-            probe.health.set_readiness(Readiness { ready: false, reason });
+            probe.health.set_readiness(Readiness::unready(reason));
         }
         probe
     }
@@ -186,7 +194,7 @@ impl ReadinessProbe {
     /// replicas on their way. Nor does it after that cluster has shrunk, when all members get new replicas at once.
     /// Nor does a member that serves already: replicas move whenever the load does.
     fn groups(&self, shard_map: &ShardMap) -> BTreeSet<GroupId> {
-        if self.was_large || self.health.readiness().ready {
+        if self.was_large || self.health.takes_clients() {
             shard_map.settled_groups_for(self.node.me)
         } else {
             shard_map.groups_for(self.node.me)
@@ -210,6 +218,8 @@ impl ReadinessProbe {
         let is_led = soft.leader.is_some();
         let reason = if self.stores.lacks_state(group) {
             format!("waits for the state of shard {group}")
+        } else if self.stores.suspensions.contains(group) {
+            return Some((format!("shard {group} is suspended"), false));
         } else if !soft.config.voters.contains(&self.node.me) {
             format!("waits for its vote in shard {group}")
         } else if !is_led {
@@ -255,7 +265,9 @@ impl ReadinessProbe {
     /// The replicas that do not serve. Each is probed until it has answered once: were they all read each time, none could
     /// ever hibernate.
     async fn unserved(&mut self, shard_map: &ShardMap) -> Vec<UnservedReplica> {
-        let is_steady = self.health.readiness().ready && !self.stores.damage.withholds();
+        let is_steady = self.health.standing() == Standing::Ready
+            && !self.stores.damage.withholds()
+            && !self.stores.suspensions.has_any();
         let versions = is_steady.then(|| (shard_map.state.version, self.status.changes()));
         if versions.is_some() && versions == self.all_served {
             return Vec::new();
@@ -263,7 +275,12 @@ impl ReadinessProbe {
         let groups = self.groups(shard_map);
         self.caught_up.retain(|group| groups.contains(group));
         let (mut faults, mut new) = (Vec::new(), Vec::new());
-        for group in groups {
+        // A rollout must wait until a member that has started has caught up.
+        let forwards = self.has_served || self.peer_health.sickness().is_some();
+        let (withdrawn, own): (Vec<GroupId>, Vec<GroupId>) = groups
+            .iter()
+            .partition(|group| forwards && self.peer_health.is_withdrawn(**group));
+        for group in own {
             match self.fault_of(group) {
                 Some(fault) => faults.push((group, fault)),
                 None if self.caught_up.contains(&group) => {}
@@ -284,7 +301,7 @@ impl ReadinessProbe {
                 Err(reason) => faults.push((group, (reason, true))),
             }
         }
-        self.all_served = versions.filter(|_| faults.is_empty());
+        self.all_served = versions.filter(|_| faults.is_empty() && withdrawn.is_empty());
         let unserved = faults.into_iter().filter_map(|(group, (reason, is_led))| {
             let keyspace = shard_map.state.shards.get(&group)?.keyspace;
             // Nobody waits for a keyspace that is being created or dropped.
@@ -298,12 +315,51 @@ impl ReadinessProbe {
         unserved.collect()
     }
 
+    /// Looks at the meta group, at the replicas, and at the member's health.
+    async fn look(&mut self, shard_map: &ShardMap, keyspace: &RoutedKeyspace) -> Readiness {
+        if let Some(reason) = self.unplaced(shard_map) {
+            return Readiness::unready(reason);
+        }
+        let meta = self.probe(GroupId::META, self.clock.now().after(PROBE_TIMEOUT)).await;
+        if let Err(reason) = &meta
+            && !self.outlives_meta_group()
+        {
+            return Readiness::unready(reason);
+        }
+        if let Err(reason) = self.check(shard_map, keyspace).await {
+            return Readiness::unready(reason);
+        }
+        let sickness = self
+            .peer_health
+            .sickness()
+            .map(|sickness| format!("has stepped back: {}", sickness.advice()));
+        match (sickness, meta) {
+            // A StatefulSet's rollout looks at nothing else.
+            (Some(reason), _) if !self.has_served && self.peer_health.is_dispensable() => Readiness::unready(reason),
+            (Some(reason), _) => Readiness::degraded(reason),
+            (None, Err(_)) => {
+                Readiness::degraded("does not reach the meta group; keyspaces with a quorum of their own are served")
+            }
+            (None, Ok(())) => Readiness {
+                standing: Standing::Ready,
+                reason: String::new(),
+            },
+        }
+    }
+
+    /// Whether it keeps its clients although the meta group does not answer: some shard here has a quorum. Not if its own links are
+    /// the cause, because its shard map falls behind.
+    fn outlives_meta_group(&self) -> bool {
+        let (groups, health) = (self.status.count(), &self.peer_health);
+        let is_leaderless = !self.status.all_led([GroupId::META]);
+        let has_waited = self.clock.uptime() >= self.election_timeout * META_WAIT_ELECTION_TIMEOUTS;
+        let is_known = self.has_served || (has_waited && is_leaderless && !health.is_withdrawn(GroupId::META));
+        let has_led_shard = groups.all - groups.leaderless > usize::from(!is_leaderless);
+        health.lacks_meta_group() && is_known && has_led_shard && health.sickness() != Some(Sickness::LinksCut)
+    }
+
     /// Why this member does not serve now, although nothing of its own stands against it.
     async fn check(&mut self, shard_map: &ShardMap, keyspace: &RoutedKeyspace) -> Result<(), String> {
-        if let Some(reason) = self.unplaced(shard_map) {
-            return Err(reason.to_owned());
-        }
-        self.probe(GroupId::META, self.clock.now().after(PROBE_TIMEOUT)).await?;
         let reached = *self.reached.get_or_insert(self.clock.now());
         let unserved = self.unserved(shard_map).await;
         // One look is an election, or a map that shows a split or a move a moment before this member has applied it.
@@ -312,7 +368,7 @@ impl ReadinessProbe {
         self.suspects = suspects;
         // What is not set by then is wished again.
         let _ = tokio::time::timeout(EVENT_LOOP_TIMEOUT, self.wish_reads(shard_map)).await;
-        let starting = (!self.health.has_been_ready()).then(|| self.clock.now().since(reached));
+        let starting = (!self.has_served).then(|| self.clock.now().since(reached));
         let keyspaces = shard_map.tables().map(|(id, _)| id);
         match replicas::obstacle(&unserved, keyspaces, starting, self.election_timeout) {
             Some(replica) => Err(replica.reason.clone()),
@@ -337,25 +393,27 @@ impl ReadinessProbe {
                 self.was_large = self.stores.any_was_promoted(&meta.config.learners);
             }
             let readiness = match self.obstacle() {
-                Some(reason) => Readiness { ready: false, reason },
+                Some(reason) => Readiness::unready(reason),
                 None => {
-                    let reason = self.check(&shard_map, &keyspace).await.err();
-                    failures = if reason.is_some() { failures + 1 } else { 0 };
-                    Readiness {
-                        ready: reason.is_none() || (self.health.readiness().ready && failures < FAILURES_MAX),
-                        reason: reason.unwrap_or_default(),
+                    let (mut found, present) = (self.look(&shard_map, &keyspace).await, self.health.standing());
+                    failures = if found.standing < present { failures + 1 } else { 0 };
+                    if (1..FAILURES_MAX).contains(&failures) {
+                        found.standing = present;
                     }
+                    found
                 }
             };
-            let before = self.health.set_readiness(readiness.clone());
-            if before.ready != readiness.ready {
-                tracing::info!(ready = readiness.ready, reason = readiness.reason, "readiness changed");
+            let (before, ready) = (self.health.set_readiness(readiness.clone()), readiness.is_ready());
+            let takes_clients = self.health.takes_clients();
+            self.has_served |= takes_clients;
+            if before.standing != readiness.standing {
+                tracing::info!(ready, takes_clients, reason = readiness.reason, "readiness changed");
             }
             if self.health.serves(KeyspaceId::DEFAULT) != is_serving {
                 is_serving = !is_serving;
                 switch.set(is_serving).await;
             }
-            tokio::time::sleep(if readiness.ready {
+            tokio::time::sleep(if takes_clients {
                 PROBE_INTERVAL
             } else {
                 PROBE_INTERVAL_UNREADY

@@ -284,7 +284,7 @@ impl Recorder {
         let compacted = compacted.filter_map(|(group, store)| Some((group.0, store.compacted_revision()?.0)));
         let [wall, lifetime] = [u128::from(wall_millis()), self.clock.lifetime().as_millis()];
         Look {
-            obstacle: if readiness.ready {
+            obstacle: if readiness.is_ready() {
                 String::new()
             } else {
                 readiness.reason

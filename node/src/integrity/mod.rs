@@ -10,6 +10,7 @@ mod history_hashes;
 mod pace;
 mod rebuild;
 mod schedule;
+mod suspensions;
 mod values;
 mod verdict;
 
@@ -107,9 +108,11 @@ impl IntegrityService {
                 None => {}
             }
             self.stores().damage.set(StateCondition::Trusted);
-            tokio::join!(self.forget_damage(), self.compare_regularly(), self.scrub_regularly());
+            self.forget_damage().await;
         };
-        tokio::join!(checks, self.watch(), self.repair_values());
+        // Beside a rebuild, which never ends if one shard has no other replica.
+        let regular = async { tokio::join!(self.compare_regularly(), self.scrub_regularly()) };
+        tokio::join!(checks, regular, self.watch(), self.repair_values(), self.settle());
     }
 
     fn note_damage_time(&self, seconds: u64) {
@@ -126,6 +129,13 @@ impl IntegrityService {
             if let Some(reason) = self.engine.damage() {
                 status.suspect(reason.to_owned());
             }
+            self.repair_suspended();
+            metrics
+                .shards_suspended
+                .set(i64::try_from(self.stores().suspensions.list().len()).unwrap_or(i64::MAX));
+            metrics
+                .stepped_back
+                .set(i64::from(self.member.peer_health.sickness().is_some()));
             metrics.store_corrupt.set(i64::from(status.alarm().is_some()));
             tokio::time::sleep(WATCH_INTERVAL).await;
         }

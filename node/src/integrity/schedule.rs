@@ -58,6 +58,9 @@ impl IntegrityService {
             let accused = std::mem::take(&mut *self.work.accused.lock().unwrap_or_else(PoisonError::into_inner));
             compared.retain(|group, _| self.stores().get(*group).is_some());
             for (group, store) in self.stores().all() {
+                if self.stores().lacks_state(group) {
+                    continue;
+                }
                 let compacted = checks.after_compaction.and_then(|_| store.compacted_revision());
                 let last = compared.entry(group).or_insert_with(|| LastComparison {
                     at: Instant::now(),

@@ -1,5 +1,6 @@
 //! What the request layer runs on in production: tokio, the connections to other members, and this node's event loop.
 
+mod health;
 mod lifecycle;
 mod memory;
 mod traces;
@@ -32,6 +33,7 @@ use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::SoftState;
 use althing_raft::roster::Footprint;
 use althing_routing::group_status::GroupStatus;
+use althing_routing::health::{MemberHealth, MemberVitals};
 use althing_routing::keyspace::COMMAND_BYTES_MAX;
 use althing_routing::lock_queues::LockQueues;
 use althing_routing::message::{ShardRequest, ShardResponse};
@@ -47,6 +49,7 @@ use althing_routing::watch::Feeds;
 use althing_shard::envelope::BootNonce;
 use althing_shard::load::MemberCapacity;
 use althing_shard::map::Work;
+use althing_shard::multi_raft::Participation;
 use althing_shard::{Done, Event, Refusal};
 use althing_store::ops::{KeyRange, Range, Txn};
 use althing_store::{ChangeQuery, CommandResult, HashQuery, Locks, RangeAnswer, SledStore, StoreError};
@@ -99,6 +102,7 @@ struct Inner {
     feeds: Arc<Feeds>,
     tenants: Arc<Tenants>,
     load: Arc<ThreadLoad>,
+    health: Arc<MemberHealth>,
     read_turns: ReadTurns,
     steps: Arc<ReplicaSteps>,
     rpc: Arc<RpcClient>,
@@ -141,6 +145,7 @@ impl Member {
             tenants: Arc::clone(&replicas.tenants),
             read_turns: ReadTurns::default(),
             load: Arc::clone(&replicas.load),
+            health: Arc::clone(&replicas.health),
             steps,
             rpc,
             metrics: Arc::clone(&setup.metrics),
@@ -350,6 +355,14 @@ impl Replicas for Member {
         self.0.status.led_groups()
     }
 
+    fn leaderless_groups(&self) -> Vec<GroupId> {
+        self.0.status.leaderless_groups()
+    }
+
+    fn health(&self) -> Option<&MemberHealth> {
+        Some(&self.0.health)
+    }
+
     fn has_left(&self) -> bool {
         self.0.membership.has_left()
     }
@@ -384,6 +397,7 @@ impl Replicas for Member {
 
     async fn propose(&self, group: GroupId, command: Bytes) -> Result<(CommandResult, Timeline), ReplicaError> {
         self.refuse_if_superseded().await?;
+        self.refuse_if_suspended(group)?;
         let _counted = self.0.metrics.pending(group.0);
         let answer = {
             let _proposes = wait_for(WaitPlace::Quorum);
@@ -439,6 +453,7 @@ impl Replicas for Member {
         if group != GroupId::META {
             self.refuse_if_superseded().await?;
         }
+        self.refuse_if_suspended(group)?;
         let _confirms = wait_for(WaitPlace::Quorum);
         let _span = self.stage_span("read index", group);
         self.0.replicas.catch_up(group, footprint).await
@@ -447,6 +462,9 @@ impl Replicas for Member {
     async fn ask(&self, group: GroupId, request: GroupRequest) -> Result<Done, ReplicaError> {
         if group != GroupId::META {
             self.refuse_if_superseded().await?;
+        }
+        if matches!(request, GroupRequest::Resolve { .. }) {
+            self.refuse_if_suspended(group)?;
         }
         let _asks = wait_for(WaitPlace::Quorum);
         self.0.replicas.request(group, request).await
@@ -573,19 +591,19 @@ impl Platform for Member {
     }
 
     fn capacity(&self) -> Option<MemberCapacity> {
-        let volume = &self.0.volume;
-        let is_measured = volume.space().size > 0;
-        let disk_free = if is_measured {
-            volume.free_for_clients()
-        } else {
-            u64::MAX
-        };
-        let capacity = MemberCapacity::new(
-            self.0.memory_limit.index_budget(),
-            disk_free,
-            self.0.stores.index_bytes(),
-        );
-        Some(capacity.with_over_share(self.tenants().over_share()))
+        Some(self.measure_capacity())
+    }
+
+    fn disk_room(&self) -> u64 {
+        self.0.volume.room()
+    }
+
+    fn vitals(&self) -> MemberVitals {
+        self.take_vitals()
+    }
+
+    fn set_participation(&self, group: GroupId, participation: Participation) {
+        self.0.replicas.set_participation(group, participation);
     }
 
     fn deletion_bytes_max(&self) -> u64 {

@@ -4,6 +4,8 @@
 //! writes of single keys itself, if no earlier entry of their group is still under way. It never waits for them: what needs the disk or a
 //! lock goes to the thread.
 
+mod isolation;
+
 use crate::clock::Clock;
 use crate::mailbox::Mailbox;
 use crate::memory_limit::MemoryLimit;
@@ -13,6 +15,7 @@ use crate::replica::pending::PendingRequests;
 use crate::replica::shared::Shared;
 use crate::runtime::die;
 use crate::storage::groups::{Groups, Store};
+use crate::storage::suspensions::ApplyFailure;
 use crate::storage::volume_status::{DiskWait, WriterStatus};
 use crate::telemetry::metrics::{Metrics, Shard};
 use althing_raft::entry::SnapshotMeta;
@@ -23,10 +26,11 @@ use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::Item;
 use althing_store::CommandResult;
-use std::collections::BTreeMap;
+use isolation::catch_panic;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::sync::mpsc;
 
 /// Items that the event loop applies itself at most: some dozen microseconds, during which its thread serves no client.
@@ -39,10 +43,6 @@ const WRITE_OUT_WEIGHT: usize = HERE_UNWRITTEN_MAX / 2;
 /// Each entry counts so many bytes more towards a checkpoint, for what it takes in the log's memory until then. So a checkpoint
 /// is due after 16,384 entries at most. etcd's `--snapshot-count` is 10,000.
 const ENTRY_WEIGHT: usize = 1 << 10;
-/// How long an entry waits for the repair of a value that it reads. Other groups may wait behind it, so the member then restarts
-/// with that group suspended.
-const REPAIR_WAIT_MAX: Duration = Duration::from_secs(3);
-const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What the event loop and the apply thread share.
 pub(crate) struct Applier {
@@ -70,6 +70,8 @@ pub(crate) struct Applier {
     births: mpsc::UnboundedSender<Birth>,
     /// Items of each group that were handed over and are not answered yet.
     handed: Mutex<BTreeMap<GroupId, usize>>,
+    /// Those of them that suspended groups hold back. The Raft core's apply backlog bounds them.
+    parked: Mutex<BTreeMap<GroupId, Vec<Item>>>,
     /// See [`HERE_UNWRITTEN_MAX`].
     unwritten: AtomicUsize,
     /// The thread knows that something waits for the engine.
@@ -117,6 +119,7 @@ impl Applier {
             wait: Arc::clone(&progress.wait),
             births,
             handed: Mutex::default(),
+            parked: Mutex::default(),
             unwritten: AtomicUsize::new(0),
             told: AtomicBool::new(false),
             bytes: AtomicUsize::new(0),
@@ -169,6 +172,7 @@ impl Applier {
         // A snapshot that is being installed lies between.
         if next != Some(applied.position.index.next())
             || has_full_batch
+            || self.groups.crashes.concerns(group)
             || self.groups.digests.first_among(group, items).is_some()
         {
             return false;
@@ -178,8 +182,9 @@ impl Applier {
             return false;
         }
         let started = self.clock.instant();
-        match store.try_apply_awaited(&batch.items, batch.meta.clone(), &|item| batch.waiters[item].is_some()) {
-            Ok(Some(results)) => {
+        let apply = || store.try_apply_awaited(&batch.items, batch.meta.clone(), &|item| batch.waiters[item].is_some());
+        match catch_panic(&store, &batch, apply) {
+            Some(Ok(Some(results))) => {
                 self.applied(group, &store, &batch, results, started, committed);
                 self.groups.note_change(group);
                 let weight = batch.bytes + items.len() * ENTRY_WEIGHT;
@@ -190,23 +195,41 @@ impl Applier {
                 }
                 true
             }
-            Ok(None) => false,
-            Err(error) => die("committed entries cannot be applied", &error),
+            // The thread deals with failures.
+            None | Some(Ok(None) | Err(_)) => false,
         }
     }
 
     /// Applies on the thread, or in its pool.
     pub(super) fn apply(&self, group: GroupId, store: &Store, items: Vec<Item>, committed: Instant) {
-        let count = items.len();
-        for mut items in cut(items) {
-            while let Some(count) = self.groups.digests.first_among(group, &items) {
-                self.apply_batch(group, store, items.drain(..count).collect(), committed);
-                self.groups.digests.reached(store);
+        let (count, mut batches) = (items.len(), VecDeque::from(cut(items)));
+        while !self.parked().contains_key(&group)
+            && let Some(mut items) = batches.pop_front()
+        {
+            let digest_after = self.groups.digests.first_among(group, &items);
+            if let Some(count) = digest_after.filter(|count| *count < items.len()) {
+                batches.push_front(items.split_off(count));
             }
-            if !items.is_empty() {
-                self.apply_batch(group, store, items, committed);
+            match self.apply_batch(group, store, &items, committed) {
+                Ok(()) if digest_after.is_some() => self.groups.digests.reached(store),
+                Ok(()) => {}
+                // One by one, so that all replicas stop at the same entry.
+                Err(_) if items.len() > 1 => items.into_iter().rev().for_each(|item| batches.push_front(vec![item])),
+                Err(failure) => {
+                    self.groups.suspensions.add(group, items[0].position.index, failure);
+                    batches.push_front(items);
+                    break;
+                }
             }
         }
+        let left: Vec<Item> = batches.into_iter().flatten().collect();
+        self.count_off(group, count - left.len());
+        if !left.is_empty() {
+            self.parked().entry(group).or_default().extend(left);
+        }
+    }
+
+    fn count_off(&self, group: GroupId, count: usize) {
         let mut handed = self.handed();
         match handed.get_mut(&group) {
             Some(left) if *left > count => *left -= count,
@@ -214,41 +237,31 @@ impl Applier {
         }
     }
 
-    fn apply_batch(&self, group: GroupId, store: &Store, items: Vec<Item>, committed: Instant) {
+    fn apply_batch(
+        &self,
+        group: GroupId,
+        store: &Store,
+        items: &[Item],
+        committed: Instant,
+    ) -> Result<(), ApplyFailure> {
         let started = self.clock.instant();
-        let batch = decode(store.applied(), items);
-        let apply = || batch.apply(store, |group| self.groups.get(group));
-        let applied = loop {
-            match if batch.is_small() { self.soon(apply) } else { apply() } {
-                Err(error) if error.awaits_repair() && self.clock.instant() < started + REPAIR_WAIT_MAX => {
-                    self.groups.damage.note(&error);
-                    std::thread::sleep(REPAIR_POLL_INTERVAL);
-                }
-                Err(error) if error.awaits_repair() => {
-                    self.groups.suspend([group], error.to_string(), true);
-                    break Err(error);
-                }
-                applied => break applied,
-            }
-        };
-        match applied {
-            Ok(Applied { results, split_off }) => {
-                if let Some(split_off) = split_off {
-                    let admitted = split_off.admit(|child| self.groups.get(child).is_some());
-                    let (child, born) =
-                        admitted.unwrap_or_else(|error| die("a split creates a shard that is here already", &error));
-                    self.groups.insert(child, born);
-                    // The receiver is gone if the node goes down; the next start finds the group.
-                    let _ = self.births.send(Birth { parent: group, child });
-                }
-                self.applied(group, store, &batch, results, started, committed);
-                for group in batch.changed(group) {
-                    self.groups.note_change(group);
-                    self.feeds.applied(group);
-                }
-            }
-            Err(error) => die("committed entries cannot be applied", &error),
+        let batch = decode(store.applied(), items.to_vec());
+        let Applied { results, split_off } = self.attempt(store, &batch)?;
+        self.groups.suspensions.remove(group);
+        if let Some(split_off) = split_off {
+            let admitted = split_off.admit(|child| self.groups.get(child).is_some());
+            let (child, born) =
+                admitted.unwrap_or_else(|error| die("a split creates a shard that is here already", &error));
+            self.groups.insert(child, born);
+            // The receiver is gone if the node goes down; the next start finds the group.
+            let _ = self.births.send(Birth { parent: group, child });
         }
+        self.applied(group, store, &batch, results, started, committed);
+        for group in batch.changed(group) {
+            self.groups.note_change(group);
+            self.feeds.applied(group);
+        }
+        Ok(())
     }
 
     fn applied(

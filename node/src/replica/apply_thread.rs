@@ -39,6 +39,9 @@ const SWEEP_PAUSE: Duration = Duration::from_secs(1);
 /// Most time that a keyspace is charged for a batch in the pool, during which it kept no other one from this thread.
 const POOLED_CHARGE_MAX: Duration = TURN;
 
+/// How often an entry is tried that waits for a repair, and how soon one whose retry is ordered.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
 /// A job returns who pays for it, and how much.
 type BatchPool = ApplyPool<(Share, Duration)>;
 
@@ -72,6 +75,7 @@ impl ApplyThread {
         let mut leaving = Vec::new();
         let mut sweep_at = Some(self.applier.clock.instant());
         let mut write_at: Option<Instant> = None;
+        let mut retry_at: Option<Instant> = None;
         let mut applied_at: Option<Instant> = None;
         let mut backlog = Backlog::default();
         let mailbox = Arc::clone(&self.applier.mailbox);
@@ -84,7 +88,7 @@ impl ApplyThread {
         loop {
             let mailbox = &self.applier.mailbox;
             let jobs = if backlog.is_empty() {
-                mailbox.take(sweep_at.into_iter().chain(write_at).min())
+                mailbox.take(sweep_at.into_iter().chain(write_at).chain(retry_at).min())
             } else {
                 mailbox.take_now()
             };
@@ -139,6 +143,7 @@ impl ApplyThread {
                 idle = false;
                 owes_sweep |= unswept.remove(&group);
             }
+            retry_at = self.retry_suspended(retry_at, &mut backlog);
             let has_changes = self.take_changes(&mut active);
             write_at = self.write_out(write_at, &mut active, &pool);
             if self.applier.checkpoint_due() {
@@ -161,6 +166,26 @@ impl ApplyThread {
                 shared_bytes = self.share_indexes(&active);
             }
         }
+    }
+
+    /// Gives suspended groups the tries that are due. Says when to come again.
+    fn retry_suspended(&self, due: Option<Instant>, backlog: &mut Backlog) -> Option<Instant> {
+        let (suspensions, now) = (&self.applier.groups.suspensions, self.applier.clock.instant());
+        if due.is_some_and(|due| due > now) {
+            return due;
+        }
+        for group in due.map(|_| suspensions.due_retries()).unwrap_or_default() {
+            // Otherwise its batch in the pool would overtake them.
+            if !backlog.is_paused(group) {
+                backlog.add_first(
+                    group,
+                    self.applier.tenants.shares().of(group),
+                    self.applier.unpark(group),
+                    now,
+                );
+            }
+        }
+        suspensions.has_any().then(|| now + RETRY_PAUSE)
     }
 
     /// Measures the groups that have changed; `false` if none has.
@@ -296,6 +321,7 @@ impl ApplyThread {
         let store = self.applier.groups.get(group)?;
         self.applier.groups.remove(group);
         self.imports.remove(group);
+        self.applier.end_suspension(group);
         if let Err(error) = store.retire() {
             die("the state of a group that left cannot be deleted", &error);
         }
@@ -315,6 +341,7 @@ impl ApplyThread {
         match installed {
             Ok(installed) => {
                 tracing::info!(%group, index = %meta.position.index, "installed a snapshot");
+                self.applier.end_suspension(group);
                 self.applier
                     .event_loops
                     .tell(Event::Installed { group, meta: installed });

@@ -70,6 +70,15 @@ impl Backlog {
         pending.handed.push_back((items.into_iter(), committed));
     }
 
+    /// Adds what comes before all that waits of a group.
+    pub(super) fn add_first(&mut self, group: GroupId, share: Share, items: Vec<Item>, committed: Instant) {
+        let added = usize::from(!items.is_empty());
+        self.add(group, share, items, committed);
+        if let Some(pending) = self.groups.get_mut(&group) {
+            pending.handed.rotate_right(added);
+        }
+    }
+
     /// The next batch. To be followed by [`Backlog::took`]. An entry that may take long is the last one of its batch: other
     /// keyspaces may wait for their turn, and a large deletion is applied alone.
     pub(super) fn next(&mut self) -> Option<Ready> {

@@ -14,6 +14,7 @@ use althing_raft::ids::{GroupId, Index, MemberId, Now};
 use althing_raft::io::RequestId;
 use althing_raft::roster::{Footprint, ReadSpec};
 use althing_routing::platform::{GroupRequest, ReplicaError};
+use althing_shard::multi_raft::Participation;
 use althing_shard::multi_raft::{GROUP_REQUESTS_RESERVED, GroupView, REQUESTS_MAX};
 use althing_shard::{Done, Event, Refusal, WriteToken};
 use bytes::Bytes;
@@ -156,6 +157,12 @@ impl ReplicaHandle {
     /// Tells the event loop that something happened.
     pub(crate) fn tell(&self, event: Event) {
         self.event_loops.tell(event);
+    }
+
+    pub(crate) fn set_participation(&self, group: GroupId, participation: Participation) {
+        self.event_loops
+            .of(group)
+            .push(Job::Participation(group, participation));
     }
 
     /// See [`althing_raft::Raft::rely_on_survivors`].

@@ -12,13 +12,14 @@ use crate::storage::volume_status::DiskWait;
 use crate::telemetry::metrics::Metrics;
 use althing_admin::history::{EventKind, HistoryEvent};
 use althing_raft::io::StoredAppend;
+use althing_routing::health::SyncTimes;
 use althing_routing::stored_append::UnreadAppend;
 use althing_shard::{Event, WriteToken};
 use althing_wal::{Wal, WalError};
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
@@ -44,6 +45,7 @@ pub(crate) struct Writer {
     pub(crate) starved: Arc<AtomicBool>,
     /// Shows whether the volume answers.
     pub(crate) wait: Arc<DiskWait>,
+    pub(crate) syncs: Arc<Mutex<SyncTimes>>,
     /// Takes what is to be read back and sent.
     pub(crate) reader: SyncSender<UnreadAppend>,
     /// Measures the volume.
@@ -218,6 +220,12 @@ impl Writer {
         let took = ended.duration_since(started);
         metrics.wal_fsync.observe(took.as_secs_f64());
         metrics.recent.syncs.add(took);
+        if last.iter().any(Option::is_some) {
+            self.syncs
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .add(self.clock.now(), took);
+        }
         if took >= SLOW_SYNC {
             let text = format!("a sync of the log took {:.1} s", took.as_secs_f64());
             metrics.recent.note(HistoryEvent::new(EventKind::SlowSync, "", text));

@@ -4,6 +4,7 @@ use althing_raft::entry::SnapshotMeta;
 use althing_raft::ids::{GroupId, Index, LogPosition, MemberId};
 use althing_raft::io::StoredAppend;
 use althing_shard::multi_raft::GroupView;
+use althing_shard::multi_raft::Participation;
 use althing_shard::{Event, GroupStart, Item, WriteToken};
 use althing_wal::GroupWrite;
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ pub(crate) enum Job {
     LostEntries,
     /// Campaign among the survivors of a lost quorum.
     CampaignAmong(GroupId, BTreeSet<MemberId>),
+    Participation(GroupId, Participation),
     /// Start a group.
     Start(Box<GroupStart>),
     /// Say how the groups are.

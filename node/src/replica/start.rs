@@ -14,6 +14,7 @@ use crate::storage::groups::{Groups, SnapshotImports};
 use crate::storage::volume_status::VolumeStatus;
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
+use althing_routing::health::MemberHealth;
 use althing_routing::keyspace::COMMAND_BYTES_MAX;
 use althing_routing::lifecycle::ReplicaRegister;
 use althing_routing::lock_queues::LockQueues;
@@ -55,6 +56,8 @@ pub(crate) struct Replicas {
     /// Whether this member and its peers belong to the cluster.
     pub(crate) membership: Arc<Membership>,
     pub(crate) load: Arc<ThreadLoad>,
+    /// How this member compares with its peers.
+    pub(crate) health: Arc<MemberHealth>,
     shared: Arc<Shared>,
 }
 
@@ -78,6 +81,7 @@ impl Replicas {
             feeds: Arc::clone(&shared.feeds),
             tenants: Arc::clone(&shared.tenants),
             imports: Arc::default(),
+            health: Arc::default(),
             load: Arc::clone(&shared.load),
             membership: Arc::new(membership),
             shared: Arc::new(shared),
@@ -155,6 +159,7 @@ impl Replicas {
             clock: shared.clock,
             starved: Arc::clone(&volume.log.starved),
             wait: Arc::clone(&volume.log.wait),
+            syncs: Arc::clone(&volume.syncs),
             reader,
             disk_space: volume.disk_space.clone(),
             reserve: shared.config.volume_reserve_bytes,
@@ -233,6 +238,7 @@ impl ReplicaThreads {
             let log = self.log_writer.join().and(self.log_reader.join());
             self.shared.apply.close();
             let apply = self.apply.join();
+            self.shared.groups.crashes.settle();
             self.shared.pending_requests.close();
             // The checkpoint thread ends with the apply thread, which wakes it, and makes a last checkpoint.
             log.and(apply).and(self.checkpoint.join())

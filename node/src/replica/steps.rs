@@ -74,6 +74,13 @@ impl ReplicaSteps {
     /// # Errors
     /// As [`Self::start`].
     pub(crate) fn start_all(&self, found: BTreeMap<GroupId, FoundGroup>) -> Result<(), LifecycleError> {
+        // The meta group and one shard have no neighbour to save.
+        if found.len() > 2 {
+            self.shared
+                .groups
+                .crashes
+                .begin(&self.shared.config.data_dir, |group| found.contains_key(&group));
+        }
         for (group, found) in &found {
             self.shared.groups.insert(*group, Arc::clone(&found.store));
         }

@@ -19,7 +19,7 @@ use althing_api::keyspace::{
 use althing_api::render::ETCD_API_VERSION;
 use althing_api::user_and_keyspace;
 use althing_raft::ids::{GroupId, MemberId};
-use althing_routing::keyspace::{KeyspaceRouter, grows};
+use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::local::failed;
 use althing_routing::platform::{Env as _, Replicas as _};
 use althing_routing::tenants::Tenant;
@@ -27,7 +27,7 @@ use althing_shard::map::{KeyspaceId, RouteTable};
 use althing_shard::meta::tenants::TenantMap;
 use althing_shard::route::ReadConsistency;
 use althing_store::AccessError;
-use althing_store::ops::{Command, OpError, OpResult, Range, RangeResult, Revision, Txn};
+use althing_store::ops::{Command, OpResult, Range, RangeResult, Revision, Txn};
 use async_trait::async_trait;
 use std::pin::pin;
 use std::sync::Arc;
@@ -197,9 +197,6 @@ impl Kv for RoutedKeyspace {
         // No learner has been ready, and that is cheaper to ask.
         if !self.member.health.has_been_ready() && self.member.awaits_promotion() {
             return Err(KeyspaceError::Learner);
-        }
-        if self.member.volume.refuses(grows(&command)) {
-            return Err(OpError::NoSpace.into());
         }
         let mut asked = self.member.activity.command(self.id, &command);
         let work = pin!(self.router.execute(command));
@@ -444,8 +441,8 @@ impl Keyspace for RoutedKeyspace {
 
     fn has_leader(&self) -> bool {
         self.table().is_ok_and(|table| {
-            let shards = table.shards().iter().map(|route| route.group);
-            self.member.status.any_led(shards) && self.member.membership.superseded_by().is_none()
+            let mut shards = table.shards().iter();
+            shards.any(|route| self.member.is_led(route.group)) && self.member.membership.superseded_by().is_none()
         })
     }
 

@@ -4,7 +4,7 @@ use crate::activity::Activity;
 use crate::diagnostics::memory::MemoryParts;
 use crate::diagnostics::recorder::Recorder;
 use crate::diagnostics::scrape::Scraper;
-use crate::health::Health;
+use crate::health::{Health, Standing};
 use crate::memory_limit::MemoryLimit;
 use crate::net::connection_limits::ConnectionSlots;
 use crate::node_info::NodeInfo;
@@ -20,6 +20,7 @@ use crate::storage::volume_status::VolumeStatus;
 use crate::transport::Transport;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::group_status::GroupStatus;
+use althing_routing::health::MemberHealth;
 use althing_routing::member_info::MemberInfo;
 use althing_routing::tenants::Tenants;
 use althing_shard::lessor::shortest_ttl;
@@ -39,6 +40,8 @@ pub(crate) struct LocalMember {
     pub(crate) volume: Arc<VolumeStatus>,
     pub(crate) memory_limit: Arc<MemoryLimit>,
     pub(crate) health: Arc<Health>,
+    /// How it compares with its peers.
+    pub(crate) peer_health: Arc<MemberHealth>,
     /// The connections of clients.
     pub(crate) client_slots: Arc<ConnectionSlots>,
     pub(crate) defragmenter: Arc<Defragmenter>,
@@ -80,6 +83,15 @@ pub(crate) fn listed_id(member: MemberId, info: &MemberInfo) -> u64 {
 impl LocalMember {
     pub(crate) fn info_of(&self, member: MemberId) -> Option<MemberInfo> {
         Some(MemberInfo::decode(&self.stores.get(GroupId::META)?.member(member)?))
+    }
+
+    /// Whether a request to a shard finds a leader, as far as this member knows without a message.
+    pub(crate) fn is_led(&self, group: GroupId) -> bool {
+        // Without a replica, it only knows whether it is cut off itself.
+        let is_elsewhere = || self.stores.get(group).is_none() && self.health.standing() == Standing::Degraded;
+        (self.status.all_led([group]) && !self.stores.suspensions.contains(group))
+            || self.peer_health.is_withdrawn(group)
+            || is_elsewhere()
     }
 
     /// Whether this member waits for its promotion.
@@ -153,6 +165,7 @@ impl LocalMember {
             memory_limit: Arc::clone(&setup.memory_limit),
             health,
             client_slots,
+            peer_health: Arc::clone(&replicas.health),
             defragmenter: Arc::new(defragmenter),
             scraper: Arc::new(scraper),
             memory,

@@ -145,6 +145,11 @@ impl DiskSpace {
         free >= least && self.takes_commands(free)
     }
 
+    /// Whether with so much free, replicas must stop growing: half of the reserve is gone.
+    pub(crate) fn is_exhausted(&self, free: u64) -> bool {
+        free < self.reserve / 2 || !self.takes_commands(free)
+    }
+
     /// Whether with so much free there is room for what the member can do without.
     #[must_use]
     pub(crate) fn takes_extras(&self, free: u64) -> bool {

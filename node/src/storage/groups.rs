@@ -1,5 +1,7 @@
 //! The state machines of this node's replicas.
 
+use super::crash_guard::CrashGuard;
+use super::suspensions::Suspensions;
 use crate::storage::damage_record::{DamageRecord, RepairStep};
 use crate::storage::damage_status::DamageStatus;
 use crate::storage::digest_points::DigestPoints;
@@ -28,6 +30,8 @@ pub(crate) struct Groups {
     stateless: RwLock<BTreeMap<GroupId, (Index, Index)>>,
     pub(crate) damage: DamageStatus,
     pub(crate) digests: DigestPoints,
+    pub(crate) suspensions: Suspensions,
+    pub(crate) crashes: CrashGuard,
 }
 
 /// While it exists, the member deletes compacted history without a rest.

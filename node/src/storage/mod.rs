@@ -2,6 +2,7 @@
 
 pub(crate) mod atomic_file;
 mod checked_json;
+pub(crate) mod crash_guard;
 pub(crate) mod damage_record;
 pub(crate) mod damage_status;
 mod digest_points;
@@ -22,6 +23,7 @@ pub mod recovery;
 mod salvage;
 pub(crate) mod shard_recovery;
 pub(crate) mod states;
+pub(crate) mod suspensions;
 pub(crate) mod volume;
 pub(crate) mod volume_status;
 

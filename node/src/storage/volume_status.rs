@@ -6,6 +6,7 @@ use crate::storage::disk_space::{DiskSpace, Volume};
 use crate::telemetry::metrics::Metrics;
 use althing_raft::ids::Now;
 use althing_routing::apply::stands_still;
+use althing_routing::health::SyncTimes;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -15,6 +16,9 @@ use std::time::Duration;
 const MEASURED_FOR_MICROS: u64 = 2_000;
 /// How often the volume is measured.
 const VOLUME_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often its free bytes are sampled in between, for the member's vitals.
+const SAMPLES_PER_INTERVAL: u32 = 20;
 
 /// Since when a thread has been waiting for the volume: a disk that neither answers nor fails keeps it there for ever.
 #[derive(Debug, Default)]
@@ -91,6 +95,7 @@ pub(crate) struct VolumeStatus {
     pub(crate) log: WriterStatus,
     /// The apply thread: committed entries wait with it.
     pub(crate) store: WriterStatus,
+    pub(crate) syncs: Arc<Mutex<SyncTimes>>,
 }
 
 impl VolumeStatus {
@@ -109,8 +114,10 @@ impl VolumeStatus {
             refused: AtomicBool::new(false),
             log: WriterStatus::default(),
             store: WriterStatus::default(),
+            syncs: Arc::default(),
         };
         status.measure();
+        status.free();
         status
     }
 
@@ -218,15 +225,31 @@ impl VolumeStatus {
         !(self.disk_space.clear() && self.disk_space.takes_commands(self.disk_space.free()))
     }
 
-    /// Whether a command must be refused for want of space. `grows`: whether it needs some itself.
-    #[must_use]
-    pub(crate) fn refuses(&self, grows: bool) -> bool {
-        if grows {
-            // A volume that takes growth takes all commands.
-            self.short_of_space()
+    /// Bytes that clients may still fill, a moment ago at most.
+    pub(crate) fn room(&self) -> u64 {
+        if self.short_of_space() { 0 } else { self.last_room() }
+    }
+
+    /// The same as last sampled. It does not ask the disk.
+    pub(crate) fn last_room(&self) -> u64 {
+        let free = self.free.0.load(Ordering::Relaxed);
+        if self.is_short(free) {
+            0
         } else {
-            self.out_of_space()
+            (free - self.reserve).max(1)
         }
+    }
+
+    /// See [`DiskSpace::is_exhausted`]. It does not ask the disk.
+    pub(crate) fn was_exhausted(&self) -> bool {
+        self.disk_space.is_exhausted(self.free.0.load(Ordering::Relaxed))
+    }
+
+    /// See [`SyncTimes::wait`].
+    pub(crate) fn wait_millis(&self) -> u64 {
+        let waiting = self.log_waits().max(self.store_stands().unwrap_or_default());
+        let syncs = self.syncs.lock().unwrap_or_else(PoisonError::into_inner);
+        syncs.wait(self.clock.now(), waiting, self.election_timeout)
     }
 
     /// For how long the log's writer has been waiting for the volume.
@@ -279,7 +302,10 @@ impl VolumeStatus {
             if let Err(error) = self.disk_space.reserve_file().keep(self.space()) {
                 tracing::debug!(%error, "the reserve file cannot be created, so a full volume leaves less room for deletions");
             }
-            tokio::time::sleep(VOLUME_INTERVAL).await;
+            for _ in 0..SAMPLES_PER_INTERVAL {
+                tokio::time::sleep(VOLUME_INTERVAL / SAMPLES_PER_INTERVAL).await;
+                self.free();
+            }
         }
     }
 }

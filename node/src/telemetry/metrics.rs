@@ -316,6 +316,10 @@ metrics! { named;
     store_bytes: Gauge = Gauge::default(), "althing_store_bytes", "Bytes of the state store on disk";
     /// The alarm CORRUPT.
     store_corrupt: Gauge = Gauge::default(), "althing_store_corrupt", "1 while the alarm CORRUPT is raised: the state is damaged, or replicas differ without a majority";
+    /// Replicas that cannot apply their next entry.
+    shards_suspended: Gauge = Gauge::default(), "althing_shards_suspended", "Replicas of this member that cannot apply their next entry";
+    /// Whether the member is sick.
+    stepped_back: Gauge = Gauge::default(), "althing_stepped_back", "1 while the member leaves its work to healthier ones, because of its disk, its memory or cut links";
     /// When damage was found.
     store_damage_time: Gauge = Gauge::default(), "althing_store_damage_timestamp_seconds", "When the damage was found that this process repairs or has repaired; 0 if none was";
     /// Scrubs.

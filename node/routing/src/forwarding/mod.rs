@@ -17,6 +17,7 @@ use crate::shard_client::ShardClient;
 use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
 use crate::tenants::memory::{MemoryUse, UNCOUNTED_BYTES, result_bytes};
+use crate::write_admission::SMALL_WRITE_BYTES;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_shard::map::{FeatureLevel, Route};
 use althing_store::ops::{Command, KeyRange, Range};
@@ -29,8 +30,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A larger request gains little from a batch.
-const ITEM_BYTES_MAX: usize = 4 << 10;
+/// A larger request gains little from a batch, and may have to wait for its admission.
+const ITEM_BYTES_MAX: usize = SMALL_WRITE_BYTES;
 /// Longest wait for the round before.
 const ROUND_TIME_MAX: Duration = Duration::from_millis(250);
 

@@ -6,9 +6,10 @@ use crate::message::{ReadTerms, ShardResponse};
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
 use crate::tenants::memory::UNCOUNTED_BYTES;
+use crate::write_admission::copied_keys;
 use althing_raft::ids::GroupId;
 use althing_store::codec::decode_command;
-use althing_store::ops::{KeyRange, OpError, OpResult, Range};
+use althing_store::ops::{KeyRange, OpResult, Range};
 use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -42,11 +43,11 @@ impl<P: Platform> RequestLayer<P> {
         let (Ok(decoded), Ok(store)) = (decode_command(command.clone()), self.local.store(group)) else {
             return SEND_ALONE;
         };
-        if store.single_keys_bytes(&decoded) > UNCOUNTED_BYTES {
+        if store.single_keys_bytes(&decoded) > UNCOUNTED_BYTES || !copied_keys(&decoded).is_empty() {
             return SEND_ALONE;
         }
-        if self.lacks_memory(group, &decoded) {
-            return ShardResponse::Answer(refused(OpError::NoSpace));
+        if let Err(refusal) = self.admission.admit(group, &decoded, command.len()).await {
+            return executed(Err(refusal));
         }
         executed(self.local.execute(group, command).await.map(|(answer, _)| answer))
     }

@@ -5,8 +5,11 @@
 //! For the others time says it: a member relies on its replica only for [`CONFIRMED_FOR`] after the meta group has
 //! confirmed it, and the change waits longer than that. While authentication is off, a member asks for one confirmation
 //! after its start and no more, so that it costs nothing. [`ENABLE_WAIT`] is for these members.
+//!
+//! Without the meta group, the keyspace's first shard gives the confirmation. So each change is committed there too.
 
 use super::{COMMAND_BYTES_MAX, KeyspaceRouter, ranged};
+use crate::access_floor::AccessFloor;
 use crate::encoding::encoded;
 use crate::member_info::MemberInfo;
 use crate::message::{ReadTerms, ShardRequest, ShardResponse};
@@ -125,6 +128,9 @@ impl<P: Platform> KeyspaceRouter<P> {
                 Ok(None)
             };
         };
+        if self.is_below_floor() {
+            return Err(KeyspaceError::NoLeader);
+        }
         let present = meta.current_revision();
         {
             let known = self.auth.known.read().unwrap_or_else(PoisonError::into_inner);
@@ -139,7 +145,7 @@ impl<P: Platform> KeyspaceRouter<P> {
     /// The keyspace's users with every change that was acknowledged before this was called.
     ///
     /// # Errors
-    /// If the meta group does not answer in time.
+    /// If neither the meta group nor the first shard confirms them in time.
     pub async fn users(&self) -> Result<Arc<AuthState>, KeyspaceError> {
         let came = self.platform.now();
         if !self.is_confirmed(came) {
@@ -152,7 +158,11 @@ impl<P: Platform> KeyspaceRouter<P> {
             let asking = within(self.auth.asking.lock(), limit).await;
             let _asking = asking.ok_or(KeyspaceError::Timeout)?;
             if !self.is_confirmed(came) {
-                self.confirm_auth(&mut retry).await?;
+                let asked = self.platform.now();
+                match within(self.confirm_auth(&mut retry), Box::pin(self.confirm_by_shard())).await {
+                    Some(confirmed) => confirmed?,
+                    None => self.auth.set_confirmed(asked),
+                }
             }
         }
         Ok(self.present_auth()?.state)
@@ -218,6 +228,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                 Ok(Some(next)) => next,
                 unchanged => {
                     // The client may repeat a change that was never answered, because a member did not have it yet.
+                    self.commit_in_shard(present.written_at).await?;
                     self.spread(present.written_at, SPREAD_WAIT).await;
                     return Ok(unchanged.map(|_| ()));
                 }
@@ -241,11 +252,25 @@ impl<P: Platform> KeyspaceRouter<P> {
                 let switched_on = next.enabled() && !present.state.enabled();
                 let wait = if switched_on { ENABLE_WAIT } else { SPREAD_WAIT };
                 let written_down = within(self.write_down(&route, &retry), self.platform.sleep(wait));
-                join(self.spread(answer.revision, wait), written_down).await;
+                let in_force = async {
+                    // First, because confirmations by the shard must have expired too.
+                    self.commit_in_shard(answer.revision).await?;
+                    self.spread(answer.revision, wait).await;
+                    Ok::<_, KeyspaceError>(())
+                };
+                join(in_force, written_down).await.0?;
                 return Ok(Ok(()));
             }
         }
         Err(KeyspaceError::TooManyRequests)
+    }
+
+    async fn commit_in_shard(&self, Revision(users_revision): Revision) -> Result<(), KeyspaceError> {
+        let floor = AccessFloor {
+            users_revision,
+            map_version: 0,
+        };
+        self.raise_floor(floor, &mut self.retry_state()).await
     }
 
     /// Gives a staged keyspace the users of the frozen one that it replaces. To be called at the leader of the meta group.

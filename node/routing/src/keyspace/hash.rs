@@ -1,6 +1,7 @@
 //! The hash of a keyspace's history, by which its members are compared.
 
 use super::KeyspaceRouter;
+use crate::health::serves;
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
 use althing_shard::map::{Route, RouteTable};
@@ -70,7 +71,7 @@ impl<P: Platform> KeyspaceRouter<P> {
     }
 
     async fn hash_in(&self, route: &Route, query: HashQuery) -> Result<HistoryHash, KeyspaceError> {
-        if self.platform.is_voter(route.group) {
+        if serves(&self.platform, route.group) {
             return self.local.hash(route.group, query).await;
         }
         let ask = ShardRequest::Hash {

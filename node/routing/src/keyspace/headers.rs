@@ -52,7 +52,7 @@ impl<P: Platform> KeyspaceRouter<P> {
     pub async fn refresh_revision(&self) {
         if self
             .table()
-            .is_ok_and(|table| !self.local.has(home_of_leases(&table).group))
+            .is_ok_and(|table| self.watches.replica(home_of_leases(&table).group).is_none())
         {
             let present = within(self.watches.ask_present(self.id), self.platform.sleep(REFRESH_TIMEOUT));
             self.answered.tell(present.await.flatten().unwrap_or_default());

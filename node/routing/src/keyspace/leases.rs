@@ -2,6 +2,7 @@
 
 use super::KeyspaceRouter;
 use crate::encoding::encoded;
+use crate::health::serves;
 use crate::leases::message::{LeaseRequest, LeaseResponse, Renewal, TimeToLive};
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
@@ -39,7 +40,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         let mut retry = self.retry_state();
         loop {
             let table = self.served(&mut retry).await?;
-            if self.is_full() || self.platform.short_of_memory() {
+            if self.is_full() {
                 return Err(OpError::NoSpace.into());
             }
             let before = self.present_revision();
@@ -171,7 +172,7 @@ impl<P: Platform> KeyspaceRouter<P> {
     /// Waits until this member has applied what the leader has: as in etcd, a client that reads here afterwards sees it,
     /// also if the read is serializable.
     async fn follow(&self, group: GroupId, retry: &RetryState) {
-        if self.platform.is_voter(group) && self.local.led_term(group).is_err() {
+        if serves(&self.platform, group) && self.local.led_term(group).is_err() {
             let limit = self.platform.sleep(retry.left(self.platform.now()));
             // What the client asked for is done in any case.
             let _ = within(self.platform.catch_up(group, Footprint::All), limit).await;

@@ -2,6 +2,8 @@
 //! a second later.
 
 use super::KeyspaceRouter;
+use crate::encoding::json;
+use crate::health::{defers_to_peers, serves};
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::Platform;
 use crate::queue::FairLock;
@@ -38,17 +40,15 @@ pub(crate) struct SizesQuery {
 impl SizesQuery {
     pub(crate) fn answer(&self, platform: &impl Platform) -> Bytes {
         let size = |group: &u64| Some((*group, size_here(platform, GroupId(*group))?));
-        json(&self.sizes_of.iter().filter_map(size).collect::<BTreeMap<_, _>>())
+        let served = self
+            .sizes_of
+            .iter()
+            .filter(|group| !defers_to_peers(platform, GroupId(**group)));
+        json(&served.filter_map(size).collect::<BTreeMap<_, _>>())
     }
 }
 
-fn json(value: &impl Serialize) -> Bytes {
-    serde_json::to_vec(value)
-        .expect("invariant: numbers always serialise")
-        .into()
-}
-
-fn size_here(platform: &impl Platform, group: GroupId) -> Option<u64> {
+pub(crate) fn size_here(platform: &impl Platform, group: GroupId) -> Option<u64> {
     let store = platform.store(group).filter(|_| platform.is_voter(group))?;
     Some(store.rows_size().without_retained())
 }
@@ -81,17 +81,16 @@ impl<P: Platform> KeyspaceRouter<P> {
         self.quota.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the keyspace has used up its quota or its share of the key index, as far as this member knows without a message.
+    /// Whether the keyspace has used up its quota, or the room of its first shard, as far as this member knows without a message.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let Ok(table) = self.table() else { return false };
+        let lacks_room = |group| serves(&self.platform, group) && self.admission.room(group, false) == 0;
         let was_full = || {
             let meter = self.meter();
             meter.is_full && meter.is_recent(self.platform.now())
         };
-        table.full
-            || self.platform.tenants().is_over_share(|| self.id)
-            || self.is_full_here(&table).unwrap_or_else(was_full)
+        table.full || lacks_room(table.shards()[0].group) || self.is_full_here(&table).unwrap_or_else(was_full)
     }
 
     /// The bytes that count against the quota, of all shards that have a replica here or at a member that responds.
@@ -102,13 +101,18 @@ impl<P: Platform> KeyspaceRouter<P> {
         }
     }
 
+    /// A replica that is withdrawn may be far behind.
+    fn served_size(&self, group: GroupId) -> Option<u64> {
+        size_here(&self.platform, group).filter(|_| !defers_to_peers(&self.platform, group))
+    }
+
     /// `None` if only [`Self::measure_quota`] can tell.
     pub(super) fn is_full_here(&self, table: &RouteTable) -> Option<bool> {
         let Some(quota) = self.tenant.quota_bytes().filter(|_| !table.full) else {
             return Some(table.full);
         };
         let shards = Some(table.shards()).filter(|shards| shards.len() <= FEW_SHARDS)?;
-        let sizes = shards.iter().map(|route| size_here(&self.platform, route.group));
+        let sizes = shards.iter().map(|route| self.served_size(route.group));
         Some(sizes.sum::<Option<u64>>()? >= quota)
     }
 
@@ -138,7 +142,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         let (mut sizes, mut queries) = (BTreeMap::new(), BTreeMap::<MemberId, Vec<u64>>::new());
         self.meter().silent.retain(|_, until| *until > now);
         for route in table.shards() {
-            if let Some(bytes) = size_here(&self.platform, route.group) {
+            if let Some(bytes) = self.served_size(route.group) {
                 sizes.insert(route.group.0, bytes);
                 continue;
             }

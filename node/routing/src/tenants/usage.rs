@@ -139,6 +139,11 @@ impl Tenants {
         usage.any_over_share.store(!over_share.is_empty(), Ordering::Relaxed);
     }
 
+    /// The keyspace of a shard.
+    pub(crate) fn keyspace_of(&self, group: GroupId) -> KeyspaceId {
+        self.account(group, super::memory::MemoryUse::Response).0
+    }
+
     /// The keyspaces that have used up their share of the key index.
     #[must_use]
     pub fn over_share(&self) -> BTreeSet<KeyspaceId> {

@@ -1,5 +1,6 @@
 //! Reads the changes of a shard: at this member if it votes in the shard, otherwise at another one.
 
+use crate::health::serves;
 use crate::local::failed;
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{ChangesAnswer, GroupRequest, Platform, PlatformEvent, Store};
@@ -46,11 +47,11 @@ fn has_none(found: &ChangesAnswer, request: &ChangesRequest) -> bool {
 }
 
 impl<P: Platform> Watches<P> {
-    /// This member's replica of a shard, if it has all of the shard's history.
+    /// This member's replica of a shard, if it has all of the shard's history and is not withdrawn.
     pub(crate) fn replica(&self, group: GroupId) -> Option<Arc<Store<P>>> {
         // In this order: a replica that was closed and opened again meanwhile is empty, and has no vote.
         let store = self.platform.store(group)?;
-        self.platform.is_voter(group).then_some(store)
+        serves(&self.platform, group).then_some(store)
     }
 
     pub(super) fn replicas(&self, group: GroupId) -> Vec<MemberId> {

@@ -18,6 +18,12 @@ pub struct MemberCapacity {
     large_indexes: BTreeMap<u64, u64>,
     /// Keyspaces whose key indexes have used up their share of the budget.
     pub(crate) over_share: BTreeSet<KeyspaceId>,
+    /// It is sick, and takes no leadership and no new replica.
+    #[serde(default)]
+    pub(crate) has_stepped_back: bool,
+    /// Groups whose next entry it cannot apply.
+    #[serde(default)]
+    pub(crate) suspended: BTreeSet<u64>,
 }
 
 impl MemberCapacity {
@@ -34,6 +40,8 @@ impl MemberCapacity {
             disk_free,
             large_indexes,
             over_share: BTreeSet::new(),
+            has_stepped_back: false,
+            suspended: BTreeSet::new(),
         }
     }
 
@@ -41,6 +49,14 @@ impl MemberCapacity {
     #[must_use]
     pub fn with_over_share(self, over_share: BTreeSet<KeyspaceId>) -> Self {
         Self { over_share, ..self }
+    }
+
+    /// Says whether the member has stepped back, and which of its replicas are suspended.
+    #[must_use]
+    pub fn with_health(mut self, has_stepped_back: bool, suspended: impl IntoIterator<Item = GroupId>) -> Self {
+        self.has_stepped_back = has_stepped_back;
+        self.suspended.extend(suspended.into_iter().map(|group| group.0));
+        self
     }
 
     pub(crate) fn index_of(&self, group: GroupId) -> u64 {

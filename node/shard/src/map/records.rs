@@ -77,8 +77,10 @@ impl FeatureLevel {
     pub const TENANTS: Self = Self(4);
     /// A call between members may begin with the context of a trace.
     pub const TRACES: Self = Self(5);
+    /// Members exchange vitals, relay calls, and record changes of a keyspace's users in its first shard.
+    pub const VITALS: Self = Self(6);
     /// That of this release.
-    pub const CURRENT: Self = Self::TRACES;
+    pub const CURRENT: Self = Self::VITALS;
 
     fn is_first(&self) -> bool {
         *self == Self::default()

@@ -1,5 +1,6 @@
 //! One group inside multi-Raft.
 
+use super::Participation;
 use super::revision_allocation::RevisionAllocation;
 use crate::effect::{Done, WriteToken};
 use crate::envelope::Envelope;
@@ -29,6 +30,7 @@ pub(super) struct Gate {
 pub(super) struct Group {
     pub(super) raft: Raft,
     pub(super) soft: SoftState,
+    pub(super) participation: Participation,
     /// The last entry that the state machine has applied.
     pub(super) applied: LogPosition,
     /// The configuration as of the last entry handed to the state machine.
@@ -69,6 +71,7 @@ impl Group {
     pub(super) fn new(raft: Raft, applied: SnapshotMeta, backlog: ApplyBacklog) -> Self {
         Self {
             soft: raft.view().soft,
+            participation: Participation::Full,
             raft,
             applied: applied.position,
             config: applied.config,

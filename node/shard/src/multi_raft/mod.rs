@@ -4,6 +4,7 @@ mod coalesce;
 mod flush;
 mod group;
 mod leader_change;
+mod participation;
 mod peer_liveness;
 mod removal;
 mod requests;
@@ -28,6 +29,7 @@ use bytes::Bytes;
 use coalesce::coalesce;
 use flush::forwarded_bytes;
 use group::Group;
+pub use participation::Participation;
 use peer_liveness::PeerLiveness;
 pub use peer_liveness::WAKES_PER_TURN_MAX;
 pub use revision_allocation::{ALLOCATIONS_MAX, REVISIONS_PER_ALLOCATION_MAX, WAITING_COMMANDS_MAX};
@@ -424,7 +426,7 @@ impl MultiRaft {
             }
             Event::StoreStands(stands) => {
                 self.store_stands = stands;
-                self.tell_all(now, &Input::StoreStands(stands || self.log_stands));
+                self.tell_stalls(now);
             }
             Event::Written(token) => {
                 // A token covers all earlier ones.
@@ -490,6 +492,9 @@ impl MultiRaft {
         // a core.
         let for_core = !matches!(message.body, Body::Snapshot { .. } | Body::Alive { .. });
         if !for_core || message.to != self.config.me || message.from == self.config.me {
+            return;
+        }
+        if self.groups.get(&message.group).is_some_and(Group::is_paused) {
             return;
         }
         let message = match self.keep_for_stamps(message) {
@@ -562,7 +567,7 @@ impl MultiRaft {
         let oldest = self.writes.first_key_value();
         let stands = oldest.is_some_and(|(_, write)| now.since(write.since) >= patience);
         if std::mem::replace(&mut self.log_stands, stands) != stands && !self.store_stands {
-            self.tell_all(now, &Input::StoreStands(stands));
+            self.tell_stalls(now);
         }
     }
 

@@ -123,7 +123,9 @@ impl MultiRaft {
         if expected.is_some_and(|expected| expected != current) {
             return self.turn.complete(request, Err(Refusal::Conflict { current }));
         }
-        if matches!(step, ConfigStep::AddLearner(_)) && group.holds_reshaping() {
+        if matches!(step, ConfigStep::AddLearner(member) if !group.soft.config.contains(member))
+            && group.holds_reshaping()
+        {
             // The log must first be compacted past the entry.
             return self.turn.complete(request, Err(Refusal::ChangeInFlight));
         }

@@ -53,7 +53,7 @@ impl MultiRaft {
     pub(super) fn absorb(&mut self, now: Now, id: GroupId, output: Output) {
         let Output {
             persist,
-            messages,
+            mut messages,
             stored,
             apply,
             reads,
@@ -67,6 +67,9 @@ impl MultiRaft {
         self.turn.touched.insert(id);
         if let Some(group) = self.groups.get_mut(&id) {
             group.deadline = next_deadline;
+            if group.is_paused() {
+                messages.clear();
+            }
         }
         if let Some(persist) = persist {
             self.turn.writes.push(GroupWrite {

@@ -126,7 +126,7 @@ impl PlanBuilder<'_> {
     }
 
     fn has_space(&self, member: MemberId) -> bool {
-        self.view.members().get(&member).is_some_and(|view| !view.is_crowded)
+        self.view.members().get(&member).is_some_and(|view| !view.is_crowded) && !self.view.has_stepped_back(member)
     }
 
     pub(super) fn is_movable(&self, usage: &ClusterUsage, group: GroupId) -> bool {
@@ -141,7 +141,7 @@ impl PlanBuilder<'_> {
         };
         let heirs = leader.seen.config.voters.intersection(&usage.members);
         heirs
-            .filter(|to| **to != from && self.view.caught_up(leader, **to))
+            .filter(|to| **to != from && self.view.caught_up(leader, **to) && self.view.would_lead(**to, group))
             .map(|to| usage.transfer(group, from, *to))
             .collect()
     }

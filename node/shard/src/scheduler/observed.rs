@@ -42,8 +42,7 @@ impl Observed {
         heard.is_some_and(|heard| now.since(heard) <= limits.reach)
     }
 
-    /// Keyspaces that have used up their share of a member's key index, each with such a member. A follower applies whatever
-    /// its leader takes, so all members must refuse their puts.
+    /// Keyspaces that have used up their share of a member's key index, each with such a member.
     #[must_use]
     pub fn over_share(&self, now: Now, limits: &Limits) -> BTreeMap<KeyspaceId, MemberId> {
         let mut found = BTreeMap::new();
@@ -54,6 +53,22 @@ impl Observed {
             found.extend(keyspaces.map(|keyspace| (*keyspace, member)));
         }
         found
+    }
+
+    /// The groups whose leaders cannot apply their next entries. Any replica that could would have taken over.
+    #[must_use]
+    pub fn suspended(&self, now: Now, limits: &Limits) -> Vec<GroupId> {
+        let leaders = self
+            .leaders(|member| self.is_reachable(member, now, limits))
+            .into_iter();
+        let is_suspended = |group: GroupId, leader| {
+            self.load
+                .capacity(leader)
+                .is_some_and(|has| has.suspended.contains(&group.0))
+        };
+        leaders
+            .filter_map(|(group, (leader, _))| is_suspended(group, leader).then_some(group))
+            .collect()
     }
 
     /// What the leader of each group reports, of the members that `counts` accepts.

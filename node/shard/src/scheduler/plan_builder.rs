@@ -46,7 +46,7 @@ impl<'a> PlanBuilder<'a> {
             let mut site = Site::of(record);
             let is_promoted = seen.members.get(member).is_some_and(|report| !report.is_learner);
             site.active = record.state == crate::map::MemberState::Active && is_promoted;
-            site.reachable = view.reachable(*member);
+            site.reachable = view.reachable(*member) && !view.has_stepped_back(*member);
             site.dead = view.dead(*member);
             sites.insert(*member, site);
         }

@@ -13,7 +13,7 @@ impl PlanBuilder<'_> {
     /// a put. So a keyspace can exceed its quota by what is written until they have the new map, some hundred
     /// milliseconds.
     pub(super) fn tend_quotas(&mut self) {
-        let over_share = self.view.over_share();
+        let over_share = self.view.over_share(self.state);
         for (id, record) in &self.state.keyspaces {
             // A change of the same row that this plan already has goes first: this one would overwrite it.
             if !self.has_room() || self.changes_keyspace(*id) {

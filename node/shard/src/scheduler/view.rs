@@ -1,7 +1,9 @@
 //! The members' reports, by group.
 
 use crate::load::LoadHistory;
+use crate::map::FeatureLevel;
 use crate::map::KeyspaceId;
+use crate::meta::MetaState;
 use crate::scheduler::{GroupReport, Limits, MemberView, Observed};
 use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, Index, MemberId, Now};
@@ -60,8 +62,43 @@ impl<'a> View<'a> {
         self.seen.is_reachable(member, self.now, self.limits)
     }
 
-    pub(super) fn over_share(&self) -> BTreeMap<KeyspaceId, MemberId> {
-        self.seen.over_share(self.now, self.limits)
+    /// Keyspaces with a shard that has no majority without a member at which they exceed their share, each with such a member.
+    pub(super) fn over_share(&self, state: &MetaState) -> BTreeMap<KeyspaceId, MemberId> {
+        let mut found = BTreeMap::new();
+        let anywhere = self.seen.over_share(self.now, self.limits);
+        for shard in state
+            .shards
+            .values()
+            .filter(|shard| !shard.sequencer && anywhere.contains_key(&shard.keyspace))
+        {
+            let is_over = |member: &MemberId| {
+                self.load()
+                    .capacity(*member)
+                    .is_some_and(|has| has.over_share.contains(&shard.keyspace))
+            };
+            let live = shard.replicas.iter().copied().filter(|member| self.reachable(*member));
+            let (over, roomy): (Vec<MemberId>, Vec<MemberId>) = live.partition(is_over);
+            // A member of an earlier release cannot pause its replica, and applies whatever its leader takes.
+            let is_needed = |member: &MemberId| {
+                roomy.len() <= shard.replicas.len() / 2
+                    || self.members()[member]
+                        .features
+                        .is_some_and(|level| level < FeatureLevel::VITALS)
+            };
+            found.extend(over.into_iter().find(is_needed).map(|member| (shard.keyspace, member)));
+        }
+        found
+    }
+
+    pub(super) fn has_stepped_back(&self, member: MemberId) -> bool {
+        self.load().capacity(member).is_some_and(|has| has.has_stepped_back)
+    }
+
+    /// Whether a replica would take its group's leadership. An offer that it declines holds up writes.
+    pub(super) fn would_lead(&self, member: MemberId, group: GroupId) -> bool {
+        self.load()
+            .capacity(member)
+            .is_none_or(|has| !has.has_stepped_back && !has.suspended.contains(&group.0))
     }
 
     /// Whether a member has been silent for so long that its replicas are replaced, or has left the cluster.

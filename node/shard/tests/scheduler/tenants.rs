@@ -107,15 +107,17 @@ fn a_single_keyspace_that_has_filled_its_budget_still_gets_a_new_member() {
 }
 
 #[test]
-fn a_keyspace_beyond_its_share_at_one_member_is_full_everywhere_and_no_other_is() {
+fn a_keyspace_beyond_its_share_at_a_majority_is_full_everywhere_and_no_other_is() {
     let mut world = three_tenants(3);
+    wish(&mut world, NAMES[0], &spec(1, Some(3)));
+    world.settle(ROUNDS_MAX);
     let full = |world: &World| Vec::from_iter(world.meta.keyspaces.values().map(|record| record.full));
-    for over_share in [vec![KeyspaceId(2)], Vec::new()] {
-        let capacity =
-            MemberCapacity::new(INDEX_BUDGET, u64::MAX, []).with_over_share(over_share.iter().copied().collect());
-        world.observed.load.record_capacity(MemberId(2), Some(capacity));
+    for (member, is_over, is_full) in [(2, true, false), (3, true, true), (2, false, false)] {
+        let over_share = is_over.then_some(KeyspaceId(2)).into_iter().collect();
+        let capacity = MemberCapacity::new(INDEX_BUDGET, u64::MAX, []).with_over_share(over_share);
+        world.observed.load.record_capacity(MemberId(member), Some(capacity));
         world.settle(ROUNDS_MAX);
-        assert_eq!(full(&world), [false, !over_share.is_empty(), false]);
+        assert_eq!(full(&world), [false, is_full, false]);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::service::local_member::LocalMember;
 use althing_api::keyspace::{Header, KeyspaceError, Lease, TimeToLive, Watch, WatchStream};
 use althing_raft::ids::GroupId;
 use althing_routing::watch::WatchSession;
-use althing_store::ops::{LeaseId, OpError};
+use althing_store::ops::LeaseId;
 use althing_store::watch::{WatchId, WatchSpec, WatchUpdate};
 use async_trait::async_trait;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl WatchStream for Watches {
         // A holder that is cut off from the meta group does not hear that the keyspace is gone.
         let first = self.first_shard.and_then(|group| self.member.stores.get(group));
         !first.is_some_and(|store| store.is_closed())
-            && self.member.status.all_led(self.session.groups())
+            && self.session.groups().into_iter().all(|group| self.member.is_led(group))
             && !self.session.misses_remote_leader()
     }
 
@@ -79,18 +79,12 @@ impl Watch for RoutedKeyspace {
 #[async_trait]
 impl Lease for RoutedKeyspace {
     async fn grant(&self, lease: Option<LeaseId>, ttl: i64) -> Result<(Header, LeaseId, i64), KeyspaceError> {
-        if self.member.volume.short_of_space() {
-            return Err(OpError::NoSpace.into());
-        }
         let ttl = ttl.max(self.member.lease_ttl_min);
         let (revision, lease, ttl) = self.router.grant(lease, ttl).await?;
         Ok((self.header_at(revision), lease, ttl))
     }
 
     async fn revoke(&self, lease: LeaseId) -> Result<Header, KeyspaceError> {
-        if self.member.volume.out_of_space() {
-            return Err(OpError::NoSpace.into());
-        }
         let revision = self.router.revoke(lease).await?;
         Ok(self.header_at(revision))
     }

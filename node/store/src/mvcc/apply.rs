@@ -228,6 +228,11 @@ impl<S: StateStore> Mvcc<S> {
         Revision(self.read().last_large)
     }
 
+    /// Whether an apply that failed or panicked has left the state as it was. Does not cover a split or a merge.
+    pub fn is_intact(&self) -> bool {
+        !self.state.is_poisoned() && !self.read().is_deleting
+    }
+
     /// The applied position, and [`Mvcc::has_full_batch`]; `None` if a writer holds the state right now.
     #[must_use]
     pub fn try_applied(&self) -> Option<(SnapshotMeta, bool)> {

@@ -105,6 +105,12 @@ impl<S: StateStore> Mvcc<S> {
         ops.sum()
     }
 
+    /// Bytes of a key's present row; 0 if it has none.
+    pub fn stored_bytes(&self, key: &[u8]) -> u64 {
+        let change = self.read().index.get(key).and_then(|history| history.at(i64::MAX));
+        change.map_or(0, |change| change.bytes())
+    }
+
     fn key_bytes(&self, key: &[u8], at: Option<Revision>) -> u64 {
         let at = at.filter(|at| at.0 > 0).map_or(i64::MAX, |at| at.0);
         let change = self.read().index.get(key).and_then(|history| history.at(at));
