@@ -23,6 +23,7 @@ static void thawed(void) {
 static void slowed(void) {
     static __thread unsigned seconds = 1;
     if (getenv("SLOW") && access(getenv("SLOW"), F_OK) == 0) sleep(seconds *= 2);
+    if (getenv("DELAYED") && access(getenv("DELAYED"), F_OK) == 0) usleep(400000);
 }
 #define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
 int fdatasync(int fd) { thawed(); slowed(); return REAL(fdatasync)(fd); }

@@ -40,6 +40,7 @@ mod retention;
 mod returned_members;
 mod sequencer_cost;
 mod shards;
+mod sickness;
 mod snapshots;
 mod staged_loads;
 mod support;

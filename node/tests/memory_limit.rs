@@ -1,7 +1,7 @@
 //! A member whose clients write more keys than its memory holds.
 
 mod admission;
-mod cluster;
+pub(crate) mod cluster;
 mod loads;
 mod search;
 mod shares;

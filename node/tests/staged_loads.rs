@@ -44,7 +44,7 @@ async fn send(nodes: &[Node], line: &str, body: Bytes) -> (u16, Bytes) {
     .await
 }
 
-async fn call(nodes: &[Node], line: &str, body: Value, expected: u16) -> Value {
+pub(crate) async fn call(nodes: &[Node], line: &str, body: Value, expected: u16) -> Value {
     let (status, body) = send(nodes, line, body.to_string().into()).await;
     assert_eq!(status, expected, "{line}: {body:?}");
     serde_json::from_slice(&body).unwrap()
@@ -339,10 +339,15 @@ async fn only_a_forced_swap_replaces_a_tenant_whose_shard_is_lost() {
     nodes
         .extract_if(.., |node| node.name == holder)
         .for_each(|mut lost| lost.kill());
-    let load = Load::ended(&nodes, Some("before")).await;
-    assert_eq!(load.step(&nodes, "swap", json!({"savedRevision": 9})).await, "Ended");
-    load.step(&nodes, "freeze", json!({"force": true})).await;
-    assert_eq!(load.step(&nodes, "swap", json!({})).await, "Swapped");
+    force_swap(&nodes).await;
+}
+
+/// Replaces `blue`, whose shard does not close.
+pub(crate) async fn force_swap(nodes: &[Node]) {
+    let load = Load::ended(nodes, Some("before")).await;
+    assert_eq!(load.step(nodes, "swap", json!({"savedRevision": 9})).await, "Ended");
+    load.step(nodes, "freeze", json!({"force": true})).await;
+    assert_eq!(load.step(nodes, "swap", json!({})).await, "Swapped");
     let blue = channel(&nodes[0], 2379, "blue").await;
     header(&blue).await;
     assert_eq!(keys(&blue).await.unwrap(), ["loaded@3/3/1"]);

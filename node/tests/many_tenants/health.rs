@@ -13,7 +13,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The group of a keyspace with one shard, and the places in `nodes` of its replicas and of the other members.
-async fn holders(nodes: &[Node], name: &str, replicas: usize) -> (u64, Vec<usize>, Vec<usize>) {
+pub(crate) async fn holders(nodes: &[Node], name: &str, replicas: usize) -> (u64, Vec<usize>, Vec<usize>) {
     eventually("the replicas are in place", || async {
         let (mut group, mut holders, mut others) = (0, Vec::new(), Vec::new());
         for (at, node) in nodes.iter().enumerate() {

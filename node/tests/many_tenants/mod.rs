@@ -1,6 +1,6 @@
 //! Dozens of keyspaces on one cluster: none reaches another, and together they keep to the member's budgets.
 
-mod health;
+pub(crate) mod health;
 
 use crate::keyspaces::{asked, becomes, channel, get, put};
 use crate::support::{Node, eventually, three};

@@ -12,10 +12,28 @@ const CGROUP_BYTES: u64 = 512 << 20;
 const SETTING_BYTES: u64 = 256 << 20;
 
 /// A memory cgroup without swap, of version 1 or 2.
-struct Cgroup(PathBuf);
+pub(crate) struct Cgroup(PathBuf);
 
 impl Cgroup {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
+        Self::with_limit(CGROUP_BYTES)
+    }
+
+    /// The same command, run in this group.
+    pub(crate) fn enter(&self, command: &Command) -> Command {
+        let mut shell = Command::new("/bin/sh");
+        shell
+            .args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec "$@""#])
+            .arg(&self.0)
+            .arg(command.get_program())
+            .args(command.get_args());
+        shell
+            .env_clear()
+            .envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        shell
+    }
+
+    pub(crate) fn with_limit(bytes: u64) -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let name = format!(
             "althing-test-{}-{}",
@@ -34,7 +52,7 @@ impl Cgroup {
         };
         let group = Self(parent.join(name));
         fs::create_dir(&group.0).unwrap();
-        fs::write(group.0.join(limit), CGROUP_BYTES.to_string()).unwrap();
+        fs::write(group.0.join(limit), bytes.to_string()).unwrap();
         if group.0.join(swap).exists() {
             fs::write(group.0.join(swap), "0").unwrap();
         }
@@ -99,14 +117,10 @@ impl LimitedCluster {
         self.nodes.iter_mut().for_each(Node::kill);
         for (number, node) in self.nodes.iter_mut().enumerate() {
             let mut command = Command::new(binary);
-            if let Some(Cgroup(group)) = self.cgroups.get(number) {
-                command = Command::new("/bin/sh");
-                command
-                    .args(["-c", r#"echo $$ >"$0/cgroup.procs" && exec "$@""#])
-                    .arg(group)
-                    .arg(binary);
-            }
             command.env_clear().args(node.command().get_args());
+            if let Some(cgroup) = self.cgroups.get(number) {
+                command = cgroup.enter(&command);
+            }
             node.run_command(&mut command);
         }
     }

@@ -129,7 +129,9 @@ const DURABILITY: &[Check] = &[Check::tests(
 
 const LIMITS: &[Check] = &[Check::tests(
     "limits",
-    Suite::Ignored("PRODUCT & LONG & test(/^(hot_prefix|large_clusters|many_tenants|memory_limit|sequencer_cost)::/)"),
+    Suite::Ignored(
+        "PRODUCT & LONG & test(/^(hot_prefix|large_clusters|many_tenants|memory_limit|sequencer_cost|sickness)::/)",
+    ),
 )];
 
 const SQL: &[Check] = &[Check::tests_with("sql", Suite::Ignored(sql::CLIENT_TESTS), |run, _| {

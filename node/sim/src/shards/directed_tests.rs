@@ -4,6 +4,7 @@ mod large_clusters;
 mod leaving_members;
 mod map_increments;
 mod scale;
+mod sickness;
 mod transactions;
 
 use super::checker::{Ask, End, Told, Wanted};

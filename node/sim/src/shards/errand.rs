@@ -6,6 +6,7 @@ use super::reconfigure;
 use crate::world::simulation::Simulation;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::auto_compaction::AutoCompactor;
+use althing_routing::health::HealthMonitor;
 use althing_routing::keyspace::publish_terms;
 use althing_routing::lifecycle;
 use althing_routing::message::ShardRequest;
@@ -97,6 +98,9 @@ impl Simulation {
                     self.tasks.spawn(Some(machine), Arc::clone(&shell.layer.lessors).run());
                     let shard_maps = Arc::clone(&shell.layer.shard_maps);
                     self.tasks.spawn(Some(machine), lifecycle::forget_groups(shard_maps));
+                    let election_timeout = self.world.borrow().scenario.conditions.election_timeout;
+                    self.tasks
+                        .spawn(Some(machine), HealthMonitor::new(&shell.layer, election_timeout).run());
                     if self.world.borrow().schedules {
                         self.tasks.spawn(Some(machine), Arc::clone(&shell.scheduler).run());
                     }
@@ -143,6 +147,7 @@ impl Simulation {
             locks: Arc::clone(&process.locks),
             feeds: Arc::clone(&process.feeds),
             tenants: Arc::clone(&process.tenants),
+            health: Arc::clone(&process.health),
             register: Arc::clone(&process.register),
         })
     }

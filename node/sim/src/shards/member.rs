@@ -11,6 +11,7 @@ use althing_raft::entry::ConfigState;
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::io::{RequestId, SoftState};
 use althing_raft::roster::Footprint;
+use althing_routing::health::{MemberHealth, MemberVitals, Sickness};
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::lifecycle::ReplicaRegister;
 use althing_routing::lock_queues::LockQueues;
@@ -25,7 +26,9 @@ use althing_routing::scheduler::Scheduler;
 use althing_routing::task::Task;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
+use althing_shard::load::MemberCapacity;
 use althing_shard::map::KeyspaceId;
+use althing_shard::multi_raft::Participation;
 use althing_shard::{Done, Event};
 use althing_store::ops::{Range, Revision, Txn};
 use althing_store::{ChangeQuery, CommandResult, HashQuery, KeyspaceError, Locks, MemStore, RangeAnswer, StoreError};
@@ -51,6 +54,7 @@ pub(crate) struct Node {
     pub(crate) feeds: Arc<Feeds>,
     /// The keyspaces that share the node.
     pub(crate) tenants: Arc<Tenants>,
+    pub(crate) health: Arc<MemberHealth>,
     /// What is remembered of replicas that come and go.
     pub(crate) register: Arc<ReplicaRegister>,
 }
@@ -197,6 +201,15 @@ impl Replicas for Node {
         self.with(|process| process.status.softs()).unwrap_or_default()
     }
 
+    fn leaderless_groups(&self) -> Vec<GroupId> {
+        self.with(|process| process.status.leaderless_groups())
+            .unwrap_or_default()
+    }
+
+    fn health(&self) -> Option<&MemberHealth> {
+        Some(&self.health)
+    }
+
     fn has_left(&self) -> bool {
         self.with(|process| process.status.has_left()).unwrap_or_default()
     }
@@ -304,6 +317,50 @@ impl Replicas for Node {
 impl Platform for Node {
     fn spawn(&self, task: Task<Self>) {
         self.simulation.tasks.spawn(Some(self.number), task.run());
+    }
+
+    fn short_of_memory(&self) -> bool {
+        self.vitals().index_room == 0
+    }
+
+    fn disk_room(&self) -> u64 {
+        self.vitals().disk_room
+    }
+
+    fn vitals(&self) -> MemberVitals {
+        let (world, mut vitals) = (self.simulation.world.borrow(), MemberVitals::healthy());
+        let machine = &world.machines[self.number];
+        if let Some(process) = &machine.process {
+            vitals.disk_wait_millis = process
+                .stall_watch
+                .disk_wait_millis(world.now, world.scenario.conditions.election_timeout);
+        }
+        let room = |shortage| {
+            if machine.shortage == Some(shortage) {
+                0
+            } else {
+                u64::MAX
+            }
+        };
+        (vitals.disk_room, vitals.index_room) = (room(Sickness::VolumeFull), room(Sickness::MemoryFull));
+        vitals.is_exhausted = machine.shortage.is_some();
+        vitals
+    }
+
+    fn set_participation(&self, group: GroupId, participation: Participation) {
+        let now = self.now();
+        if self
+            .with(|process| process.multi_raft.set_participation(now, group, participation))
+            .is_some()
+        {
+            self.simulation.world.borrow_mut().poll(self.number, Vec::new());
+        }
+    }
+
+    fn capacity(&self) -> Option<MemberCapacity> {
+        self.health
+            .sickness()
+            .map(|_| MemberCapacity::new(u64::MAX, u64::MAX, []).with_health(true, []))
     }
 
     fn is_busy(&self) -> bool {

@@ -23,7 +23,7 @@ const PUTS_MAX: u64 = 6;
 
 impl Shell {
     /// As a member has one for each keyspace.
-    fn router(&self, id: KeyspaceId) -> Rc<KeyspaceRouter<super::Node>> {
+    pub(super) fn router(&self, id: KeyspaceId) -> Rc<KeyspaceRouter<super::Node>> {
         let mut routers = self.routers.borrow_mut();
         let router = routers.entry(id);
         Rc::clone(router.or_insert_with(|| Rc::new(KeyspaceRouter::new(id, &self.layer))))
@@ -49,7 +49,7 @@ struct TenantClient {
 }
 
 /// Asks the member that runs the scheduler until it says something. `None`: the run is over.
-async fn at_scheduler<T: 'static, W: Future<Output = Option<T>> + 'static>(
+pub(super) async fn at_scheduler<T: 'static, W: Future<Output = Option<T>> + 'static>(
     simulation: &Rc<Simulation>,
     work: impl Fn(Rc<Shell>) -> W,
 ) -> Option<T> {
@@ -63,7 +63,7 @@ async fn at_scheduler<T: 'static, W: Future<Output = Option<T>> + 'static>(
     }
 }
 
-async fn create(shell: Rc<Shell>, name: String, spec: KeyspaceSpec) -> Option<KeyspaceId> {
+pub(super) async fn create(shell: Rc<Shell>, name: String, spec: KeyspaceSpec) -> Option<KeyspaceId> {
     let updated = shell.scheduler.update(|state| match state.keyspace(&name) {
         Some(_) => Ok(MetaChange::default()),
         None if state.version == 0 => Err(()),

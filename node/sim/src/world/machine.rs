@@ -8,6 +8,7 @@ use crate::testbed::FROZEN_LOOK;
 use crate::testbed::clock::Clock;
 use crate::testbed::conditions::Conditions;
 use althing_raft::ids::{GroupId, MemberId};
+use althing_routing::health::Sickness;
 use althing_routing::platform::SILENCE_ELECTION_TIMEOUTS;
 use althing_store::MemStore;
 use althing_wal::sim_disk::SimDisk;
@@ -52,6 +53,8 @@ pub(crate) struct Machine {
     pub(crate) frozen_until: u64,
     /// Until then its state machines apply nothing, as on a volume without room for them; the log continues.
     pub(crate) store_stands_until: u64,
+    /// Whether its volume or its memory is far beyond its limit.
+    pub(crate) shortage: Option<Sickness>,
     /// Whether it vanished without closing its connections, so that its peers still use the old ones.
     pub(crate) vanished: bool,
     /// When its peers give up their calls to it, if it is paused or has vanished and still says nothing then.
@@ -89,6 +92,7 @@ impl Machine {
                 frozen_until: 0,
                 store_stands_until: 0,
                 vanished: false,
+                shortage: None,
                 silent_at: 0,
                 dies_at_install: None,
                 rng,
@@ -145,6 +149,7 @@ impl Machine {
         self.frozen_until = 0;
         self.store_stands_until = 0;
         self.vanished = false;
+        self.shortage = None;
         self.dies_at_install = None;
         self.disk.fill(false);
     }

@@ -11,6 +11,7 @@ use althing_raft::ids::{Epoch, GroupId, Index, LogPosition, MemberId, Term};
 use althing_raft::io::{Config, RequestId};
 use althing_raft::roster::Ballot;
 use althing_routing::group_status::GroupStatus;
+use althing_routing::health::MemberHealth;
 use althing_routing::lifecycle::ReplicaRegister;
 use althing_routing::lock_queues::LockQueues;
 use althing_routing::recover;
@@ -123,6 +124,7 @@ pub(crate) struct Process {
     pub(crate) feeds: Arc<Feeds>,
     /// The keyspaces that share the node.
     pub(crate) tenants: Arc<Tenants>,
+    pub(crate) health: Arc<MemberHealth>,
 }
 
 impl Process {
@@ -310,6 +312,7 @@ pub(crate) fn start(
         locks: Arc::default(),
         feeds: Arc::default(),
         tenants: Arc::default(),
+        health: Arc::default(),
     };
     Ok(Started { process, found, closed })
 }

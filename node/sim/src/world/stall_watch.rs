@@ -1,6 +1,8 @@
-//! When multi-Raft hears that its state machine has stalled.
+//! When multi-Raft hears that its state machine has stalled, and how slow the disk is.
 
+use althing_raft::ids::Now;
 use althing_routing::apply::stands_still;
+use althing_routing::health::SyncTimes;
 use althing_shard::Event;
 use std::time::Duration;
 
@@ -11,6 +13,9 @@ pub(crate) struct StallWatch {
     since: Option<u64>,
     /// What multi-Raft was told last.
     stalled: bool,
+    /// Since when the log's thread has waited for its sync.
+    syncing_since: Option<u64>,
+    syncs: SyncTimes,
 }
 
 impl StallWatch {
@@ -23,6 +28,31 @@ impl StallWatch {
     /// The job is done.
     pub(crate) fn end(&mut self) {
         self.since = None;
+    }
+
+    pub(crate) fn begin_sync(&mut self, now: u64) {
+        self.syncing_since = Some(now);
+    }
+
+    pub(crate) fn end_sync(&mut self, now: u64) {
+        if let Some(since) = self.syncing_since.take() {
+            self.syncs.add(Now(now), Duration::from_nanos(now - since));
+        }
+    }
+
+    /// See [`SyncTimes::wait`].
+    pub(crate) fn disk_wait_millis(&self, now: u64, election_timeout: Duration) -> u64 {
+        let oldest = self
+            .since
+            .filter(|_| self.stalled)
+            .into_iter()
+            .chain(self.syncing_since)
+            .min();
+        self.syncs.wait(
+            Now(now),
+            Duration::from_nanos(now - oldest.unwrap_or(now)),
+            election_timeout,
+        )
     }
 
     /// An event for multi-Raft if the state machine has stalled, or continues, since the last call.

@@ -191,6 +191,7 @@ impl World {
         if !process.syncing.is_empty() || process.writes.is_empty() {
             return;
         }
+        process.stall_watch.begin_sync(self.now);
         process.syncing = process.writes.drain(..).collect();
         for writes in &process.syncing {
             let writes = match writes {
@@ -236,6 +237,7 @@ impl World {
             self.counts.sync_errors += 1;
             return self.restart(number, DOWN);
         }
+        process.stall_watch.end_sync(self.now);
         let mut last = None;
         for writes in std::mem::take(&mut process.syncing) {
             match writes {
