@@ -221,6 +221,26 @@ groups:
           description: "Its state is damaged and not rebuilt yet, or replicas differ and no majority agrees."
           runbook_url: RUNBOOKS/AlthingDataCorrupt.md
           dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
+      - alert: AlthingShardSuspended
+        expr: |
+          max by (namespace, althing_cluster, pod) (althing_shards_suspended unless on (job, instance) althing:silent) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} has suspended a shard"
+          description: "It cannot apply an entry. The keyspace is down unless another replica can; other keyspaces are served."
+          runbook_url: RUNBOOKS/AlthingShardSuspended.md
+          dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
+      - alert: AlthingMemberSick
+        expr: |
+          max by (namespace, althing_cluster, pod) (althing_stepped_back unless on (job, instance) althing:silent) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.pod }} has stepped back"
+          description: "Its disk is slow or full, it lacks memory, or some of its links are cut. Other members do its work."
+          runbook_url: RUNBOOKS/AlthingMemberSick.md
+          dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
       - alert: AlthingDamageFound
         expr: |
           time() - max by (namespace, althing_cluster, pod) (althing_store_damage_timestamp_seconds > 0) < 3600

@@ -376,6 +376,38 @@ tests:
               description: "Its state is damaged and not rebuilt yet, or replicas differ and no majority agrees."
               runbook_url: RUNBOOKS/AlthingDataCorrupt.md
               dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
+  - name: a member that has suspended a shard is reported if that lasts
+    interval: 1m
+    input_series:
+      - {series: 'althing_shards_suspended{namespace="n",althing_cluster="c",pod="c-0"}', values: '0x2 1 0x4 1x8'}
+      - {series: 'althing_shards_suspended{namespace="n",althing_cluster="c",pod="c-1"}', values: '0x18'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: AlthingShardSuspended, exp_alerts: []}
+      - eval_time: 12m
+        alertname: AlthingShardSuspended
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: n, althing_cluster: c, pod: c-0}
+            exp_annotations:
+              summary: "n/c-0 has suspended a shard"
+              description: "It cannot apply an entry. The keyspace is down unless another replica can; other keyspaces are served."
+              runbook_url: RUNBOOKS/AlthingShardSuspended.md
+              dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
+  - name: a member that has stepped back is reported if that lasts
+    interval: 1m
+    input_series:
+      - {series: 'althing_stepped_back{namespace="n",althing_cluster="c",pod="c-0"}', values: '0x2 1 0x4 1x8'}
+      - {series: 'althing_stepped_back{namespace="n",althing_cluster="c",pod="c-1"}', values: '0x18'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: AlthingMemberSick, exp_alerts: []}
+      - eval_time: 12m
+        alertname: AlthingMemberSick
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, althing_cluster: c, pod: c-0}
+            exp_annotations:
+              summary: "n/c-0 has stepped back"
+              description: "Its disk is slow or full, it lacks memory, or some of its links are cut. Other members do its work."
+              runbook_url: RUNBOOKS/AlthingMemberSick.md
+              dashboard_url: GRAFANA/d/althing-members?var-namespace=n&var-cluster=c&var-pod=c-0
   - name: damage is reported for an hour
     interval: 1m
     input_series:
