@@ -1,7 +1,6 @@
 //! Measures the latency and the failures of one keyspace's requests. Its series exist from its first request on, so a member has none
 //! for keyspaces whose clients connect elsewhere.
 
-use crate::clock::coarse_millis;
 use crate::telemetry::metrics::{Keyspace, Metrics};
 use crate::telemetry::request_observer::{RequestObserver, is_failure};
 use crate::telemetry::trace_limits::ForcedTraces;
@@ -11,7 +10,7 @@ use http::HeaderMap;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tonic::Code;
 use tracing::Span;
 
@@ -25,6 +24,7 @@ pub(crate) struct KeyspaceObserver {
     labels: Keyspace,
     series: OnceLock<(Histogram, Counter)>,
     forced_traces: Mutex<ForcedTraces>,
+    created: Instant,
 }
 
 fn labels(keyspace: &str) -> Keyspace {
@@ -34,6 +34,7 @@ fn labels(keyspace: &str) -> Keyspace {
 }
 
 impl KeyspaceObserver {
+    #[expect(clippy::disallowed_methods, reason = "it limits only what is measured")]
     pub(crate) fn new(member: Arc<RequestObserver>, metrics: Arc<Metrics>, keyspace: &str) -> Self {
         Self {
             member,
@@ -41,6 +42,7 @@ impl KeyspaceObserver {
             labels: labels(keyspace),
             series: OnceLock::new(),
             forced_traces: Mutex::default(),
+            created: Instant::now(),
         }
     }
 
@@ -82,7 +84,7 @@ impl Observer for KeyspaceObserver {
         let keyspace = &self.labels.keyspace;
         self.member.tracer.span(method, keyspace, headers, || {
             let mut forced = self.forced_traces.lock().unwrap_or_else(PoisonError::into_inner);
-            forced.admit(Now::default().after(Duration::from_millis(coarse_millis())), keyspace)
+            forced.admit(Now::default().after(self.created.elapsed()), keyspace)
         })
     }
 }
