@@ -111,6 +111,13 @@ impl PeerService {
     async fn answer_request(&self, from: MemberId, body: Bytes) -> Bytes {
         let request = ShardRequest::decode(body);
         let is_read = matches!(request, Ok(ShardRequest::Read { .. }));
+        // A flood of one keyspace must not stand in the line of the others.
+        let account = match &request {
+            Ok(ShardRequest::Read { group, .. } | ShardRequest::Execute { group, .. }) => {
+                self.layer.platform.tenants().account(*group, MemoryUse::Copy)
+            }
+            Ok(_) | Err(_) => MemoryAccount(Share::CLUSTER.keyspace, MemoryUse::Copy),
+        };
         let reply = match request {
             Ok(ask) => match self.layer.platform.call_span(&ask, SpanKind::Server, from) {
                 Some(span) => self.reply(ask).with_context(span).await,
@@ -121,16 +128,18 @@ impl PeerService {
                 ShardResponse::Failure(KeyspaceError::Stopped)
             }
         };
-        let encoded = self.encode(reply, is_read).await;
+        let encoded = self.encode(reply, account, is_read).await;
         encoded.unwrap_or_else(|refusal| ShardResponse::Failure(refusal).encode())
     }
 
     /// Encodes a response, and counts it until it is sent. Only a read can still be refused.
-    async fn encode(&self, response: ShardResponse, is_read: bool) -> Result<Bytes, KeyspaceError> {
-        let (member, account) = (
-            &self.layer.platform,
-            MemoryAccount(Share::CLUSTER.keyspace, MemoryUse::Copy),
-        );
+    async fn encode(
+        &self,
+        response: ShardResponse,
+        account: MemoryAccount,
+        is_read: bool,
+    ) -> Result<Bytes, KeyspaceError> {
+        let member = &self.layer.platform;
         let budget = member.tenants().memory();
         let _copies = if is_read && let ShardResponse::Answer(CommandResult { result: Ok(result), .. }) = &response {
             Some(

@@ -3,7 +3,7 @@
 
 use crate::errors::status_of;
 use crate::keyspace::Admission;
-use crate::unsent::{ResponseCopies, UNCOUNTED_BYTES, UnsentPieces, guarded};
+use crate::unsent::{EncodedHold, ResponseCopies, UNCOUNTED_BYTES, UnsentPieces, guarded};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::pin::Pin;
@@ -91,6 +91,7 @@ pub struct Metered<B> {
     /// Those of a response's connection.
     pub(crate) unsent: Option<Arc<UnsentPieces>>,
     _copies: Option<ResponseCopies>,
+    pub(crate) encoded: Option<EncodedHold>,
     /// Whether frames are lines of JSON, which some clients expect in one chunk each. Only a rate limit divides them.
     has_lines: bool,
 }
@@ -121,6 +122,7 @@ impl<B> Metered<B> {
             pause: None,
             unsent: None,
             _copies: None,
+            encoded: None,
             has_lines: false,
         }
     }
@@ -192,6 +194,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Metered<B> {
         Poll::Ready(Some(frame.map(|frame| match frame.into_data() {
             Ok(data) => {
                 this.rest = this.counted(data);
+                this.encoded = None;
                 this.piece()
             }
             Err(trailers) => trailers,

@@ -248,6 +248,7 @@ impl Future for ConnectionResponse {
         let mut polled = self.response.as_mut().poll(context);
         if let Poll::Ready(Ok(response)) = &mut polled {
             response.body_mut().unsent = self.unsent.take();
+            response.body_mut().encoded = response.extensions_mut().remove();
         }
         polled
     }

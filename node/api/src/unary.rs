@@ -10,6 +10,7 @@ use crate::keyspace::Admission;
 use crate::pb::etcdserverpb::RangeResponse;
 use crate::pb::mvccpb::KeyValue;
 use crate::request_room::{ARRIVAL_TIMEOUT, RequestRoom, SMALL_MESSAGE_BYTES, decoded_bytes};
+use crate::unsent::EncodedHold;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use http_body::{Body, Frame, SizeHint};
@@ -303,9 +304,13 @@ pub(crate) async fn answer_soon<M: Message + 'static>(
             announced,
         ))));
     }
-    let _copy = admission.memory().map(|memory| memory.charge(len));
+    let copy = admission.memory().map(|memory| memory.charge(len));
     let made = tokio::task::spawn_blocking(move || answer(&message, len)).await;
-    made.unwrap_or_else(|_| refusal(&Status::unavailable("the server is going down")))
+    let mut response = made.unwrap_or_else(|_| refusal(&Status::unavailable("the server is going down")));
+    if let Some(copy) = copy {
+        response.extensions_mut().insert(EncodedHold::from(copy));
+    }
+    response
 }
 
 /// An answer with a message, which takes `len` bytes.

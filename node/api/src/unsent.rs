@@ -6,11 +6,13 @@
 use crate::errors::status_of;
 use crate::keyspace::{MemoryHold, ResponseMemory};
 use bytes::Bytes;
+use futures::{Stream, TryStreamExt};
+use prost::Message;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::task::AbortHandle;
-use tonic::Status;
+use tonic::{Request, Status};
 
 /// A frame up to this size is not counted: its stream takes as much.
 pub(crate) const UNCOUNTED_BYTES: usize = 4 << 10;
@@ -22,6 +24,8 @@ const STALLED_LOOKS: u32 = 6;
 const COPIES: usize = 4;
 /// Bytes of a key in each of them, beside the key and its value.
 const KEY_BYTES: usize = 256;
+/// How often the response of a write waits for their memory.
+const WRITTEN_TRIES: usize = 3;
 
 struct GuardedBytes<G> {
     bytes: Bytes,
@@ -99,21 +103,96 @@ impl UnsentPieces {
     }
 }
 
-/// An extension of requests whose response is copied several times. The response's body keeps it.
-#[derive(Clone)]
-pub(crate) struct ResponseCopies(Arc<(Arc<dyn ResponseMemory>, OnceLock<MemoryHold>)>);
+/// An extension of requests whose response is copied several times. The response's body keeps it. It only grows, because tonic
+/// keeps buffers as large as the largest message.
+#[derive(Clone, Default)]
+pub(crate) struct ResponseCopies(Option<Arc<CopiesRoom>>);
+
+struct CopiesRoom {
+    memory: Arc<dyn ResponseMemory>,
+    /// With their bytes.
+    holds: Mutex<(Vec<MemoryHold>, usize)>,
+}
+
+impl CopiesRoom {
+    fn holds(&self) -> MutexGuard<'_, (Vec<MemoryHold>, usize)> {
+        self.holds.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn copied_bytes(keys: usize, bytes: usize) -> usize {
+    COPIES * (keys * KEY_BYTES + bytes)
+}
 
 impl ResponseCopies {
     pub(crate) fn new(memory: &Arc<dyn ResponseMemory>) -> Self {
-        Self(Arc::new((Arc::clone(memory), OnceLock::new())))
+        Self(Some(Arc::new(CopiesRoom {
+            memory: Arc::clone(memory),
+            holds: Mutex::default(),
+        })))
+    }
+
+    /// It counts nothing if the request has none.
+    pub(crate) fn of<M>(request: &Request<M>) -> Self {
+        request.extensions().get().cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn are_counted(&self) -> bool {
+        self.0.is_some()
     }
 
     /// Waits for the memory for a response with so many keys, and bytes of keys and values.
     pub(crate) async fn reserve(&self, keys: usize, bytes: usize) -> Result<(), Status> {
-        let (memory, kept) = &*self.0;
-        let hold = memory.reserve(COPIES * (keys * KEY_BYTES + bytes)).await;
-        let hold = hold.map_err(|error| status_of(&error))?;
-        kept.get_or_init(|| hold);
+        let Some(room) = &self.0 else { return Ok(()) };
+        let more = copied_bytes(keys, bytes).saturating_sub(room.holds().1);
+        if more > UNCOUNTED_BYTES {
+            let hold = room.memory.reserve(more).await.map_err(|error| status_of(&error))?;
+            let mut holds = room.holds();
+            holds.0.push(hold);
+            holds.1 += more;
+        }
         Ok(())
+    }
+
+    /// The same for a list of names.
+    pub(crate) async fn reserve_names<'n>(&self, names: impl IntoIterator<Item = &'n String>) -> Result<(), Status> {
+        let bytes = names.into_iter().map(String::len).sum();
+        self.reserve(0, bytes).await
+    }
+
+    /// The same for a write. It has happened, so its client must not take the error for a refusal.
+    pub(crate) async fn reserve_written(&self, keys: usize, bytes: usize) -> Result<(), Status> {
+        for _ in 0..WRITTEN_TRIES {
+            if self.reserve(keys, bytes).await.is_ok() {
+                return Ok(());
+            }
+        }
+        Err(Status::unknown(
+            "etcdserver: the write was applied, but its response exceeds the member's memory limit",
+        ))
+    }
+
+    /// Returns a message once there is memory for its copies.
+    pub(crate) async fn cover<M: Message>(self, message: M) -> Result<M, Status> {
+        self.reserve(0, message.encoded_len()).await.map(|()| message)
+    }
+
+    pub(crate) fn cover_all<M: Message>(
+        self,
+        messages: impl Stream<Item = Result<M, Status>>,
+    ) -> impl Stream<Item = Result<M, Status>> {
+        messages.and_then(move |message| self.clone().cover(message))
+    }
+}
+
+/// An extension of a response: counts its encoded message until its frame does. In a gap the next response would take its memory.
+#[derive(Clone)]
+pub(crate) struct EncodedHold {
+    _hold: Arc<MemoryHold>,
+}
+
+impl From<MemoryHold> for EncodedHold {
+    fn from(hold: MemoryHold) -> Self {
+        Self { _hold: Arc::new(hold) }
     }
 }

@@ -8,6 +8,7 @@ use crate::pb::authpb;
 use crate::pb::authpb::permission::Type;
 use crate::pb::etcdserverpb as pb;
 use crate::render;
+use crate::unsent::ResponseCopies;
 use crate::virtual_hosts::ClientAddress;
 use althing_auth::{Grant, PermittedKeys, ROOT, Request as Asked};
 use bytes::Bytes;
@@ -161,10 +162,12 @@ impl pb::auth_server::Auth for AuthService {
         &self,
         request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
         let auth = see(&*keyspace, Asked::SeeUser(&request.name)).await?;
         let user = auth.users().get(&request.name);
         let user = user.ok_or_else(|| auth_refused(AuthError::UserNotFound))?;
+        copies.reserve_names(&user.roles).await?;
         Ok(Response::new(pb::AuthUserGetResponse {
             header: header(&*keyspace),
             roles: user.roles.iter().cloned().collect(),
@@ -175,8 +178,10 @@ impl pb::auth_server::Auth for AuthService {
         &self,
         request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
         let (keyspace, _) = self.gate.admit(request)?;
         let auth = see(&*keyspace, Asked::Administer).await?;
+        copies.reserve_names(auth.users().keys()).await?;
         Ok(Response::new(pb::AuthUserListResponse {
             header: header(&*keyspace),
             users: auth.users().keys().cloned().collect(),
@@ -249,6 +254,7 @@ impl pb::auth_server::Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
         let auth = see(&*keyspace, Asked::SeeRole(&request.role)).await?;
         let role = auth.roles().get(&request.role);
@@ -263,18 +269,21 @@ impl pb::auth_server::Auth for AuthService {
         } else {
             role.permissions.iter().map(permission).collect()
         };
-        Ok(Response::new(pb::AuthRoleGetResponse {
+        let response = pb::AuthRoleGetResponse {
             header: header(&*keyspace),
             perm,
-        }))
+        };
+        copies.cover(response).await.map(Response::new)
     }
 
     async fn role_list(
         &self,
         request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
         let (keyspace, _) = self.gate.admit(request)?;
         let auth = see(&*keyspace, Asked::Administer).await?;
+        copies.reserve_names(auth.roles().keys()).await?;
         Ok(Response::new(pb::AuthRoleListResponse {
             header: header(&*keyspace),
             roles: auth.roles().keys().cloned().collect(),

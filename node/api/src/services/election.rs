@@ -7,6 +7,7 @@ use crate::errors::{RequestError, mismatched};
 use crate::keyspace::{Header, Keyspace, KeyspaceError, WatchStream};
 use crate::pb::v3electionpb as pb;
 use crate::render;
+use crate::unsent::ResponseCopies;
 use althing_kv::ops::{Command, KeyRange, KeyValue, LeaseId, Op, OpError, Revision, Txn};
 use althing_kv::watch::{WatchEnd, WatchSpec, WatchUpdate};
 use bytes::Bytes;
@@ -132,11 +133,12 @@ impl pb::election_server::Election for ElectionService {
     }
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> Result<Response<pb::LeaderResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit_stream(request)?;
         let contest = Contest::new(&keyspace, request.name, self.bytes_max);
         let (header, found) = contest.read(contest.holder()).await?;
         match found.into_iter().next() {
-            Some(leader) => Ok(Response::new(news(header, leader))),
+            Some(leader) => Ok(Response::new(copies.cover(news(header, leader)).await?)),
             None => Err(Status::unknown("election: no leader")),
         }
     }
@@ -144,6 +146,7 @@ impl pb::election_server::Election for ElectionService {
     type ObserveStream = Answers<pb::LeaderResponse>;
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
+        let copies = ResponseCopies::of(&request);
         let end = end_of(&self.gate, &request);
         let (keyspace, request) = self.gate.admit_stream(request)?;
         let observation = Observation {
@@ -156,7 +159,7 @@ impl pb::election_server::Election for ElectionService {
             let answer = observation.next().await;
             Some((answer, observation))
         });
-        Ok(Response::new(until(answers, end)))
+        Ok(Response::new(until(copies.cover_all(answers), end)))
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Result<Response<pb::ResignResponse>, Status> {

@@ -8,6 +8,7 @@ use crate::errors::{RequestError, mismatched, status_of};
 use crate::keyspace::{Consistency, Header, Keyspace};
 use crate::pb::etcdserverpb as pb;
 use crate::server::Limits;
+use crate::unary::is_gzip;
 use crate::unsent::ResponseCopies;
 use crate::{parse, render};
 use althing_auth::Request as Asked;
@@ -45,14 +46,22 @@ fn reads_retained(request: &Request<pb::RangeRequest>) -> bool {
     request.get_ref().revision > 0 && asks_for_retained(request)
 }
 
-async fn execute(keyspace: &dyn Keyspace, command: Command) -> Result<(Header, OpResult), Status> {
-    keyspace.execute(command).await.map_err(|error| status_of(&error))
+async fn execute(
+    keyspace: &dyn Keyspace,
+    copies: &ResponseCopies,
+    command: Command,
+) -> Result<(Header, OpResult), Status> {
+    let (header, result) = keyspace.execute(command).await.map_err(|error| status_of(&error))?;
+    if copies.are_counted() {
+        Box::pin(copies.reserve_written(result.key_count(), result.bytes())).await?;
+    }
+    Ok((header, result))
 }
 
 #[tonic::async_trait]
 impl pb::kv_server::Kv for KvService {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let copies = request.extensions().get::<ResponseCopies>().cloned();
+        let copies = ResponseCopies::of(&request);
         let retained = reads_retained(&request);
         let (keyspace, request) = self.gate.admit(request)?;
         let (mut range, consistency) = parse::range(request)?;
@@ -62,7 +71,7 @@ impl pb::kv_server::Kv for KvService {
             Ok(found) => found,
             Err(error) => return Err(Box::pin(status_with_key(&*keyspace, &error, asked)).await),
         };
-        if let Some(copies) = copies {
+        if copies.are_counted() {
             let bytes = result.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
             copies.reserve(result.kvs.len(), bytes).await?;
         }
@@ -75,6 +84,12 @@ impl pb::kv_server::Kv for KvService {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
+        // A plain chunk counts as its frame. That of a compressed one may be tiny.
+        let copies = if is_gzip(request.metadata().as_ref()) {
+            ResponseCopies::of(&request)
+        } else {
+            ResponseCopies::default()
+        };
         let retained = reads_retained(&request);
         let (keyspace, request) = self.gate.admit_stream(request)?;
         // A client that has not logged in hears that first.
@@ -83,15 +98,16 @@ impl pb::kv_server::Kv for KvService {
         let (mut range, consistency) = parse::range_stream(request)?;
         range.retained = retained;
         let chunks = Chunks::new(&keyspace, range, consistency);
-        Ok(Response::new(chunks.answers()))
+        Ok(Response::new(Box::pin(copies.cover_all(chunks.answers()))))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
         let size = self.check_size(&request);
         let put = parse::put(request)?;
         size?;
-        match execute(&*keyspace, Command::Put(put)).await? {
+        match execute(&*keyspace, &copies, Command::Put(put)).await? {
             (header, OpResult::Put { prev }) => Ok(Response::new(render::put(render::header(header), prev))),
             (
                 _,
@@ -109,11 +125,12 @@ impl pb::kv_server::Kv for KvService {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
         let size = self.check_size(&request);
         let delete = parse::delete(request)?;
         size?;
-        match execute(&*keyspace, Command::Delete(delete)).await? {
+        match execute(&*keyspace, &copies, Command::Delete(delete)).await? {
             (header, OpResult::Delete { deleted, prev }) => {
                 Ok(Response::new(render::delete(render::header(header), deleted, prev)))
             }
@@ -130,8 +147,7 @@ impl pb::kv_server::Kv for KvService {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let copies = request.extensions().get::<ResponseCopies>().cloned();
-
+        let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
         let size = self.check_size(&request);
         let (txn, consistency) = parse::txn(request, self.limits.max_txn_ops)?;
@@ -140,13 +156,13 @@ impl pb::kv_server::Kv for KvService {
                 .read_txn(txn, consistency)
                 .await
                 .map_err(|error| status_of(&error))?;
-            if let Some(copies) = copies {
+            if copies.are_counted() {
                 copies.reserve(result.key_count(), result.bytes()).await?;
             }
             (header, result)
         } else {
             size?;
-            execute(&*keyspace, Command::Txn(txn)).await?
+            execute(&*keyspace, &copies, Command::Txn(txn)).await?
         };
         let response = match result {
             OpResult::Txn { succeeded, results } => render::txn(render::header(header), succeeded, results),
@@ -167,7 +183,13 @@ impl pb::kv_server::Kv for KvService {
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
         let (keyspace, request) = self.gate.admit(request)?;
-        match execute(&*keyspace, Command::Compact(Revision(request.revision))).await? {
+        match execute(
+            &*keyspace,
+            &ResponseCopies::default(),
+            Command::Compact(Revision(request.revision)),
+        )
+        .await?
+        {
             (header, OpResult::Compact) => Ok(Response::new(pb::CompactionResponse {
                 header: Some(render::header(header)),
             })),

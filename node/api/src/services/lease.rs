@@ -116,6 +116,11 @@ impl pb::lease_server::Lease for LeaseService {
         let (keyspace, request) = self.gate.admit(request)?;
         let asked = keyspace.time_to_live(LeaseId(request.id), request.keys).await;
         let (header, lease) = asked.map_err(|error| status_of(&error))?;
+        // One copy, which its frame then counts: it only waits for room.
+        if let Some(memory) = keyspace.memory() {
+            let bytes = lease.keys.iter().map(|key| key.len()).sum();
+            drop(memory.reserve(bytes).await.map_err(|error| status_of(&error))?);
+        }
         Ok(Response::new(pb::LeaseTimeToLiveResponse {
             header: Some(render::header(header)),
             id: request.id,

@@ -9,11 +9,34 @@ use althing_routing::platform::{CallError, Env, Replicas};
 use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget, MemoryUse, Reservation, result_bytes};
 use althing_routing::tenants::{ClientPool, Tenant};
 use althing_shard::map::KeyspaceId;
+use althing_store::codec::decode_command;
+use althing_store::ops::{Command, Op, Txn};
 use althing_store::{CommandResult, StoreError};
 use async_trait::async_trait;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// What a forwarded write that returns values counts until its response tells: etcd's largest value.
+const RETURNED_BYTES_ASSUMED: u64 = 3 << 19;
+
+fn returns_values(command: &Command) -> bool {
+    fn in_txn(txn: &Txn) -> bool {
+        txn.success.iter().chain(&txn.failure).any(|op| match op {
+            Op::Put(put) => put.prev_kv,
+            Op::Delete(delete) => delete.prev_kv,
+            Op::Range(range) => !range.count_only,
+            Op::Txn(inner) => in_txn(inner),
+            Op::Lease(_) => false,
+        })
+    }
+    match command {
+        Command::Put(put) => put.prev_kv,
+        Command::Delete(delete) => delete.prev_kv,
+        Command::Txn(txn) => in_txn(txn),
+        Command::Compact(_) | Command::Shard(_) => false,
+    }
+}
 
 /// Makes a reservation enough for so many bytes, if that needs no wait.
 fn extend(memory: &mut Reservation, budget: &Arc<MemoryBudget>, account: MemoryAccount, bytes: u64) -> bool {
@@ -73,8 +96,24 @@ impl Member {
         }
     }
 
+    /// Room for the response of a forwarded write. While other keyspaces fill the responses' budget, its share for requests does.
+    async fn room_for_write(&self, group: GroupId) -> Result<MemoryHold, KeyspaceError> {
+        let (account, bytes) = (
+            self.0.tenants.account(group, MemoryUse::Response),
+            RETURNED_BYTES_ASSUMED,
+        );
+        if let Some(reserved) = self.budget().try_reserve(account, bytes) {
+            return Ok(Box::new(reserved));
+        }
+        let tenant = self.0.tenants.get(account.0);
+        match tenant.hold(ClientPool::Messages, self.0.client_pools.requests, bytes) {
+            Some(share) => Ok(Box::new(share)),
+            None => Ok(Box::new(self.budget().reserve(self, account, bytes).await?)),
+        }
+    }
+
     /// Calls another member, and counts the keys that it returns. Only the response tells their size. So a read that does not fit is
-    /// dropped, and repeated when it has its memory.
+    /// dropped, and repeated when it has its memory. A write cannot be repeated, and waits for room before.
     pub(super) async fn call_within(
         &self,
         member: MemberId,
@@ -82,6 +121,16 @@ impl Member {
         timeout: Duration,
     ) -> Result<ShardResponse, CallError> {
         let (mut memory, end) = (Reservation::default(), self.now().after(timeout));
+        let mut _room = None;
+        if let ShardRequest::Execute { group, command, .. } = request
+            && *group != GroupId::META
+            && decode_command(command.clone()).is_ok_and(|command| returns_values(&command))
+        {
+            match Box::pin(self.room_for_write(*group)).await {
+                Ok(room) => _room = Some(room),
+                Err(refusal) => return Ok(ShardResponse::Failure(refusal)),
+            }
+        }
         loop {
             let mut response = self.call_peer(member, request, end.since(self.now())).await?;
             let (
@@ -96,6 +145,10 @@ impl Member {
                 result_bytes(result),
             );
             if matches!(request, ShardRequest::Execute { .. }) {
+                if bytes > RETURNED_BYTES_ASSUMED && self.budget().is_overdrawn() {
+                    // It has happened, and this error leaves that open.
+                    return Ok(ShardResponse::Failure(KeyspaceError::Timeout));
+                }
                 memory = self.budget().charge(account, bytes);
             }
             if extend(&mut memory, self.budget(), account, bytes) {

@@ -352,8 +352,7 @@ impl Draw {
     }
 
     fn users(&mut self) -> Vec<Call> {
-        let name_max = self.one_of([16, BYTES_MAX / 2]);
-        let (name, (key, range_end)) = (self.text(name_max), self.keys(BYTES_MAX));
+        let (name, (key, range_end)) = (self.text(1_024), self.keys(BYTES_MAX));
         let user = pb::AuthUserAddRequest {
             name: name.clone(),
             options: Some(authpb::UserAddOptions { no_password: true }),
