@@ -122,6 +122,10 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: metrics, containerPort: 9090}
+          {{- if and (gt $members 1) (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}
+          # Serves until the Service has dropped the pod.
+          lifecycle: {preStop: {sleep: {seconds: 5}}}
+          {{- end }}
           # A member may wait for the others of a new cluster, or read a long log.
           startupProbe:
             httpGet: {path: /livez, port: metrics}
