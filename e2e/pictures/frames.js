@@ -70,7 +70,8 @@ export async function framesOf(panel, answers, picture) {
     fields: frame.fields.map(field => {
       const displayName = getFieldDisplayName(field, frame, frames);
       const config = field.type === FieldType.time ? {} : settings(panel, field, displayName);
-      const made = { ...field, config, state: { displayName, seriesIndex } };
+      // The library's graph drops display names when it joins frames, and then colours a line by its field's name.
+      const made = { ...field, name: displayName, config, state: { displayName, seriesIndex } };
       return { ...made, display: getDisplayProcessor({ field: made, theme, timeZone: 'utc' }) };
     }),
   }));

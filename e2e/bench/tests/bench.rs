@@ -1,11 +1,12 @@
 //! Tiny runs of the benchmarks that have clients of their own. They show that the clients work, and measure nothing.
 #![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use althing_bench::alerts::plan::RUNS;
+use althing_bench::alerts::plan::ALL_RUNS;
 use althing_bench::apiserver;
 use althing_bench::backup;
 use althing_bench::kubernetes;
@@ -233,9 +234,8 @@ fn every_alert_has_a_run_with_a_real_fault() {
     let rules: Value = serde_saphyr::from_str(&rules).unwrap();
     let groups = rules["groups"].as_array().unwrap();
     let rules = groups.iter().flat_map(|group| group["rules"].as_array().unwrap());
-    let alerts: Vec<&str> = rules.filter_map(|rule| rule["alert"].as_str()).collect();
-    let mut tried = RUNS.map(|run| run.alert).to_vec();
-    tried.dedup();
+    let alerts: BTreeSet<&str> = rules.filter_map(|rule| rule["alert"].as_str()).collect();
+    let tried = BTreeSet::from_iter(ALL_RUNS.iter().map(|run| run.alert));
     assert_eq!(alerts, tried, "see docs/operate/alerts.md");
 }
 

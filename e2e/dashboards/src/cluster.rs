@@ -4,7 +4,7 @@ use super::dashboard::{Dashboard, Row, closed, golden_signals, open};
 use super::forecast::{extrapolation, forecast};
 use super::panel::{Look, Rank, TENANT, Unit, baseline, graph, heatmap, stat, table};
 use super::subject::{CLUSTER, NAMESPACE, banner};
-use super::{MARKS, NONE_IS_BETTER, NONE_IS_NEEDED, PLAIN};
+use super::{MARKS, NO_REQUESTS, NONE_IS_NEEDED, PLAIN};
 
 /// The 99th percentile of the time of reads and writes.
 const P99: &str = "histogram_quantile(0.99, sum by (le) (rate(althing_grpc_request_duration_seconds_bucket{CLUSTER,REQUESTS}[RATE])))";
@@ -50,7 +50,8 @@ fn signals() -> Row {
                     "median",
                 ),
             ],
-        ),
+        )
+        .if_empty(NO_REQUESTS),
         graph(
             "Traffic",
             Unit::RequestsPerSecond,
@@ -59,7 +60,8 @@ fn signals() -> Row {
                 (TRAFFIC, "all"),
                 ("sum by (method) (rate(althing_grpc_requests_total{CLUSTER,REQUESTS}[RATE]))", "{{method}}"),
             ],
-        ),
+        )
+        .if_empty(NO_REQUESTS),
         graph(
             "Errors",
             Unit::Share,
@@ -76,6 +78,7 @@ fn signals() -> Row {
             ],
         )
         .runbook("AlthingRequestsFailing")
+        .if_empty(NO_REQUESTS)
         .coloured("failed", "red")
         .coloured("refused at a limit", "orange")
         .see("keyspaces"),
@@ -141,13 +144,7 @@ fn health() -> Row {
             )
             .runbook("AlthingQuorumAtRisk")
             .sized(3, 4),
-            stat(
-                "Leaderless shards",
-                Unit::Count,
-                "Shards for which no member knows a leader. They accept no writes.",
-                "sum(max by (shard) (althing_raft_has_leader{CLUSTER}) == bool 0)",
-                NONE_IS_NEEDED,
-            )
+            super::leaderless_shards()
             .runbook("AlthingNoLeader")
             .see("shards")
             .sized(3, 4),
@@ -165,7 +162,7 @@ fn health() -> Row {
                 "New leaders, 1 h",
                 Unit::Count,
                 "At each change, writes pause for about an election timeout.",
-                "round(max(increase(althing_raft_leader_changes_total{CLUSTER}[1h])))",
+                "round(max(increase(althing_raft_leader_changes_total{CLUSTER}[1h]))) and on () althing_member_info{CLUSTER}",
                 &[("green", None), ("orange", Some(3.0)), ("red", Some(10.0))],
             )
             .runbook("AlthingLeaderChangesOften")
@@ -182,14 +179,11 @@ fn health() -> Row {
             .runbook("AlthingBackupFailing")
             .see("operator")
             .sized(3, 4),
-            stat(
-                "Alerts",
-                Unit::Count,
+            super::alerts(
                 "Alerts that fire for this cluster, if its Prometheus has the chart's rules.",
-                r#"count(ALERTS{CLUSTER,alertstate="firing"}) or 0 * count(althing:rules_loaded)"#,
-                NONE_IS_BETTER,
+                r#"ALERTS{CLUSTER,alertstate="firing"}"#,
+                "althing_member_info{CLUSTER}",
             )
-            .if_unknown("no rules")
             .sized(3, 4),
             table(
                 "Members",

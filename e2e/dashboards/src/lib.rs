@@ -19,7 +19,7 @@ mod words;
 use std::collections::BTreeMap;
 
 use dashboard::{Dashboard, Mark};
-use panel::Levels;
+use panel::{Levels, Panel, Unit, stat};
 
 /// The folder of the dashboards, in the checkout. It has generated files only.
 pub const FOLDER: &str = "charts/althing/dashboards";
@@ -76,6 +76,33 @@ const MARKS: [Mark; 5] = [
         text: "{{schedule}} {{work}}",
     },
 ];
+
+/// No member reports a shard whose replicas are all gone, but the operator reports its keyspace.
+fn leaderless_shards() -> Panel {
+    const REPORTED: &str = "sum(max by (shard) (althing_raft_has_leader{CLUSTER}) == bool 0)";
+    stat(
+        "Leaderless shards",
+        Unit::Count,
+        "Shards for which no member knows a leader. They accept no writes. If no member reports one, each unavailable keyspace counts as one.",
+        &format!(
+            "{REPORTED} > 0 or count(min by (keyspace) (althing_keyspace_available{{DECLARED}}) == 0) or {REPORTED}"
+        ),
+        NONE_IS_NEEDED,
+    )
+}
+
+/// `alerts` and `subject` are selectors. No alert is good news only if the rules have the subject's series to judge.
+fn alerts(description: &str, alerts: &str, subject: &str) -> Panel {
+    let query = format!(
+        "count({alerts}) or 0 * count(althing:rules_loaded) * count({subject}) or -group(althing:rules_loaded)"
+    );
+    stat("Alerts", Unit::Count, description, &query, NONE_IS_BETTER)
+        .if_unknown("no rules")
+        .word(-1, "unknown", "orange")
+}
+
+/// The series of requests begin with the first one.
+const NO_REQUESTS: &str = "No request is known";
 
 /// Neither good nor bad.
 const PLAIN: Levels = &[("blue", None)];

@@ -74,7 +74,7 @@ fn signals() -> Row {
 fn disk() -> Row {
     open(
         "Disk",
-        vec![
+        [
             graph(
                 "fsync of the log",
                 Unit::Seconds,
@@ -119,6 +119,19 @@ fn disk() -> Row {
             .runbook("AlthingDataCorrupt")
             .runbook("AlthingDamageFound"),
             graph(
+                "Stepped back, or suspended shards",
+                Unit::Count,
+                "Members that leave their work to healthier ones, and their replicas that cannot apply the next entry.",
+                &[
+                    ("max by (pod) (althing_stepped_back{MEMBERS}) > 0", "{{pod}} stepped back"),
+                    ("max by (pod) (althing_shards_suspended{MEMBERS}) > 0", "{{pod}} suspended"),
+                ],
+            )
+            .steps()
+            .if_empty("No member reports either")
+            .runbook("AlthingMemberSick")
+            .runbook("AlthingShardSuspended"),
+            graph(
                 "Bytes on disk",
                 Unit::Bytes,
                 "Size of the log, size of the state store, and the part of the store that is in use, each at the chosen member where it is largest. New rows reuse the rest.",
@@ -140,7 +153,9 @@ fn disk() -> Row {
                 "Present keys, without older revisions.",
                 &[("max by (pod) (althing_store_keys{MEMBERS})", "{{pod}}")],
             ),
-        ],
+        ]
+        .map(|panel| panel.sized(6, 8))
+        .into(),
     )
 }
 

@@ -3,7 +3,7 @@
 use super::dashboard::{Dashboard, Row, golden_signals, open};
 use super::panel::{Look, Rank, Unit, graph, stat, table};
 use super::subject::{NAMESPACES, banner};
-use super::{NONE_IS_BETTER, NONE_IS_NEEDED, ONE_IS_NEEDED, PLAIN};
+use super::{NO_REQUESTS, NONE_IS_BETTER, NONE_IS_NEEDED, ONE_IS_NEEDED, PLAIN};
 
 const CLUSTER_OF_LINE: &str = "var-namespace=${__field.labels.namespace}&var-cluster=${__field.labels.althing_cluster}";
 
@@ -32,7 +32,8 @@ fn signals() -> Row {
                 "histogram_quantile(0.99, sum by (namespace, althing_cluster, le) (rate(althing_grpc_request_duration_seconds_bucket{ANY,REQUESTS}[RATE])))",
                 "{{namespace}}/{{althing_cluster}}",
             )],
-        ),
+        )
+        .if_empty(NO_REQUESTS),
         graph(
             "Traffic",
             Unit::RequestsPerSecond,
@@ -41,7 +42,8 @@ fn signals() -> Row {
                 "sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{ANY}[RATE]))",
                 "{{namespace}}/{{althing_cluster}}",
             )],
-        ),
+        )
+        .if_empty(NO_REQUESTS),
         graph(
             "Errors",
             Unit::RequestsPerSecond,
@@ -50,7 +52,8 @@ fn signals() -> Row {
                 "sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{ANY,FAULTS}[RATE])) or sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{ANY}[RATE])) * 0",
                 "{{namespace}}/{{althing_cluster}}",
             )],
-        ),
+        )
+        .if_empty(NO_REQUESTS),
         graph(
             "Saturation: disk of the log",
             Unit::Share,
@@ -110,14 +113,11 @@ fn clusters() -> Row {
             )
             .runbook("AlthingOperatorNotLeading")
             .see("operator"),
-            stat(
-                "Alerts",
-                Unit::Count,
+            super::alerts(
                 "Alerts that fire for clusters and operators, if this Prometheus has the chart's rules.",
-                r#"count(ALERTS{alertname=~"Althing.+",alertstate="firing"}) or 0 * count(althing:rules_loaded)"#,
-                NONE_IS_BETTER,
-            )
-            .if_unknown("no rules"),
+                r#"ALERTS{alertname=~"Althing.+",alertstate="firing"}"#,
+                "althing_operator_leader",
+            ),
             table(
                 "All clusters",
                 "One line for each RaftCluster. Its name links to its dashboard. During an upgrade, a cluster has one line for each version.",
@@ -197,7 +197,7 @@ fn tenants() -> Row {
                 "Availability",
                 Unit::Share,
                 "Share of the last hour in which all shards of a keyspace had a quorum and a leader.",
-                r#"min by (namespace, althing_cluster, keyspace) (label_join(avg_over_time(althing_keyspace_available{ANY}[1h]), "althing_cluster", "", "name"))"#,
+                r#"min by (namespace, althing_cluster, keyspace) (label_join(avg_over_time(althing_keyspace_available{ANY}[1h]) and althing_keyspace_available{ANY}, "althing_cluster", "", "name"))"#,
             )
             .top(Rank::LowestAverage),
             worst(

@@ -3,7 +3,7 @@
 use super::dashboard::{Dashboard, Row, closed, golden_signals, open};
 use super::panel::{Look, Rank, Unit, graph, stat, table, trend};
 use super::subject::{CLUSTER, NAMESPACE, Variable, banner};
-use super::{MARKS, NONE_IS_NEEDED, PLAIN};
+use super::{MARKS, PLAIN};
 
 const SHARD: Variable = Variable {
     name: "shard",
@@ -85,20 +85,14 @@ fn health() -> Row {
                 PLAIN,
             )
             .sized(6, 4),
-            stat(
-                "Leaderless shards",
-                Unit::Count,
-                "Shards for which no member knows a leader. They accept no writes.",
-                "sum(max by (shard) (althing_raft_has_leader{CLUSTER}) == bool 0)",
-                NONE_IS_NEEDED,
-            )
+            super::leaderless_shards()
             .runbook("AlthingNoLeader")
             .sized(6, 4),
             stat(
                 "New leaders, 1 h",
                 Unit::Count,
                 "Leader changes of the shard that had most.",
-                "round(max(increase(althing_raft_leader_changes_total{SHARDS}[1h])))",
+                "round(max(increase(althing_raft_leader_changes_total{SHARDS}[1h]))) and on () althing_member_info{CLUSTER}",
                 &[("green", None), ("orange", Some(3.0)), ("red", Some(10.0))],
             )
             .runbook("AlthingLeaderChangesOften")

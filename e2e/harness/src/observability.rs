@@ -27,8 +27,11 @@ pub enum Kind {
 /// A metric's name as registered, and its type.
 pub type Metric = (&'static str, Kind);
 
-/// The metrics that a member exports.
-pub const MEMBER_METRICS: [Metric; 82] = [
+/// The metrics that a member of 0.1.0 exports.
+pub const MEMBER_METRICS: [Metric; 82] = *ALL_MEMBER_METRICS.first_chunk().expect("invariant: none is removed");
+
+/// The metrics that a member exports. New ones go last.
+pub const ALL_MEMBER_METRICS: &[Metric] = &[
     ("althing_member_info", Kind::Gauge),
     ("althing_raft_leader", Kind::Gauge),
     ("althing_raft_has_leader", Kind::Gauge),
@@ -111,6 +114,8 @@ pub const MEMBER_METRICS: [Metric; 82] = [
     ("process_max_fds", Kind::Gauge),
     ("process_cpu_seconds", Kind::Counter),
     ("up", Kind::Gauge),
+    ("althing_shards_suspended", Kind::Gauge),
+    ("althing_stepped_back", Kind::Gauge),
 ];
 
 /// The metrics that the operator exports.
@@ -145,8 +150,9 @@ pub fn series(metric: Metric) -> Vec<String> {
 
 /// The names of all series that members and operator export.
 pub fn all_series() -> BTreeSet<String> {
-    MEMBER_METRICS
-        .into_iter()
+    ALL_MEMBER_METRICS
+        .iter()
+        .copied()
         .chain(OPERATOR_METRICS)
         .flat_map(series)
         .collect()

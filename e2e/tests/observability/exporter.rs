@@ -108,6 +108,8 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
                 | "althing_groups_leaderless"
                 | "althing_writes_refused"
                 | "althing_store_corrupt"
+                | "althing_shards_suspended"
+                | "althing_stepped_back"
                 | "althing_keyspace_refused"
                 | "althing_keyspace_quota_used_ratio"
                 | "althing_cluster_paused"

@@ -4,13 +4,13 @@
 //! |---|---|
 //! | `a/many` | 1,000 tenants, which take turns at having the most watches; `growing` fills its quota |
 //! | `b/alive` | a second member, which has been silent for two minutes, as `althing:silent` says |
-//! | `b/dead` | only the operator's series, and no backup |
+//! | `b/dead` | only the operator's series, no backup, and an unavailable keyspace |
 //! | `b/live` | the tenant `12345`, whose name looks like a number |
 
 use std::fmt::Write;
 use std::path::Path;
 
-use althing_harness::observability::{MEMBER_METRICS, OPERATOR_METRICS};
+use althing_harness::observability::{ALL_MEMBER_METRICS, OPERATOR_METRICS};
 use althing_harness::prometheus::{Period, Prometheus};
 
 use crate::exporter::samples;
@@ -24,9 +24,18 @@ pub(crate) const PERIOD: Period = Period {
 };
 
 pub(crate) fn start(folder: &Path) -> Prometheus {
+    start_with(folder, &[])
+}
+
+/// With further samples, at each minute.
+pub(crate) fn start_with(folder: &Path, more: &[String]) -> Prometheus {
     let mut text = String::new();
     for minute in 0..=MINUTES {
-        for sample in clusters(minute).into_iter().chain(tenants(minute)) {
+        for sample in clusters(minute)
+            .into_iter()
+            .chain(tenants(minute))
+            .chain(more.iter().cloned())
+        {
             writeln!(text, "{sample} {}", START + 60 * minute).unwrap();
         }
     }
@@ -42,7 +51,7 @@ fn clusters(minute: u64) -> Vec<String> {
         ("b", "live", "12345"),
     ] {
         let is_dead = cluster == "dead";
-        let mut add = |metrics, own: &[(&str, &str)]| {
+        let mut add = |metrics: &[_], own: &[(&str, &str)]| {
             for (name, mut labels, value) in samples(0, metrics, minute) {
                 labels
                     .entry("keyspace".into())
@@ -53,17 +62,21 @@ fn clusters(minute: u64) -> Vec<String> {
                     .iter()
                     .map(|(label, value)| format!("{label}={value:?}"))
                     .collect();
-                let value = if is_dead && name.contains("backup") { 0.0 } else { value };
+                let value = if is_dead && (name.contains("backup") || name.ends_with("available")) {
+                    0.0
+                } else {
+                    value
+                };
                 lines.push(format!("{name}{{{}}} {value}", labels.join(",")));
             }
         };
         add(&OPERATOR_METRICS, &[("name", cluster)]);
         if !is_dead {
-            add(&MEMBER_METRICS, &[("althing_cluster", cluster), ("pod", "first")]);
+            add(ALL_MEMBER_METRICS, &[("althing_cluster", cluster), ("pod", "first")]);
         }
         if cluster == "alive" && minute + 2 <= MINUTES {
             add(
-                &MEMBER_METRICS,
+                ALL_MEMBER_METRICS,
                 &[("althing_cluster", cluster), ("pod", "second"), ("instance", "second")],
             );
         }

@@ -158,6 +158,8 @@ fn panels_draw_what_is_known_and_nothing_else() {
         ("b/alive", "cluster/Data", "", json!({"": 1})),
         ("b/alive", "cluster/Members missing", "", json!({"": 2})),
         ("b/alive", "keyspaces/Watches", "", json!({"default": 1})),
+        ("b/alive", "cluster/Leaderless shards", "", json!({"": 0})),
+        ("b/dead", "cluster/Leaderless shards", "", json!({"": 1})),
         ("b/dead", "cluster/Data", "", json!({"": 0})),
         ("b/dead", "keyspaces/Data", "", json!({"": 0})),
         ("b/dead", "keyspaces/Keyspaces", "backup", json!({"default": -1})),
@@ -173,6 +175,15 @@ fn panels_draw_what_is_known_and_nothing_else() {
         let last: BTreeMap<_, _> = lines.iter().map(|(name, values)| (name, values.last())).collect();
         assert_eq!(json!(last), expected, "{panel} of {cluster}");
     }
+}
+
+#[test]
+#[ignore = "needs Prometheus: cargo xtask setup"]
+fn only_a_cluster_that_reports_has_zero_alerts() {
+    let folder = tempfile::tempdir().unwrap();
+    let prometheus = history::start_with(folder.path(), &["althing:rules_loaded 1".to_owned()]);
+    let shown = ["b/live", "b/dead"].map(|cluster| lines(&prometheus, cluster, "cluster/Alerts", "")[""][0]);
+    assert_eq!(shown, [0, -1]);
 }
 
 #[test]

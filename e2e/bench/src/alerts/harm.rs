@@ -99,6 +99,10 @@ impl<'a> Harm<'a> {
                 cluster.put(100, 1 << 10)?;
                 cluster.schedule(json!({"everySeconds": DAY.as_secs()}))?;
             }
+            Fault::CrashesRecorded => {
+                declare(spec)?;
+                cluster.lay_out(json!({"shards": 2}))?;
+            }
             Fault::ValuesLost => {
                 cluster.declare(spec, &[("ALTHING_CORRUPT_CHECK_INTERVAL", "5s".to_owned())])?;
                 cluster.put(100, 8 << 10)?;
@@ -158,6 +162,16 @@ impl<'a> Harm<'a> {
                 let values = volumes.see(at).join("state/sled/values");
                 fs::write(&values, "").map_err(Error::io("empty", &values))
             })?,
+            Fault::CrashesRecorded => {
+                cluster.with_volume(&format!("data-{NAME}-0"), |volumes, at| {
+                    let (file, record) = (
+                        volumes.see(at).join("crashes.json"),
+                        json!({"format": 1, "starts": 0, "blocked": {"1": 1}}),
+                    );
+                    fs::write(&file, record.to_string()).map_err(Error::io("write", &file))
+                })?;
+                cluster.site.api.delete(&cluster.core("pods"))?;
+            }
             Fault::BackupVolumeFull => {
                 cluster.with_volume(BACKUPS, |volumes, at| volumes.fill(at, Fill::Full))?;
                 cluster.put(100, 1 << 10)?;
@@ -209,6 +223,7 @@ impl<'a> Harm<'a> {
             | Fault::Crowd
             | Fault::StoreHangs
             | Fault::ValuesLost
+            | Fault::CrashesRecorded
             | Fault::VolumeFills
             | Fault::BackupVolumeFull
             | Fault::BackupsDamaged

@@ -28,6 +28,7 @@ pub(super) enum Fault {
     SlowSyncs,
     StoreHangs,
     ValuesLost,
+    CrashesRecorded,
     VolumeFills,
     SteadyGrowth,
     ManyKeys,
@@ -65,9 +66,12 @@ const fn run(alert: &'static str, members: u8, fault: Fault, what: &'static str)
     }
 }
 
-/// At least one run for each alert, in the order of the rules.
+/// The runs for the alerts of 0.1.0.
+pub const RUNS: [Run; 28] = *ALL_RUNS.first_chunk().expect("invariant: none is removed");
+
+/// At least one run for each alert. New ones go last.
 #[rustfmt::skip]
-pub const RUNS: [Run; 28] = [
+pub const ALL_RUNS: &[Run] = &[
     run("AlthingMemberDown", 5, Fault::MembersDown(1), "one of five members is killed"),
     run("AlthingNoLeader", 3, Fault::MembersDown(2), "two of three members are killed"),
     run("AlthingNoLeader", 3, Fault::PodsLost, "all pods are deleted, and new ones find no node"),
@@ -96,13 +100,15 @@ pub const RUNS: [Run; 28] = [
     run("AlthingCertificatesEnd", 1, Fault::CertificateEnds, "a provided certificate has five days left"),
     run("AlthingStepRefused", 1, Fault::ClaimsForbidden, "a quota forbids the volumes of new members"),
     run("AlthingClusterPaused", 1, Fault::Paused, "the cluster is paused"),
+    run("AlthingShardSuspended", 1, Fault::CrashesRecorded, "the member starts with a record of crashes in one shard"),
+    run("AlthingMemberSick", 3, Fault::StoreHangs, "the files of a follower's state store hang"),
 ];
 
 impl Run {
-    /// The namespace of its cluster.
+    /// The namespace of its cluster. Several alerts may have the same fault.
     pub(super) fn namespace(&self) -> String {
         let fault = format!("{:?}", self.fault).to_lowercase().replace(['(', ')'], "");
-        format!("{fault}-{}", self.members)
+        format!("{}-{fault}", self.alert.trim_start_matches("Althing").to_lowercase())
     }
 }
 

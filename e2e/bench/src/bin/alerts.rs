@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use althing_bench::alerts::plan::RUNS;
+use althing_bench::alerts::plan::ALL_RUNS;
 use althing_bench::alerts::{self, Programs};
 use althing_bench::save_figures;
 use althing_harness::{Result, host};
@@ -18,7 +18,7 @@ struct Cli {
     #[arg(long, conflicts_with = "only", value_parser = clap::value_parser!(u64).range(1..=360))]
     quiet_minutes: Option<u64>,
     /// Cause the faults of these alerts only, and keep no figures.
-    #[arg(long, value_parser = PossibleValuesParser::new(RUNS.map(|run| run.alert)))]
+    #[arg(long, value_parser = PossibleValuesParser::new(ALL_RUNS.iter().map(|run| run.alert)))]
     only: Vec<String>,
     /// Program of the members.
     #[arg(long)]
@@ -54,7 +54,7 @@ fn run(cli: Cli) -> Result<Vec<String>> {
         save_figures("alerts-quiet", &report, &cli.out)?;
         return Ok(report.failures());
     }
-    let mut runs = RUNS.to_vec();
+    let mut runs = ALL_RUNS.to_vec();
     runs.retain(|run| cli.only.is_empty() || cli.only.iter().any(|alert| alert == run.alert));
     let report = alerts::faults(&programs, &runs)?;
     println!("{}", report.table());
