@@ -44,6 +44,8 @@ pub(super) struct Programs {
     tls: Option<Tls>,
     /// etcd gets `--listen-client-http-urls`.
     pub(super) etcd_has_http_port: bool,
+    /// A command that executes our members, such as `env`.
+    pub(super) wrapper: Vec<String>,
 }
 
 impl Programs {
@@ -57,6 +59,7 @@ impl Programs {
             disk,
             tls: None,
             etcd_has_http_port: false,
+            wrapper: Vec::new(),
         }
     }
 
@@ -73,6 +76,7 @@ impl Programs {
 
 /// How a member's program is started.
 struct Launch {
+    wrapper: Vec<String>,
     program: PathBuf,
     arguments: Vec<String>,
     disk: Option<SlowDisk>,
@@ -82,7 +86,7 @@ struct Launch {
 impl Launch {
     fn start(&self) -> Result<Background> {
         let mut command = bound();
-        command.arg(&self.program).args(&self.arguments);
+        command.args(&self.wrapper).arg(&self.program).args(&self.arguments);
         if let Some(disk) = &self.disk {
             disk.apply(&mut command);
         }
@@ -133,12 +137,14 @@ impl Cluster {
             };
             let launch = match system {
                 System::Etcd => Launch {
+                    wrapper: Vec::new(),
                     program: programs.etcd.clone(),
                     arguments: cluster.etcd_args(&member, &addresses, programs.etcd_has_http_port),
                     disk: None,
                     log,
                 },
                 System::Althing => Launch {
+                    wrapper: programs.wrapper.clone(),
                     program: programs.althing.clone(),
                     arguments: cluster.althing_args(&member),
                     disk: programs.disk.clone(),
@@ -193,7 +199,7 @@ impl Cluster {
     }
 
     /// Asks one member after the other until one accepts: only the leader does, and on a busy machine it may change.
-    fn ask_leader(&self, method: &str, path: &str, body: &str) -> std::result::Result<String, String> {
+    pub(super) fn ask_leader(&self, method: &str, path: &str, body: &str) -> std::result::Result<String, String> {
         let mut refused = "there is no member".to_owned();
         for member in &self.members {
             match self.call(method, member.admin, path, body) {

@@ -26,7 +26,7 @@ const WORKS: [&str; 4] = ["put", "range", "watch-event", "lease-renewal"];
 const TIMES: u64 = 256;
 /// Lets glibc copy some KiB as it copies less: by vectors. The string instruction of newer processors counts once for each
 /// byte, so that these copies would outweigh all other work.
-const PLAIN_COPIES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.cpu.hwcaps=-ERMS");
+pub(crate) const PLAIN_COPIES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.cpu.hwcaps=-ERMS");
 
 /// What must be equal for two counts to be compared: the compiler and the architecture. The C library and AVX2 change the
 /// cost of copies too, but are left out, so that the check runs on every machine of an architecture.

@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: writes figures to docs/bench and prints tables.
 
+mod baseline;
 mod history;
 mod idle;
 mod instructions;
@@ -46,6 +47,8 @@ pub(crate) enum Task {
     Idle(idle::Args),
     /// Count the instructions of fixed work, and fail if they are many more than recorded.
     Instructions(instructions::Args),
+    /// Compare the member with an earlier build: throughput, instructions of untraced requests, and OTLP against scrapes.
+    Baseline(baseline::Args),
     /// Add the figures of this version to those of earlier releases, and draw them.
     History,
     /// Show where members of Althing and etcd spend their time: system calls, context switches, memory, and flame
@@ -90,6 +93,7 @@ impl Task {
             | Self::Reads(_)
             | Self::Instructions(_)
             | Self::Scale(_)
+            | Self::Baseline(_)
             | Self::History
             | Self::Watchers(_)
             | Self::Leases(_)
@@ -186,6 +190,7 @@ pub(crate) fn run(task: Task) -> Result<()> {
         Task::Apiserver(args) => streams::apiserver(args),
         Task::Operator(args) => streams::operator(args),
         Task::Backup(args) => streams::backup(args),
+        Task::Baseline(args) => baseline::run(args),
         Task::Rollback(args) => rollback::run(args),
         Task::Sql(args) => streams::sql(args),
         Task::Why(args) => streams::why(args),

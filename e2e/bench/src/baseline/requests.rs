@@ -1,0 +1,124 @@
+//! What puts and gets cost, as etcd's `benchmark` sends them.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use althing_harness::binaries::Binaries;
+use althing_harness::command::run;
+use althing_harness::{Error, Result, host};
+
+use super::sink::{Protocol, Sink};
+use super::{Figures, ROUNDS, start};
+use crate::cluster::{Cluster, MEMBERS};
+use crate::instructions::PLAIN_COPIES;
+use crate::plan::{Case, Kind, RANGE_KEY, VALUE_BYTES};
+use crate::report::{Sample, System};
+use crate::{BENCHMARK, ETCD};
+
+/// Gets first: puts leave work behind.
+const KINDS: [Kind; 2] = [Kind::RangeLinearizable, Kind::Put];
+const CLIENTS: usize = 1_000;
+/// In a round: some seconds of each.
+const TIMED_REQUESTS: u64 = 100_000;
+const COUNTED_REQUESTS: u64 = 2_000;
+/// So that no export falls into a count.
+const EXPORT_INTERVAL: Duration = Duration::from_secs(3_600);
+
+fn send(cluster: &Cluster, kind: Kind, clients: usize, requests: u64) -> Result<Sample> {
+    let (tool, case) = (
+        Binaries::build_family(BENCHMARK)?.path(BENCHMARK),
+        Case {
+            kind,
+            clients,
+            value_bytes: VALUE_BYTES,
+        },
+    );
+    crate::measure(&tool, case, System::Althing, cluster, requests)
+}
+
+/// Clusters that have the key that is read.
+fn start_both(nodes: [&Path; 2], wrapper: &[String], members: usize, folder: &Path) -> Result<[Cluster; 2]> {
+    let one = |side: usize| {
+        let cluster = start(nodes[side], wrapper.to_vec(), members, &folder.join(side.to_string()))?;
+        cluster.wait_until_settled(crate::cluster::READY_LIMIT)?;
+        let mut etcdctl = Command::new(Binaries::build_family(ETCD)?.path("etcdctl"));
+        run(etcdctl.args([
+            "--endpoints",
+            &cluster.endpoints()[0],
+            "put",
+            RANGE_KEY,
+            &"v".repeat(VALUE_BYTES),
+        ]))?;
+        Ok::<_, Error>(cluster)
+    };
+    Ok([one(0)?, one(1)?])
+}
+
+/// The builds take turns, also at going first, after a turn to warm up.
+fn turns(mut turn: impl FnMut(Kind, usize, &mut Figures) -> Result<()>) -> Result<Figures> {
+    let (mut warm_up, mut figures) = (Figures::default(), Figures::default());
+    for kind in KINDS {
+        for round in 0..=ROUNDS {
+            for side in [round % 2, 1 - round % 2] {
+                turn(kind, side, if round == 0 { &mut warm_up } else { &mut figures })?;
+            }
+        }
+    }
+    Ok(figures)
+}
+
+pub(super) fn throughput(nodes: [&Path; 2], folder: &Path) -> Result<Figures> {
+    crate::filesystem(folder)?;
+    let clusters = start_both(nodes, &[], MEMBERS, folder)?;
+    turns(|kind, side, figures| {
+        let sample = send(&clusters[side], kind, CLIENTS, TIMED_REQUESTS)?;
+        figures.add(format!("{}: requests/s", kind.name()), side, sample.run.rate);
+        figures.add(
+            format!("{}: CPU, µs", kind.name()),
+            side,
+            1e6 * sample.cpu / TIMED_REQUESTS as f64,
+        );
+        Ok(())
+    })
+}
+
+/// With one member and one client, so that no request shares its work with another.
+pub(super) fn instructions(nodes: [&Path; 2], folder: &Path) -> Result<Figures> {
+    host::require_valgrind()?;
+    let sink = Sink::start(Protocol::Grpc)?;
+    let (mut wrapper, pipes) = (
+        sink.wrapper(EXPORT_INTERVAL),
+        format!("--vgdb-prefix={}/vgdb", folder.display()),
+    );
+    wrapper.push(format!("{}={}", PLAIN_COPIES.0, PLAIN_COPIES.1));
+    wrapper.extend(["valgrind", "--tool=callgrind", "--fair-sched=yes", &pipes].map(str::to_owned));
+    wrapper.push(format!("--callgrind-out-file={}/counts.%p", folder.display()));
+    let (clusters, mut dumps) = (start_both(nodes, &wrapper, 1, folder)?, [0, 0]);
+    turns(|kind, side, figures| {
+        let pid = clusters[side].pids()[0];
+        let tell = |order| {
+            run(Command::new("vgdb")
+                .args([&pipes, &format!("--pid={pid}")])
+                .args(["--max-invoke-ms=0", order]))
+        };
+        tell("zero")?;
+        send(&clusters[side], kind, 1, COUNTED_REQUESTS)?;
+        tell("dump")?;
+        dumps[side] += 1;
+        let file = folder.join(format!("counts.{pid}.{}", dumps[side]));
+        let counts = fs::read_to_string(&file).map_err(Error::io("read", &file))?;
+        let total = counts
+            .lines()
+            .find_map(|line| line.strip_prefix("totals: ")?.parse::<f64>().ok());
+        let total =
+            total.ok_or_else(|| Error::refused("callgrind wrote no total", "try another version of valgrind"))?;
+        figures.add(
+            format!("{}: instructions", kind.name()),
+            side,
+            total / COUNTED_REQUESTS as f64,
+        );
+        Ok(())
+    })
+}
