@@ -791,6 +791,8 @@ tests:
       - {eval_time: 60m, alertname: AlthingSlowFsync, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingApplyLag, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingDataCorrupt, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingShardSuspended, exp_alerts: []}
+      - {eval_time: 60m, alertname: AlthingMemberSick, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingDamageFound, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingMemoryAlmostFull, exp_alerts: []}
       - {eval_time: 60m, alertname: AlthingVolumeAlmostFull, exp_alerts: []}
