@@ -81,6 +81,9 @@ pub(crate) struct RetryShard {
     pub(crate) cluster: String,
     /// The id of the shard
     pub(crate) shard: u64,
+    /// Ask only this member, such as orders-0 [default: one holder after another, until one fails]
+    #[arg(long, value_name = "MEMBER")]
+    pub(crate) member: Option<String>,
 }
 
 /// Flags of `drain-check`.

@@ -6,7 +6,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use althing_admin::conditions::RETRY_PATH;
+use althing_admin::conditions::{Conditions, RETRY_PATH};
 use althing_admin::disruption::{self, DisruptionReport};
 use althing_admin::history::{History, HistoryQuery};
 use althing_admin::tenants::{self, DeletionRequest, TenantList};
@@ -337,9 +337,9 @@ impl Member {
         Ok(moved.and_then(|status| status.leader))
     }
 
-    pub(super) async fn retry(&self, shard: u64) -> Result<(), String> {
+    pub(super) async fn retry(&self, shard: u64) -> Result<Conditions, String> {
         let path = RETRY_PATH.replace("{id}", &shard.to_string());
-        self.call(Method::POST, &path, Vec::new()).await.map(drop)
+        parsed(&self.call(Method::POST, &path, Vec::new()).await?)
     }
 
     pub(super) async fn tenants(&self) -> Result<TenantList, String> {

@@ -1,7 +1,9 @@
-//! `althing retry-shard`: the holders of a suspended shard try its entry again.
+//! `althing retry-shard`: the holders of a suspended shard try its entry again. It may end their processes, so a holder is asked
+//! only when the one before has succeeded.
 
 use std::collections::BTreeSet;
 
+use althing_admin::conditions::MemberConditionKind;
 use althing_crds::RaftCluster;
 
 use super::args::RetryShard;
@@ -10,37 +12,43 @@ use crate::error::Error;
 use crate::show::print_lines;
 
 pub(super) async fn run(args: &RetryShard, place: Where<'_>, cluster: &RaftCluster) -> Result<(), Error> {
-    let RetryShard { cluster: name, shard } = args;
+    let RetryShard {
+        cluster: name,
+        shard,
+        member: only,
+    } = args;
     let members = Members::find(place, cluster, Purpose::Change).await?;
-    let statuses = members.statuses().await;
-    let (mut retried, mut failures, mut silent) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for (member, status) in &statuses {
+    let (statuses, mut voters) = (members.statuses().await, BTreeSet::new());
+    for (member, status) in statuses
+        .iter()
+        .filter(|(member, _)| only.as_ref().is_none_or(|only| *only == member.name))
+    {
         let Some(replica) = status.shards.iter().find(|replica| replica.id == *shard) else {
             continue;
         };
-        silent.extend(&replica.voters);
-        match member.retry(*shard).await {
-            Ok(()) => retried.push(member.name.as_str()),
-            Err(why) => failures.push(format!("{}: {why}", member.name)),
+        voters.extend(&replica.voters);
+        let stop = |why: String| {
+            Error::DayTwo(format!(
+                "{}: {why}\n  no further member was asked; if the cause is not shard {shard}, ask each with --member",
+                member.name
+            ))
+        };
+        let mut conditions = member.retry(*shard).await.map_err(stop)?.member.into_iter();
+        if let Some(suspended) = conditions.find(|condition| condition.kind == MemberConditionKind::ShardSuspended) {
+            return Err(stop(suspended.message));
         }
+        print_lines(&[format!("{}: shard {shard} runs at {}", place.place(), member.name)])?;
     }
-    silent.retain(|id| statuses.iter().all(|(_, status)| status.member_id != **id));
-    failures.extend(silent.iter().map(|id| format!("member {id} does not answer")));
-    if !retried.is_empty() {
-        let (place, retried) = (place.place(), retried.join(", "));
-        print_lines(&[format!(
-            "{place}: shard {shard} is tried again at {retried}; `althing why {name}` says whether it is still suspended"
-        )])?;
-    } else if failures.is_empty() {
+    if voters.is_empty() {
         return Err(Error::DayTwo(format!(
-            "no member that answers holds shard {shard}\n  `althing why {name}` names suspended shards"
+            "no such member answers and holds shard {shard}\n  `althing why {name}` names suspended shards"
         )));
     }
-    if failures.is_empty() {
-        return Ok(());
+    let is_silent = |id: &&String| only.is_none() && statuses.iter().all(|(_, status)| status.member_id != **id);
+    match voters.into_iter().find(is_silent) {
+        Some(id) => Err(Error::DayTwo(format!(
+            "member {id} holds shard {shard} too, and does not answer\n  run it again when that is back"
+        ))),
+        None => Ok(()),
     }
-    Err(Error::DayTwo(format!(
-        "shard {shard} was not tried again everywhere: {}\n  the command is safe to repeat",
-        failures.join("; ")
-    )))
 }

@@ -157,26 +157,32 @@ fn the_leader_gives_its_shards_to_another_member() {
 }
 
 #[test]
-fn a_shard_is_tried_again_at_all_holders_that_answer_and_the_others_are_named() {
+fn a_shard_is_tried_again_at_a_holder_only_after_the_one_before_has_succeeded() {
+    const PATH: &str = "/v1/shards/0/retry";
     let bed = Bed::new();
-    bed.members[1].page("/v1/shards/0/retry", json!({}));
-    let failed = bed.run("retry-shard orders 0").unwrap_err();
-    assert!(
-        failed.contains("orders-0: ") && !failed.contains("orders-1"),
-        "{failed}"
+    let conditions = |member| json!({"member": member, "keyspaces": {}});
+    let retries = |at: usize| bed.members[at].content().requests.join("\n").matches(PATH).count();
+    bed.members[1].page(PATH, conditions(json!([])));
+    assert!(bed.run("retry-shard orders 0").unwrap_err().contains("orders-0: "));
+    bed.members[0].page(
+        PATH,
+        conditions(json!([{"kind": "ShardSuspended", "message": "it panics"}])),
     );
     assert!(
-        bed.members[1]
-            .content()
-            .requests
-            .join("\n")
-            .contains("POST /v1/shards/0/retry")
-    );
-    assert!(
-        bed.run("retry-shard orders 99")
+        bed.run("retry-shard orders 0")
             .unwrap_err()
-            .contains("no member that answers holds shard 99")
+            .contains("orders-0: it panics")
     );
+    assert_eq!([0, 1].map(retries), [2, 0]);
+    assert!(
+        bed.run("retry-shard orders 0 --member orders-1")
+            .unwrap()
+            .contains("shard 0 runs at orders-1")
+    );
+    bed.members[0].page(PATH, conditions(json!([])));
+    assert!(bed.run("retry-shard orders 0").unwrap().contains("runs at orders-0"));
+    assert_eq!([0, 1].map(retries), [3, 2]);
+    assert!(bed.run("retry-shard orders 99").unwrap_err().contains("holds shard 99"));
 }
 
 #[test]
