@@ -156,7 +156,10 @@ impl Member {
             volume,
             memory_limit: Arc::clone(&setup.memory_limit),
             command_bytes_max: largest_command(setup.config.wal_segment_bytes),
-            client_pools: setup.budgets.into(),
+            client_pools: memory::PoolCapacities {
+                requests: setup.budgets.requests as u64,
+                watch_keys: setup.budgets.watch_keys(),
+            },
             runtime: Handle::current(),
         }))
     }
@@ -463,7 +466,8 @@ impl Replicas for Member {
         if group != GroupId::META {
             self.refuse_if_superseded().await?;
         }
-        if matches!(request, GroupRequest::Resolve { .. }) {
+        // A new replica would get the entry too.
+        if matches!(request, GroupRequest::Resolve { .. } | GroupRequest::Configure { .. }) {
             self.refuse_if_suspended(group)?;
         }
         let _asks = wait_for(WaitPlace::Quorum);

@@ -33,6 +33,8 @@ pub fn encode_answer(answer: &CommandResult) -> Bytes {
     match &answer.result {
         Ok(result) => {
             out.put_u8(0);
+            // A buffer that grows would take the memory of a large answer twice.
+            out.reserve(result.bytes() + result.key_count() * size_of::<KeyValue>());
             put_result(result, &mut out);
         }
         Err(error) => {

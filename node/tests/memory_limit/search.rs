@@ -32,7 +32,8 @@ const BURSTS: usize = 4;
 const CLIENTS_MAX: usize = 400;
 /// What the clients of a burst send together.
 const SENT_BYTES_MAX: usize = 64 << 20;
-const LIMITS: [&str; 5] = [
+const LIMITS: [&str; 6] = [
+    "has at most",
     "too many requests",
     "database space exceeded",
     "memory limit",

@@ -1,6 +1,7 @@
 //! What clients make a member hold before and beside their commands, and what passes a rate limit.
 
 use super::cluster::{LimitedCluster, Scale};
+use super::loads::assert_names_limit;
 use crate::keyspaces::{asked, channel, put};
 use crate::many_tenants::create_as;
 use crate::support::requests::{self, changes_of, next};
@@ -138,6 +139,19 @@ async fn watch_keys_names_and_operations_count_by_their_memory() {
         KvClient::new(loud.clone()).txn(nested).await.unwrap_err().message(),
         TOO_MANY
     );
+
+    // A megabyte that the same transaction reads back 1,764 times.
+    let range = RangeRequest {
+        key: "own".into(),
+        ..RangeRequest::default()
+    };
+    let mut read_back = level(request_op::Request::RequestTxn(level(
+        request_op::Request::RequestRange(range),
+    )));
+    read_back
+        .success
+        .insert(0, requests::put("own", &"v".repeat(1_000_000)));
+    assert_names_limit(&KvClient::new(loud.clone()).txn(read_back).await.unwrap_err());
 
     let (mut election, mut observers) = (
         ElectionClient::new(loud)

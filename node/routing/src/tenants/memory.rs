@@ -129,7 +129,9 @@ impl Ledger {
         if !line.is_large && line.account.1 != MemoryUse::Watch {
             return self.used + bytes <= capacity + HEADROOM_BYTES;
         }
-        self.used + bytes <= capacity && (held == 0 || held + bytes <= capacity / 2)
+        // A keyspace has its responses and their copies at the same time.
+        let share = capacity / if line.account.1 == MemoryUse::Copy { 4 } else { 2 };
+        self.used + bytes <= capacity && (held == 0 || held + bytes <= share)
     }
 
     fn book(&mut self, line: LineId, is_charge: bool, change: impl Fn(&mut u64)) {

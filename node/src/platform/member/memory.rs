@@ -1,7 +1,6 @@
 //! Reads and responses within the member's memory budget.
 
 use super::Member;
-use crate::config::memory::Budgets;
 use althing_api::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::message::{ShardRequest, ShardResponse};
@@ -17,25 +16,37 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a forwarded write that returns values counts until its response tells: etcd's largest value.
+/// What an operation that returns values counts until another member's response tells: etcd's largest value.
 const RETURNED_BYTES_ASSUMED: u64 = 3 << 19;
+/// A request counts one part in so many of the budget at most, so that two of a keyspace can be under way.
+const ASSUMED_PARTS: u64 = 5;
 
-fn returns_values(command: &Command) -> bool {
-    fn in_txn(txn: &Txn) -> bool {
-        txn.success.iter().chain(&txn.failure).any(|op| match op {
-            Op::Put(put) => put.prev_kv,
-            Op::Delete(delete) => delete.prev_kv,
-            Op::Range(range) => !range.count_only,
-            Op::Txn(inner) => in_txn(inner),
-            Op::Lease(_) => false,
-        })
+fn returning_ops(txn: &Txn) -> u64 {
+    let of_op = |op: &Op| match op {
+        Op::Put(put) => put.prev_kv.into(),
+        Op::Delete(delete) => delete.prev_kv.into(),
+        Op::Range(range) => (!range.count_only).into(),
+        Op::Txn(inner) => returning_ops(inner),
+        Op::Lease(_) => 0,
+    };
+    u64::max(txn.success.iter().map(of_op).sum(), txn.failure.iter().map(of_op).sum())
+}
+
+/// The shard of a request that needs room before it is sent, and its operations that return values. A single range needs none.
+fn needs_room(request: &ShardRequest) -> Option<(GroupId, u64)> {
+    if let ShardRequest::Read { group, txn, .. } = request {
+        return Some((*group, returning_ops(txn))).filter(|(_, ops)| *ops > 1);
     }
-    match command {
-        Command::Put(put) => put.prev_kv,
-        Command::Delete(delete) => delete.prev_kv,
-        Command::Txn(txn) => in_txn(txn),
-        Command::Compact(_) | Command::Shard(_) => false,
-    }
+    let ShardRequest::Execute { group, command, .. } = request else {
+        return None;
+    };
+    let ops = match decode_command(command.clone()).ok()? {
+        Command::Put(put) => put.prev_kv.into(),
+        Command::Delete(delete) => delete.prev_kv.into(),
+        Command::Txn(txn) => returning_ops(&txn),
+        Command::Compact(_) | Command::Shard(_) => 0,
+    };
+    (ops > 0).then_some((*group, ops))
 }
 
 /// Makes a reservation enough for so many bytes, if that needs no wait.
@@ -96,12 +107,9 @@ impl Member {
         }
     }
 
-    /// Room for the response of a forwarded write. While other keyspaces fill the responses' budget, its share for requests does.
-    async fn room_for_write(&self, group: GroupId) -> Result<MemoryHold, KeyspaceError> {
-        let (account, bytes) = (
-            self.0.tenants.account(group, MemoryUse::Response),
-            RETURNED_BYTES_ASSUMED,
-        );
+    /// Room for the response of a forwarded request. While other keyspaces fill the responses' budget, its share for requests does.
+    async fn room_ahead(&self, group: GroupId, bytes: u64) -> Result<MemoryHold, KeyspaceError> {
+        let account = self.0.tenants.account(group, MemoryUse::Response);
         if let Some(reserved) = self.budget().try_reserve(account, bytes) {
             return Ok(Box::new(reserved));
         }
@@ -113,7 +121,7 @@ impl Member {
     }
 
     /// Calls another member, and counts the keys that it returns. Only the response tells their size. So a read that does not fit is
-    /// dropped, and repeated when it has its memory. A write cannot be repeated, and waits for room before.
+    /// dropped, and repeated when it has its memory. Writes and transactions wait for room before.
     pub(super) async fn call_within(
         &self,
         member: MemberId,
@@ -121,13 +129,11 @@ impl Member {
         timeout: Duration,
     ) -> Result<ShardResponse, CallError> {
         let (mut memory, end) = (Reservation::default(), self.now().after(timeout));
-        let mut _room = None;
-        if let ShardRequest::Execute { group, command, .. } = request
-            && *group != GroupId::META
-            && decode_command(command.clone()).is_ok_and(|command| returns_values(&command))
-        {
-            match Box::pin(self.room_for_write(*group)).await {
-                Ok(room) => _room = Some(room),
+        let (mut room, mut assumed) = (None, 0);
+        if let Some((group, ops)) = needs_room(request).filter(|(group, _)| *group != GroupId::META) {
+            assumed = (ops * RETURNED_BYTES_ASSUMED).min(self.budget().usage().capacity / ASSUMED_PARTS);
+            match Box::pin(self.room_ahead(group, assumed)).await {
+                Ok(taken) => room = Some(taken),
                 Err(refusal) => return Ok(ShardResponse::Failure(refusal)),
             }
         }
@@ -144,13 +150,14 @@ impl Member {
                 self.0.tenants.account(*group, MemoryUse::Response),
                 result_bytes(result),
             );
-            if matches!(request, ShardRequest::Execute { .. }) {
-                if bytes > RETURNED_BYTES_ASSUMED && self.budget().is_overdrawn() {
+            if bytes <= assumed || matches!(request, ShardRequest::Execute { .. }) {
+                if room.is_some() && bytes > assumed && self.budget().is_overdrawn() {
                     // It has happened, and this error leaves that open.
                     return Ok(ShardResponse::Failure(KeyspaceError::Timeout));
                 }
                 memory = self.budget().charge(account, bytes);
             }
+            room = None;
             if extend(&mut memory, self.budget(), account, bytes) {
                 memory.attach_to_result(result);
                 return Ok(response);
@@ -167,17 +174,8 @@ impl Member {
 /// The bytes of each [`ClientPool`].
 pub(super) struct PoolCapacities {
     /// Of calls, and as many of large messages.
-    requests: u64,
-    watch_keys: u64,
-}
-
-impl From<Budgets> for PoolCapacities {
-    fn from(budgets: Budgets) -> Self {
-        Self {
-            requests: budgets.requests as u64,
-            watch_keys: budgets.watch_keys(),
-        }
-    }
+    pub(super) requests: u64,
+    pub(super) watch_keys: u64,
 }
 
 struct KeyspaceMemory {

@@ -26,6 +26,43 @@ pub(super) fn returned_bytes(row: u64) -> u64 {
     RETURNED_BYTES + row + row / ROUNDING_SHARE
 }
 
+fn each_op<'t>(ops: &'t [Op], visit: &mut dyn FnMut(&'t Op)) {
+    for op in ops {
+        if let Op::Txn(inner) = op {
+            each_op(&inner.success, visit);
+            each_op(&inner.failure, visit);
+        } else {
+            visit(op);
+        }
+    }
+}
+
+/// The most that the ranges of a branch return of its own puts, which no index has yet.
+fn read_back_bytes(branch: &[Op]) -> u64 {
+    if matches!(branch, [] | [Op::Put(_) | Op::Range(_) | Op::Delete(_)]) {
+        return 0;
+    }
+    let (mut puts, mut ranges) = (Vec::new(), Vec::new());
+    each_op(branch, &mut |op| match op {
+        Op::Put(put) => puts.push((&put.key, put.value.as_ref().map_or(0, Bytes::len))),
+        Op::Range(range) if rows_wanted(range) > 0 => ranges.push(&range.keys),
+        Op::Range(_) | Op::Delete(_) | Op::Txn(_) | Op::Lease(_) => {}
+    });
+    if ranges.is_empty() {
+        return 0;
+    }
+    puts.sort_unstable();
+    let mut sums = vec![0];
+    for (at, (key, value_bytes)) in puts.iter().enumerate() {
+        sums.push(sums[at] + returned_bytes((key.len() + value_bytes) as u64));
+    }
+    let within = |keys: &KeyRange| {
+        let first = puts.partition_point(|(key, _)| *key < keys.start());
+        sums[first + puts[first..].partition_point(|(key, _)| keys.contains(key))] - sums[first]
+    };
+    ranges.into_iter().map(within).sum()
+}
+
 impl State {
     pub(super) fn is_small_range(&self, range: &Range) -> bool {
         self.index.has_at_most(&range.keys, SMALL_RANGE_KEYS_MAX) && self.range_bytes(range) <= SMALL_RANGE_BYTES_MAX
@@ -73,7 +110,8 @@ impl State {
 }
 
 impl<S: StateStore> Mvcc<S> {
-    /// Memory of the single keys that a command's response may have. [`Mvcc::weigh`] finds that of its ranges.
+    /// Memory of the single keys that a command's response may have, and of its own puts that it reads back. [`Mvcc::weigh`] finds
+    /// that of its ranges.
     #[must_use]
     pub fn single_keys_bytes(&self, command: &Command) -> u64 {
         match command {
@@ -82,7 +120,9 @@ impl<S: StateStore> Mvcc<S> {
                 keys: KeyRange::Single(key),
                 prev_kv: true,
             }) => self.key_bytes(key, None),
-            Command::Txn(txn) => self.single_keys_bytes_of(txn),
+            Command::Txn(txn) => {
+                self.single_keys_bytes_of(txn) + read_back_bytes(&txn.success).max(read_back_bytes(&txn.failure))
+            }
             Command::Put(_) | Command::Delete(_) | Command::Compact(_) | Command::Shard(_) => 0,
         }
     }
