@@ -457,7 +457,7 @@ fn written(node: &Node) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, to mount a small file system"]
 async fn a_follower_whose_log_has_no_room_writes_nothing_until_there_is_some() {
-    const PUTS: usize = 300;
+    const DELETIONS: usize = 300;
     let volume = Small::mount(96);
     let first = Node::start("a-0");
     first.bootstrap().await;
@@ -471,11 +471,11 @@ async fn a_follower_whose_log_has_no_room_writes_nothing_until_there_is_some() {
 
     // Less than the next segment of its log takes. The other members commit without it.
     volume.leave(12 * MIB);
-    let value = "x".repeat(100_000);
-    for number in 0..PUTS {
-        eventually("a put is taken", || async {
-            let put = first.put(&format!("k{number}"), &value).await;
-            put.map(drop).map_err(|status| status.to_string())
+    // They fill only the log. A shard that grew would be paused here.
+    let key = "x".repeat(100_000);
+    for _ in 0..DELETIONS {
+        eventually("a deletion is taken", || async {
+            first.delete(&key).await.map_err(|status| status.to_string())
         })
         .await;
     }
@@ -494,13 +494,10 @@ async fn a_follower_whose_log_has_no_room_writes_nothing_until_there_is_some() {
     assert!(!small.has_ended(), "a full volume is no reason to end");
 
     volume.clear();
-    let last = format!("k{}", PUTS - 1);
+    let last = first.put("last", "v").await.unwrap();
     eventually("it has everything", || async {
-        match small.get(&last).await {
-            Ok(Some(found)) if found == value => Ok(()),
-            Ok(found) => Err(format!("{:?}", found.map(|found| found.len()))),
-            Err(status) => Err(status.to_string()),
-        }
+        let revision = crate::support::shard(&small.status().await, 1).revision;
+        (revision == last).then_some(()).ok_or(revision.to_string())
     })
     .await;
 }

@@ -354,8 +354,8 @@ impl<P: Platform> KeyspaceRouter<P> {
             };
             let (mut answer, timeline) = self.local.execute(route.group, bytes).await?;
             permit.end();
-            if let (Some(memory), Ok(result)) = (memory, &mut answer.result) {
-                memory.attach_to_result(result);
+            if let Some(memory) = memory {
+                self.local.count_response(route.group, memory, &mut answer)?;
             }
             self.platform.trace(&timeline);
             return Ok(answer);

@@ -6,7 +6,7 @@ use crate::message::{ReadTerms, ShardResponse};
 use crate::platform::{Platform, PlatformEvent, ReplicaError, Store};
 use crate::queue::make_way;
 use crate::shared_resolves::SharedResolves;
-use crate::tenants::memory::{MemoryUse, Reservation, UNCOUNTED_BYTES};
+use crate::tenants::memory::{MemoryUse, Reservation, UNCOUNTED_BYTES, result_bytes};
 use althing_raft::ids::{GroupId, Term};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
@@ -28,6 +28,8 @@ use std::time::Duration;
 /// How often a key is looked up on the thread of its request before another thread does it. The store is locked for some
 /// microseconds whenever entries are added, and a change of threads takes longer.
 const TRIES_HERE: usize = 2;
+/// By how much a response may exceed its reservation: ordinary values grow less.
+const UNRESERVED_BYTES_MAX: u64 = 32 << 10;
 
 /// This member's replicas.
 #[derive(Clone)]
@@ -170,6 +172,30 @@ impl<P: Platform> LocalReplicas<P> {
             .memory()
             .reserve(&self.platform, tenants.account(group, MemoryUse::Response), bytes)
             .await
+    }
+
+    /// Counts a command's response. It exceeds what [`Self::admit`] has reserved if a write just ahead has made its values larger.
+    ///
+    /// # Errors
+    /// `Timeout` if there is no memory for that. The command has taken effect, so the client must not hear a refusal.
+    pub(crate) fn count_response(
+        &self,
+        group: GroupId,
+        mut memory: Reservation,
+        answer: &mut CommandResult,
+    ) -> Result<(), KeyspaceError> {
+        let Ok(result) = &mut answer.result else { return Ok(()) };
+        let bytes = result_bytes(result);
+        if !memory.covers(bytes.saturating_sub(UNRESERVED_BYTES_MAX)) && !matches!(result, OpResult::Shard(_)) {
+            drop(memory);
+            let tenants = self.platform.tenants();
+            let reserved = tenants
+                .memory()
+                .try_reserve(tenants.account(group, MemoryUse::Response), bytes);
+            memory = reserved.ok_or(KeyspaceError::Timeout)?;
+        }
+        memory.attach_to_result(result);
+        Ok(())
     }
 
     /// Whether the budget has room for keys that were read, which it counts from now on.

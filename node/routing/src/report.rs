@@ -21,6 +21,8 @@ const MIDDLE_PART: u64 = 8;
 /// Bytes of a shard below which its middle is looked for at every change: the walk is short.
 const MIDDLE_SMALL_BYTES: u64 = 64 << 10;
 const MIDDLE_QUICK_KEYS: u64 = 2_000;
+/// A longer middle is cut off. It is in every report of its shard, and a key may have megabytes.
+const MIDDLE_KEY_BYTES_MAX: usize = 1 << 10;
 /// With more groups than this, one that hibernates and has reported the same twice is left alone for some reports.
 const FEW_GROUPS: usize = 64;
 /// For so many. Without an entry, only a sweep that had paused changes its figures.
@@ -154,6 +156,10 @@ impl<P: Platform> Reporter<P> {
                 } else {
                     self.platform.blocking(|| store.middle_key())
                 };
+                let shortened = |key: Bytes| Bytes::copy_from_slice(&key[..key.len().min(MIDDLE_KEY_BYTES_MAX)]);
+                let middle = middle
+                    .map(shortened)
+                    .filter(|middle| *middle > store.shard_range().span.start);
                 tracked.middle = Some((size.in_use, middle));
             }
         }

@@ -19,9 +19,9 @@ use crate::watch::Watches;
 use crate::write_admission::WriteAdmission;
 use althing_raft::ids::GroupId;
 use althing_shard::{AllocationId, Event};
+use althing_store::KeyspaceError;
 use althing_store::codec::decode_command;
 use althing_store::ops::{OpError, Revision};
-use althing_store::{CommandResult, KeyspaceError};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
@@ -197,7 +197,7 @@ impl<P: Platform> RequestLayer<P> {
             Ok(admitted) => admitted,
             Err(refused) => return executed(Err(refused)),
         };
-        let mut answer = if wait.is_zero() {
+        let answer = if wait.is_zero() {
             self.local.execute(group, command).await.map(|(answer, _)| answer)
         } else {
             Box::pin(self.local.execute_in_turn(group, command, wait)).await
@@ -205,10 +205,7 @@ impl<P: Platform> RequestLayer<P> {
         if let Some(permit) = permit.filter(|_| !matches!(answer, Err(KeyspaceError::Timeout))) {
             permit.end();
         }
-        if let Ok(CommandResult { result: Ok(result), .. }) = &mut answer {
-            memory.attach_to_result(result);
-        }
-        executed(answer)
+        executed(answer.and_then(|mut answer| self.local.count_response(group, memory, &mut answer).map(|()| answer)))
     }
 
     /// Asks the sequencer of a shard that this member leads for revisions ([`althing_shard::Effect::Stamp`]). Returns

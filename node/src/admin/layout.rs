@@ -30,13 +30,18 @@ use std::collections::BTreeSet;
 
 /// The groups, as this node sees them. Without the scheduler's reports it asks its event loop.
 pub(super) async fn observe(context: &Context) -> ObservedGroups {
+    observe_some(context, &|_| true).await
+}
+
+async fn observe_some(context: &Context, is_wanted: &(dyn Fn(GroupId) -> bool + Sync)) -> ObservedGroups {
     let seen = context.scheduler.seen();
     if seen.members.is_empty() {
         let member = &context.member;
-        let views = member.replicas.views().await;
+        let mut views = member.replicas.views().await;
+        views.retain(|(group, _)| is_wanted(*group));
         tokio::task::block_in_place(|| ObservedGroups::of_node(member.node.me, &member.stores, views))
     } else {
-        ObservedGroups::of_scheduler(&seen)
+        ObservedGroups::of_scheduler(&seen, is_wanted)
     }
 }
 
@@ -142,7 +147,24 @@ pub(super) async fn keyspaces(
     Query(filter): Query<KeyspaceFilter>,
 ) -> Json<KeyspaceList> {
     let shard_map = context.shard_maps.current();
-    let view = view_of(&context, &shard_map.state, &shard_map.tenants, observe(&context).await);
+    let named = filter
+        .name
+        .as_ref()
+        .and_then(|name| Some(shard_map.state.keyspace(name)?.0));
+    let is_wanted = |group| {
+        filter.name.is_none()
+            || shard_map
+                .state
+                .shards
+                .get(&group)
+                .is_none_or(|shard| Some(shard.keyspace) == named)
+    };
+    let view = view_of(
+        &context,
+        &shard_map.state,
+        &shard_map.tenants,
+        observe_some(&context, &is_wanted).await,
+    );
     let keyspaces = match filter.name {
         Some(name) => {
             let found = view.state.keyspace(&name).filter(|(id, _)| !view.hidden.contains(id));

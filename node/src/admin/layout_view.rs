@@ -74,17 +74,21 @@ pub(super) struct ObservedGroups(BTreeMap<MemberId, BTreeMap<GroupId, Seen>>);
 
 impl ObservedGroups {
     /// What the scheduler saw when it last looked.
-    pub(super) fn of_scheduler(observed: &Observed) -> Self {
+    pub(super) fn of_scheduler(observed: &Observed, is_wanted: &dyn Fn(GroupId) -> bool) -> Self {
         let newest = observed.members.values().filter_map(|view| view.heard).max();
         let member = |(id, view): (&MemberId, &althing_shard::scheduler::MemberView)| {
             let is_outdated = view.heard.map(|heard| heard.after(LEADER_REPORT_AGE_MAX)) < newest;
-            let groups = view.groups.iter().map(|(group, report)| {
-                let mut seen = Seen::from(report);
-                if is_outdated {
-                    (seen.leads, seen.leader, seen.hibernating) = (false, None, false);
-                }
-                (*group, seen)
-            });
+            let groups = view
+                .groups
+                .iter()
+                .filter(|(group, _)| is_wanted(**group))
+                .map(|(group, report)| {
+                    let mut seen = Seen::from(report);
+                    if is_outdated {
+                        (seen.leads, seen.leader, seen.hibernating) = (false, None, false);
+                    }
+                    (*group, seen)
+                });
             (*id, groups.collect())
         };
         Self(observed.members.iter().map(member).collect())

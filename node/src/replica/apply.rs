@@ -25,7 +25,7 @@ use althing_routing::lock_queues::LockQueues;
 use althing_routing::tenants::Tenants;
 use althing_routing::watch::Feeds;
 use althing_shard::Item;
-use althing_store::CommandResult;
+use althing_store::{ApplyItem, CommandResult};
 use isolation::catch_panic;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -43,6 +43,8 @@ const WRITE_OUT_WEIGHT: usize = HERE_UNWRITTEN_MAX / 2;
 /// Each entry counts so many bytes more towards a checkpoint, for what it takes in the log's memory until then. So a checkpoint
 /// is due after 16,384 entries at most. etcd's `--snapshot-count` is 10,000.
 const ENTRY_WEIGHT: usize = 1 << 10;
+/// A batch with larger responses is cut: they are counted against the memory budget only after it.
+const BATCH_RESPONSE_BYTES_MAX: u64 = 4 << 20;
 
 /// What the event loop and the apply thread share.
 pub(crate) struct Applier {
@@ -99,6 +101,24 @@ fn decode(applied: SnapshotMeta, items: Vec<Item>) -> Batch {
             &error,
         )
     })
+}
+
+/// Memory of the stored values that a batch reads for its clients.
+fn response_bytes(store: &Store, batch: &Batch) -> u64 {
+    let awaited = batch
+        .items
+        .iter()
+        .zip(&batch.waiters)
+        .filter(|(_, waiter)| waiter.is_some());
+    awaited
+        .map(|(item, _)| {
+            if let ApplyItem::Command { command, .. } = item {
+                store.single_keys_bytes(command)
+            } else {
+                0
+            }
+        })
+        .sum()
 }
 
 impl Applier {
@@ -210,7 +230,13 @@ impl Applier {
             if let Some(count) = digest_after.filter(|count| *count < items.len()) {
                 batches.push_front(items.split_off(count));
             }
-            match self.apply_batch(group, store, &items, committed) {
+            let batch = decode(store.applied(), items.clone());
+            if items.len() > 1 && response_bytes(store, &batch) > BATCH_RESPONSE_BYTES_MAX {
+                batches.push_front(items.split_off(items.len() / 2));
+                batches.push_front(items);
+                continue;
+            }
+            match self.apply_batch(group, store, &batch, committed) {
                 Ok(()) if digest_after.is_some() => self.groups.digests.reached(store),
                 Ok(()) => {}
                 // One by one, so that all replicas stop at the same entry.
@@ -241,12 +267,11 @@ impl Applier {
         &self,
         group: GroupId,
         store: &Store,
-        items: &[Item],
+        batch: &Batch,
         committed: Instant,
     ) -> Result<(), ApplyFailure> {
         let started = self.clock.instant();
-        let batch = decode(store.applied(), items.to_vec());
-        let Applied { results, split_off } = self.attempt(store, &batch)?;
+        let Applied { results, split_off } = self.attempt(store, batch)?;
         self.groups.suspensions.remove(group);
         if let Some(split_off) = split_off {
             let admitted = split_off.admit(|child| self.groups.get(child).is_some());
@@ -256,7 +281,7 @@ impl Applier {
             // The receiver is gone if the node goes down; the next start finds the group.
             let _ = self.births.send(Birth { parent: group, child });
         }
-        self.applied(group, store, &batch, results, started, committed);
+        self.applied(group, store, batch, results, started, committed);
         for group in batch.changed(group) {
             self.groups.note_change(group);
             self.feeds.applied(group);

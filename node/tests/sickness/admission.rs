@@ -1,12 +1,16 @@
 //! Writes are admitted by what they cost, against the room of their shard's majority.
 
 use super::{channel, is_endpoint, join, put, put_request, writes};
+use crate::bad_volumes::freezer;
 use crate::disk_full::Small;
 use crate::many_tenants::health::holders;
 use crate::many_tenants::{create_as, replicated};
-use crate::support::{Node, cluster_of, eventually, leader_of, shard};
+use crate::support::{Node, cluster_of, eventually, leader_of, requests, shard};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
-use althing_api::pb::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest};
+use althing_api::pb::etcdserverpb::request_op::Request;
+use althing_api::pb::etcdserverpb::{
+    CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 use tonic::Code;
 
 const VALUE_BYTES: usize = 1_000_000;
@@ -51,6 +55,56 @@ async fn puts_that_copy_a_value_keep_to_the_quota_also_directly_behind_the_large
         let bytes = shard(&leader.status().await, group).bytes.unwrap();
         assert!((7 * MIB..16 * MIB).contains(&bytes), "{name}: {bytes} bytes");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_that_return_a_value_keep_to_the_memory_limit_directly_behind_the_large_put() {
+    const LIMIT: u64 = 256 * MIB;
+    let switches = tempfile::tempdir().unwrap();
+    let frozen = switches.path().join("frozen");
+    let mut node = Node::prepare(
+        "m-0",
+        tempfile::tempdir().unwrap(),
+        &["--memory-limit-bytes", &LIMIT.to_string()],
+    );
+    node.with_env(vec![
+        ("LD_PRELOAD".to_owned(), freezer(switches.path())),
+        ("FROZEN".to_owned(), frozen.clone()),
+    ]);
+    node.run();
+    node.bootstrap().await;
+    let read = RangeRequest {
+        key: "k".into(),
+        ..RangeRequest::default()
+    };
+    let read = RequestOp {
+        request: Some(Request::RequestRange(read)),
+    };
+    let txn = TxnRequest {
+        success: vec![requests::put("other", ""), read],
+        ..TxnRequest::default()
+    };
+    let (kv, first) = (KvClient::new(node.channel()), shard(&node.status().await, 1).last_index);
+    let proposed = async |count: u64| {
+        eventually("they are in the log", || async {
+            (shard(&node.status().await, 1).last_index >= first + count)
+                .then_some(())
+                .ok_or_else(String::new)
+        })
+        .await;
+    };
+    std::fs::write(&frozen, "").unwrap();
+    let reads = async {
+        proposed(1).await;
+        futures::future::join_all((0..400).map(|_| async { kv.clone().txn(txn.clone()).await.is_ok() })).await
+    };
+    let thaw = async {
+        proposed(401).await;
+        std::fs::remove_file(&frozen).unwrap();
+    };
+    let (large, served, ()) = tokio::join!(put(&node, "localhost", "k", VALUE_BYTES), reads, thaw);
+    assert!(large.is_ok() && served.contains(&true));
+    assert!(node.peak_memory() < LIMIT, "{} MiB", node.peak_memory() / MIB);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -130,9 +130,18 @@ impl Node {
 
     /// Bytes of memory that the process has now.
     pub(crate) fn memory(&self) -> u64 {
+        self.bytes_in_status("VmRSS:")
+    }
+
+    /// The most that it has had.
+    pub(crate) fn peak_memory(&self) -> u64 {
+        self.bytes_in_status("VmHWM:")
+    }
+
+    fn bytes_in_status(&self, name: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid().as_raw_pid())).unwrap();
         // "VmRSS:     2048 kB"
-        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let resident = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
         resident.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
     }
 

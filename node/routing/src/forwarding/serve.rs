@@ -5,7 +5,7 @@ use crate::local::{executed, refused};
 use crate::message::{ReadTerms, ShardResponse};
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
-use crate::tenants::memory::UNCOUNTED_BYTES;
+use crate::tenants::memory::{Reservation, UNCOUNTED_BYTES};
 use crate::write_admission::copied_keys;
 use althing_raft::ids::GroupId;
 use althing_store::codec::decode_command;
@@ -49,7 +49,12 @@ impl<P: Platform> RequestLayer<P> {
         if let Err(refusal) = self.admission.admit(group, &decoded, command.len()).await {
             return executed(Err(refusal));
         }
-        executed(self.local.execute(group, command).await.map(|(answer, _)| answer))
+        let counted = |(mut answer, _)| {
+            self.local
+                .count_response(group, Reservation::default(), &mut answer)
+                .map(|()| answer)
+        };
+        executed(self.local.execute(group, command).await.and_then(counted))
     }
 
     async fn read_small(&self, group: GroupId, ranges: Vec<Range>) -> Result<Vec<ShardResponse>, KeyspaceError> {

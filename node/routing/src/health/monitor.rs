@@ -86,7 +86,11 @@ pub(crate) async fn probe<P: Platform>(platform: &P, peer: MemberId, relays: Vec
     let (mut response, mut relayed) = (platform.call(peer, request.clone(), timeout).await, None);
     for via in relays {
         if response.is_err() {
-            (response, relayed) = (relay::call_via(platform, via, peer, &request, timeout).await, Some(via));
+            // In less time, or an overloaded peer would look cut off.
+            (response, relayed) = (
+                relay::call_via(platform, via, peer, &request, timeout / 2).await,
+                Some(via),
+            );
         }
     }
     if let Ok(ShardResponse::Control(json)) = &response

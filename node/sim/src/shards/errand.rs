@@ -98,10 +98,11 @@ impl Simulation {
                     self.tasks.spawn(Some(machine), Arc::clone(&shell.layer.lessors).run());
                     let shard_maps = Arc::clone(&shell.layer.shard_maps);
                     self.tasks.spawn(Some(machine), lifecycle::forget_groups(shard_maps));
-                    let election_timeout = self.world.borrow().scenario.conditions.election_timeout;
-                    self.tasks
-                        .spawn(Some(machine), HealthMonitor::new(&shell.layer, election_timeout).run());
+                    // Scripted runs decide by themselves who leads, and whom a call reaches.
                     if self.world.borrow().schedules {
+                        let election_timeout = self.world.borrow().scenario.conditions.election_timeout;
+                        self.tasks
+                            .spawn(Some(machine), HealthMonitor::new(&shell.layer, election_timeout).run());
                         self.tasks.spawn(Some(machine), Arc::clone(&shell.scheduler).run());
                     }
                     if self.world.borrow().scenario.tenants > 0 {

@@ -118,7 +118,7 @@ fn a_shard_is_as_its_leader_sees_it_and_members_hold_what_they_have_and_what_the
     let view = View {
         hidden: BTreeSet::new(),
         state: &state,
-        observed: ObservedGroups::of_scheduler(&observed),
+        observed: ObservedGroups::of_scheduler(&observed, &|_| true),
         pending: vec![],
         wall_seconds: 0,
         names: state.keyspaces.values().map(|record| record.name.clone()).collect(),
@@ -280,7 +280,7 @@ fn a_member_that_has_long_been_silent_leads_nothing() {
     for (silence, leader) in [(LEADER_REPORT_AGE_MAX, Some(A)), (2 * LEADER_REPORT_AGE_MAX, None)] {
         observed.members.get_mut(&B).unwrap().heard = Some(Now(1).after(silence));
         assert_eq!(
-            ObservedGroups::of_scheduler(&observed)
+            ObservedGroups::of_scheduler(&observed, &|_| true)
                 .group(GroupId::FIRST_SHARD)
                 .leader,
             leader
