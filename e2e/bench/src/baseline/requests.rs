@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use althing_harness::binaries::Binaries;
 use althing_harness::command::run;
-use althing_harness::{Error, Result, host};
+use althing_harness::{Error, Result, host, preload};
 
 use super::sink::{Protocol, Sink};
 use super::{Figures, ROUNDS, start};
@@ -93,6 +93,8 @@ pub(super) fn instructions(nodes: [&Path; 2], folder: &Path) -> Result<Figures> 
         format!("--vgdb-prefix={}/vgdb", folder.display()),
     );
     wrapper.push(format!("{}={}", PLAIN_COPIES.0, PLAIN_COPIES.1));
+    let library = preload::compile(folder, "no_auxv", include_str!("no_auxv.c"))?;
+    wrapper.push(format!("LD_PRELOAD={}", library.display()));
     wrapper.extend(["valgrind", "--tool=callgrind", "--fair-sched=yes", &pipes].map(str::to_owned));
     wrapper.push(format!("--callgrind-out-file={}/counts.%p", folder.display()));
     let (clusters, mut dumps) = (start_both(nodes, &wrapper, 1, folder)?, [0, 0]);
