@@ -56,35 +56,35 @@ fn start_both(nodes: [&Path; 2], wrapper: &[String], members: usize, folder: &Pa
     Ok([one(0)?, one(1)?])
 }
 
-/// The builds take turns, also at going first, after a turn to warm up.
-fn turns(mut turn: impl FnMut(Kind, usize, &mut Figures) -> Result<()>) -> Result<Figures> {
-    let (mut warm_up, mut figures) = (Figures::default(), Figures::default());
-    for kind in KINDS {
-        for round in 0..=ROUNDS {
-            for side in [round % 2, 1 - round % 2] {
-                turn(kind, side, if round == 0 { &mut warm_up } else { &mut figures })?;
+/// Round 0 warms up.
+fn rounds() -> impl Iterator<Item = (Kind, usize)> {
+    KINDS
+        .into_iter()
+        .flat_map(|kind| (0..=ROUNDS).map(move |round| (kind, round)))
+}
+
+/// The builds take turns, also at going first.
+pub(super) fn throughput(nodes: [&Path; 2], folder: &Path) -> Result<Figures> {
+    crate::filesystem(folder)?;
+    let (clusters, mut figures) = (start_both(nodes, &[], MEMBERS, folder)?, Figures::default());
+    for (kind, round) in rounds() {
+        for side in [round % 2, 1 - round % 2] {
+            let sample = send(&clusters[side], kind, CLIENTS, TIMED_REQUESTS)?;
+            if round > 0 {
+                figures.add(format!("{}: requests/s", kind.name()), side, sample.run.rate);
+                figures.add(
+                    format!("{}: CPU, µs", kind.name()),
+                    side,
+                    1e6 * sample.cpu / TIMED_REQUESTS as f64,
+                );
             }
         }
     }
     Ok(figures)
 }
 
-pub(super) fn throughput(nodes: [&Path; 2], folder: &Path) -> Result<Figures> {
-    crate::filesystem(folder)?;
-    let clusters = start_both(nodes, &[], MEMBERS, folder)?;
-    turns(|kind, side, figures| {
-        let sample = send(&clusters[side], kind, CLIENTS, TIMED_REQUESTS)?;
-        figures.add(format!("{}: requests/s", kind.name()), side, sample.run.rate);
-        figures.add(
-            format!("{}: CPU, µs", kind.name()),
-            side,
-            1e6 * sample.cpu / TIMED_REQUESTS as f64,
-        );
-        Ok(())
-    })
-}
-
-/// With one member and one client, so that no request shares its work with another.
+/// With one member and one client, so that no request shares its work with another. Both builds are counted over the same time,
+/// because their timers add some percent.
 pub(super) fn instructions(nodes: [&Path; 2], folder: &Path) -> Result<Figures> {
     host::require_valgrind()?;
     let sink = Sink::start(Protocol::Grpc)?;
@@ -97,30 +97,40 @@ pub(super) fn instructions(nodes: [&Path; 2], folder: &Path) -> Result<Figures> 
     wrapper.push(format!("LD_PRELOAD={}", library.display()));
     wrapper.extend(["valgrind", "--tool=callgrind", "--fair-sched=yes", &pipes].map(str::to_owned));
     wrapper.push(format!("--callgrind-out-file={}/counts.%p", folder.display()));
-    let (clusters, mut dumps) = (start_both(nodes, &wrapper, 1, folder)?, [0, 0]);
-    turns(|kind, side, figures| {
-        let pid = clusters[side].pids()[0];
-        let tell = |order| {
-            run(Command::new("vgdb")
-                .args([&pipes, &format!("--pid={pid}")])
-                .args(["--max-invoke-ms=0", order]))
-        };
+    let (clusters, mut figures) = (start_both(nodes, &wrapper, 1, folder)?, Figures::default());
+    let tell = |order: &str| {
+        at_both(&clusters, |cluster| {
+            let pid = format!("--pid={}", cluster.pids()[0]);
+            run(Command::new("vgdb").args([&pipes, &pid, "--max-invoke-ms=0", order])).map(drop)
+        })
+    };
+    for (dump, (kind, round)) in (1..).zip(rounds()) {
         tell("zero")?;
-        send(&clusters[side], kind, 1, COUNTED_REQUESTS)?;
+        at_both(&clusters, |cluster| send(cluster, kind, 1, COUNTED_REQUESTS).map(drop))?;
         tell("dump")?;
-        dumps[side] += 1;
-        let file = folder.join(format!("counts.{pid}.{}", dumps[side]));
-        let counts = fs::read_to_string(&file).map_err(Error::io("read", &file))?;
-        let total = counts
-            .lines()
-            .find_map(|line| line.strip_prefix("totals: ")?.parse::<f64>().ok());
-        let total =
-            total.ok_or_else(|| Error::refused("callgrind wrote no total", "try another version of valgrind"))?;
-        figures.add(
-            format!("{}: instructions", kind.name()),
-            side,
-            total / COUNTED_REQUESTS as f64,
-        );
-        Ok(())
+        for (side, cluster) in clusters.iter().enumerate().filter(|_| round > 0) {
+            let total = total(&folder.join(format!("counts.{}.{dump}", cluster.pids()[0])))?;
+            figures.add(
+                format!("{}: instructions", kind.name()),
+                side,
+                total / COUNTED_REQUESTS as f64,
+            );
+        }
+    }
+    Ok(figures)
+}
+
+fn at_both([one, other]: &[Cluster; 2], work: impl Fn(&Cluster) -> Result<()> + Sync) -> Result<()> {
+    std::thread::scope(|scope| {
+        let beside = scope.spawn(|| work(other));
+        work(one).and(beside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
+}
+
+fn total(dump: &Path) -> Result<f64> {
+    let counts = fs::read_to_string(dump).map_err(Error::io("read", dump))?;
+    let total = counts
+        .lines()
+        .find_map(|line| line.strip_prefix("totals: ")?.parse().ok());
+    total.ok_or_else(|| Error::refused("callgrind wrote no total", "try another version of valgrind"))
 }
