@@ -69,7 +69,7 @@ impl Arrivals {
         let timeout = (length > SMALL_MESSAGE_BYTES).then_some(ARRIVAL_TIMEOUT);
         in_time(Ok(timeout), self.fill(&mut message, PREFIX_BYTES + length)).await?;
         if self.is_gzip && message[0] == 1 {
-            message = self.unpack(&message[PREFIX_BYTES..])?;
+            message = Box::pin(self.unpack(&message[PREFIX_BYTES..])).await?;
         }
         self.grow(decoded_bytes(self.method, &message[PREFIX_BYTES..]))?;
         Ok(message)
@@ -87,9 +87,9 @@ impl Arrivals {
         Ok(())
     }
 
-    fn unpack(&self, packed: &[u8]) -> Result<Vec<u8>, Status> {
+    async fn unpack(&mut self, packed: &[u8]) -> Result<Vec<u8>, Status> {
         let (mut message, mut decoder) = (vec![0; PREFIX_BYTES], GzDecoder::new(packed));
-        // In pieces, so that a message without room costs little time.
+        // In pieces, so that a message without room costs little time, and other tasks go on between them.
         while message.len() - PREFIX_BYTES <= self.bytes_max {
             match decoder
                 .by_ref()
@@ -97,7 +97,10 @@ impl Arrivals {
                 .read_to_end(&mut message)
             {
                 Ok(0) => break,
-                Ok(_) => self.grow(message.len())?,
+                Ok(_) => {
+                    self.grow(message.len())?;
+                    tokio::task::yield_now().await;
+                }
                 Err(error) => {
                     return Err(Status::internal(format!(
                         "grpc: failed to decompress the message: {error}"

@@ -46,7 +46,7 @@ use tower::Service;
 /// brackets the rest.
 const JSON_FACTOR: usize = 2;
 
-/// Answers above this size are written on another thread, because writing them takes longer than the switch.
+/// Documents above this size are read and written on another thread, because that takes longer than the switch.
 const LARGE_BYTES: usize = 64 << 10;
 
 /// Headers with this prefix become metadata, without it.
@@ -224,7 +224,13 @@ impl Requests {
             self.room.grow(held)?;
             if let Some(document) = self.documents.next()? {
                 self.room.grow(held + self.documents.objects() * OPERATION_BYTES)?;
-                return json::read(self.kind.clone(), &document).map(Some);
+                let (kind, is_large) = (self.kind.clone(), document.len() > LARGE_BYTES);
+                let read = move || json::read(kind, &document).map(Some);
+                return if is_large {
+                    unary::off_thread(read).await
+                } else {
+                    read()
+                };
             }
             let more = if held > SMALL_MESSAGE_BYTES {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + ARRIVAL_TIMEOUT);
@@ -272,8 +278,7 @@ async fn write(kind: MessageDescriptor, answer: Bytes, line: bool) -> Result<Byt
     if answer.len() <= LARGE_BYTES {
         return json::write(kind, answer, line);
     }
-    let written = tokio::task::spawn_blocking(move || json::write(kind, answer, line)).await;
-    written.unwrap_or_else(|_| Err(Status::unavailable("the server is going down")))
+    unary::off_thread(move || json::write(kind, answer, line)).await
 }
 
 fn refusal(status: &Status, line: bool) -> Response<Body> {

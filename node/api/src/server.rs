@@ -564,7 +564,7 @@ impl ClientServer {
 }
 
 /// Reads a request that was refused. If the rule spares it, returns it with its bytes and its wait.
-async fn read_spared<In: prost::Message + Default>(
+async fn read_spared<In: prost::Message + Default + 'static>(
     request: Request<RequestBody>,
     admission: &dyn Admission,
     method: &str,
@@ -586,7 +586,7 @@ async fn run<In, Out, F>(
     work: impl FnOnce(tonic::Request<In>) -> F,
 ) -> (http::Response<Answer>, Code)
 where
-    In: prost::Message + Default,
+    In: prost::Message + Default + 'static,
     Out: prost::Message + 'static,
     F: Future<Output = Result<tonic::Response<Out>, Status>>,
 {

@@ -162,7 +162,7 @@ pub(crate) async fn read<B, M>(
 ) -> Result<(tonic::Request<M>, usize), Status>
 where
     B: Body<Data = Bytes> + Unpin,
-    M: Message + Default,
+    M: Message + Default + 'static,
 {
     let (parts, mut body) = request.into_parts();
     let mut message = Gathered::default();
@@ -181,8 +181,15 @@ where
     }
     let message = message.finish()?;
     let bytes = message.len();
-    room.grow(decoded_bytes(method, &message))?;
-    let message = M::decode(message).map_err(|error| undecodable(&error))?;
+    let decoded = decoded_bytes(method, &message);
+    room.grow(decoded)?;
+    let decode = || M::decode(message).map_err(|error| undecodable(&error));
+    // Values are not copied, so only many operations take time.
+    let message = if decoded - bytes > LARGE_BYTES {
+        Box::pin(off_thread(decode)).await?
+    } else {
+        decode()?
+    };
     let request = tonic::Request::from_parts(
         MetadataMap::from_headers(parts.headers),
         // One of them may name the client.
@@ -279,6 +286,14 @@ impl Gathered {
         bytes.advance(PREFIX_BYTES - 1);
         Ok(bytes)
     }
+}
+
+/// Does long work on another thread. This one serves sockets, and may run the event loop of every keyspace.
+pub(crate) async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<T, Status> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|_| Err(Status::unavailable("the server is going down")))
 }
 
 /// An answer with its message, or with an error status alone. A large message is encoded on another thread, because this one

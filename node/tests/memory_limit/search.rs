@@ -15,7 +15,7 @@ use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::{LeaseGrantRequest, WatchResponse};
-use draw::{Call, Draw, KINDS, LEASE, big};
+use draw::{Call, Draw, KINDS, LEASE, SNAPSHOT, big};
 use futures::future::join_all;
 use prost::Message;
 use std::any::Any;
@@ -30,6 +30,8 @@ const MEMBERS: usize = 4;
 /// Bursts of one run, of which two run at a time.
 const BURSTS: usize = 4;
 const CLIENTS_MAX: usize = 400;
+/// They take turns, and each reads the whole keyspace.
+const SNAPSHOTS_MAX: usize = 8;
 /// What the clients of a burst send together.
 const SENT_BYTES_MAX: usize = 64 << 20;
 const LIMITS: [&str; 6] = [
@@ -55,6 +57,7 @@ enum Outcome {
     Served,
     Conflict,
     Limited,
+    Dropped,
 }
 
 /// Keeps a stream or a connection open.
@@ -75,7 +78,12 @@ impl Burst {
         let (kind, calls) = KINDS[kind];
         let calls = calls(draw);
         let affordable = draw.size(SENT_BYTES_MAX).max(1 << 20) / calls[calls.len() - 1].bytes().max(1);
-        let clients = draw.size(CLIENTS_MAX).min(affordable.max(1));
+        let most = if matches!(calls[0], Call::Grpc(SNAPSHOT, ..)) {
+            SNAPSHOTS_MAX
+        } else {
+            affordable.max(1)
+        };
+        let clients = draw.size(CLIENTS_MAX).min(most);
         Self {
             kind,
             calls,
@@ -156,7 +164,8 @@ impl Burst {
                 }
             }
         }
-        Ok(Box::new(stream))
+        // The next snapshot waits for the place of this one.
+        Ok(Box::new((path != SNAPSHOT).then_some(stream)))
     }
 }
 
@@ -173,6 +182,10 @@ impl Tally {
         let outcome = match result {
             Ok(_) => Outcome::Served,
             Err(text) if LIMITS.iter().any(|limit| text.contains(limit)) => Outcome::Limited,
+            // The put ahead has made the previous values larger than their reservations, and the member has dropped them.
+            Err(text) if kind == "ignore_value after a large put" && text.ends_with("request timed out") => {
+                Outcome::Dropped
+            }
             Err(text) if CONFLICTS.iter().any(|conflict| text.contains(conflict)) => Outcome::Conflict,
             Err(text) => {
                 return *self

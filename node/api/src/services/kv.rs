@@ -8,11 +8,11 @@ use crate::errors::{RequestError, mismatched, status_of};
 use crate::keyspace::{Consistency, Header, Keyspace};
 use crate::pb::etcdserverpb as pb;
 use crate::server::Limits;
-use crate::unary::is_gzip;
+use crate::unary::{is_gzip, off_thread};
 use crate::unsent::ResponseCopies;
 use crate::{parse, render};
 use althing_auth::Request as Asked;
-use althing_kv::ops::{Command, OpResult, Revision};
+use althing_kv::ops::{Command, OpResult, Revision, Txn};
 use prost::Message;
 use tonic::{Request, Response, Status};
 
@@ -30,15 +30,32 @@ impl KvService {
     pub(crate) fn new(gate: Gate, limits: Limits) -> Self {
         Self { gate, limits }
     }
+}
 
+impl Limits {
     /// Refuses requests that exceed the size limit of a write.
-    fn check_size(&self, request: &impl Message) -> Result<(), Status> {
+    fn check_size(self, request: &impl Message) -> Result<(), Status> {
         let len = request.encoded_len();
-        if ENTRY_BYTES + prost::length_delimiter_len(len) + len > self.limits.max_request_bytes {
+        if ENTRY_BYTES + prost::length_delimiter_len(len) + len > self.max_request_bytes {
             return Err(RequestError::TooLarge.into());
         }
         Ok(())
     }
+
+    fn parse_txn(self, request: pb::TxnRequest) -> Result<(Txn, Consistency), Status> {
+        let size = self.check_size(&request);
+        let (txn, consistency) = parse::txn(request, self.max_txn_ops)?;
+        if !txn.read_only() {
+            size?;
+        }
+        Ok((txn, consistency))
+    }
+}
+
+/// Only such a transaction can have many thousands of operations.
+fn is_nested(txn: &pb::TxnRequest) -> bool {
+    let mut all = txn.success.iter().chain(&txn.failure);
+    all.any(|op| matches!(op.request, Some(pb::request_op::Request::RequestTxn(_))))
 }
 
 /// Whether a range may read retained history. Without a revision it would read the present, so its metadata is not looked at.
@@ -104,7 +121,7 @@ impl pb::kv_server::Kv for KvService {
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
         let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
-        let size = self.check_size(&request);
+        let size = self.limits.check_size(&request);
         let put = parse::put(request)?;
         size?;
         match execute(&*keyspace, &copies, Command::Put(put)).await? {
@@ -127,7 +144,7 @@ impl pb::kv_server::Kv for KvService {
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
         let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
-        let size = self.check_size(&request);
+        let size = self.limits.check_size(&request);
         let delete = parse::delete(request)?;
         size?;
         match execute(&*keyspace, &copies, Command::Delete(delete)).await? {
@@ -149,8 +166,12 @@ impl pb::kv_server::Kv for KvService {
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
         let copies = ResponseCopies::of(&request);
         let (keyspace, request) = self.gate.admit(request)?;
-        let size = self.check_size(&request);
-        let (txn, consistency) = parse::txn(request, self.limits.max_txn_ops)?;
+        let limits = self.limits;
+        let (txn, consistency) = if is_nested(&request) {
+            Box::pin(off_thread(move || limits.parse_txn(request))).await?
+        } else {
+            limits.parse_txn(request)?
+        };
         let (header, result) = if txn.read_only() {
             let (header, result) = keyspace
                 .read_txn(txn, consistency)
@@ -161,7 +182,6 @@ impl pb::kv_server::Kv for KvService {
             }
             (header, result)
         } else {
-            size?;
             execute(&*keyspace, &copies, Command::Txn(txn)).await?
         };
         let response = match result {

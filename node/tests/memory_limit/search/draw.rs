@@ -46,6 +46,7 @@ fn stream(path: &'static str, message: impl Message, count: usize) -> Call {
 /// A name, and how to draw its calls. Those are sent in order without a wait, the last one by many clients.
 pub(super) type Kind = (&'static str, fn(&mut Draw) -> Vec<Call>);
 
+pub(super) const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -344,7 +345,7 @@ impl Draw {
             "/etcdserverpb.Maintenance/Alarm",
             "/etcdserverpb.Maintenance/Hash",
             "/etcdserverpb.Maintenance/HashKV",
-            "/etcdserverpb.Maintenance/Snapshot",
+            SNAPSHOT,
             "/etcdserverpb.Maintenance/Defragment",
             "/etcdserverpb.Cluster/MemberList",
         ]);
