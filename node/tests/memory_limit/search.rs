@@ -15,7 +15,7 @@ use althing_admin::KeyspaceRequest;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::{LeaseGrantRequest, WatchResponse};
-use draw::{Call, Draw, KINDS, LEASE, SNAPSHOT, big};
+use draw::{Call, Draw, HASH_KV, KINDS, LEASE, SNAPSHOT, big};
 use futures::future::join_all;
 use prost::Message;
 use std::any::Any;
@@ -30,8 +30,8 @@ const MEMBERS: usize = 4;
 /// Bursts of one run, of which two run at a time.
 const BURSTS: usize = 4;
 const CLIENTS_MAX: usize = 400;
-/// They take turns, and each reads the whole keyspace.
-const SNAPSHOTS_MAX: usize = 8;
+/// Snapshots and hashes of the history take turns without a deadline, and each reads the whole keyspace.
+const WHOLE_READS_MAX: usize = 3;
 /// What the clients of a burst send together.
 const SENT_BYTES_MAX: usize = 64 << 20;
 const LIMITS: [&str; 6] = [
@@ -78,8 +78,8 @@ impl Burst {
         let (kind, calls) = KINDS[kind];
         let calls = calls(draw);
         let affordable = draw.size(SENT_BYTES_MAX).max(1 << 20) / calls[calls.len() - 1].bytes().max(1);
-        let most = if matches!(calls[0], Call::Grpc(SNAPSHOT, ..)) {
-            SNAPSHOTS_MAX
+        let most = if matches!(calls[0], Call::Grpc(SNAPSHOT | HASH_KV, ..)) {
+            WHOLE_READS_MAX
         } else {
             affordable.max(1)
         };

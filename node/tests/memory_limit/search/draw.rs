@@ -47,6 +47,7 @@ fn stream(path: &'static str, message: impl Message, count: usize) -> Call {
 pub(super) type Kind = (&'static str, fn(&mut Draw) -> Vec<Call>);
 
 pub(super) const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
+pub(super) const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
 const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -344,7 +345,7 @@ impl Draw {
             "/etcdserverpb.Maintenance/Status",
             "/etcdserverpb.Maintenance/Alarm",
             "/etcdserverpb.Maintenance/Hash",
-            "/etcdserverpb.Maintenance/HashKV",
+            HASH_KV,
             SNAPSHOT,
             "/etcdserverpb.Maintenance/Defragment",
             "/etcdserverpb.Cluster/MemberList",
