@@ -30,18 +30,16 @@ pub(super) fn of_member(context: &Context, not_ready: String) -> Vec<MemberCondi
         .take(SUSPENSIONS_NAMED_MAX)
         .map(|(group, suspension)| suspension.describe(*group))
         .reduce(|all, next| format!("{all}. {next}"));
-    let all = [
+    let sickness = member.peer_health.sickness();
+    let mut all = [
         (Kind::Corrupt, member.stores.damage.corruption()),
+        (
+            Kind::SteppedBack,
+            sickness.map(|sickness| format!("has stepped back: {}", sickness.advice())),
+        ),
         (Kind::VolumeFull, member.volume.writes_refused()),
         (Kind::NotReady, Some(not_ready).filter(|reason| !reason.is_empty())),
         (Kind::ShardSuspended, suspended),
-        (
-            Kind::SteppedBack,
-            member
-                .peer_health
-                .sickness()
-                .map(|sickness| sickness.advice().to_owned()),
-        ),
         (Kind::MemoryFull, member.memory_limit.writes_refused()),
         (Kind::ConnectionsFull, member.client_slots.problem()),
         (
@@ -49,6 +47,10 @@ pub(super) fn of_member(context: &Context, not_ready: String) -> Vec<MemberCondi
             overcommitment(&shard_map.state, member.node.me, volume_bytes),
         ),
     ];
+    if !member.health.takes_clients() {
+        // Why it serves nothing is graver.
+        all[1..4].rotate_left(1);
+    }
     let held = |(kind, message): (Kind, Option<String>)| Some(MemberCondition::new(kind, message?));
     all.into_iter().filter_map(held).collect()
 }

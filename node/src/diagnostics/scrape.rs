@@ -18,9 +18,10 @@ use althing_api::OneLook;
 use althing_raft::ids::GroupId;
 use althing_raft::io::Role;
 use althing_routing::group_status::GroupStatus;
+use althing_routing::health::MemberHealth;
 use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Tenants;
-use althing_shard::map::{KeyspaceId, RouteTable};
+use althing_shard::map::{KeyspaceId, Route, RouteTable};
 use althing_shard::multi_raft::GroupView;
 use althing_shard::route::home_of_leases;
 use althing_store::StoreSize;
@@ -41,6 +42,7 @@ pub(crate) struct Scraper {
     status: Arc<GroupStatus>,
     stores: Arc<Groups>,
     tenants: Arc<Tenants>,
+    health: Arc<MemberHealth>,
     volume: Arc<VolumeStatus>,
     memory_limit: Arc<MemoryLimit>,
     /// Knows when the volume and the quotas will be full.
@@ -70,6 +72,7 @@ impl Scraper {
             status: Arc::clone(&replicas.status),
             stores: Arc::clone(&replicas.stores),
             tenants: Arc::clone(&replicas.tenants),
+            health: Arc::clone(&replicas.health),
             volume,
             memory_limit: Arc::clone(&setup.memory_limit),
             recorder,
@@ -162,7 +165,11 @@ impl Scraper {
                     keyspace: record.name.clone(),
                 };
                 let refused = metrics.writes_refused.get_or_create_owned(&keyspace);
-                refused.set(i64::from(short_of_space || table.full));
+                let is_needed =
+                    |route: &Route| self.stores.get(route.group).is_some() && !self.health.is_withdrawn(route.group);
+                refused.set(i64::from(
+                    (short_of_space && table.shards().iter().any(is_needed)) || table.full,
+                ));
                 let keyspace_full_in = metrics.keyspace_full_in.get_or_create_owned(&keyspace);
                 keyspace_full_in.set(full_in(&record.name));
                 let quota_used = metrics.keyspace_quota_used.get_or_create_owned(&keyspace);

@@ -72,7 +72,10 @@ impl RoutedKeyspace {
     /// Whether what needs space is refused: for want of it on the volume or in memory, or because the keyspace holds as much as it may.
     fn short_of_space(&self) -> bool {
         let member = &self.member;
-        member.volume.short_of_space() || member.memory_limit.is_reached() || self.router.is_full()
+        match self.table() {
+            Ok(_) => self.router.is_full(),
+            Err(_) => member.volume.short_of_space() || member.memory_limit.is_reached(),
+        }
     }
 
     /// Whether clients have to wait until the keyspace has the user that the settings ask for.

@@ -120,6 +120,11 @@ impl DiskSpace {
         self.free() >= self.floor.saturating_add(bytes.saturating_mul(AMPLIFICATION))
     }
 
+    /// The same, so that deletions still find room afterwards.
+    pub(crate) fn takes_beside_commands(&self, bytes: u64) -> bool {
+        self.takes(bytes.saturating_add(UNDER_WAY_BYTES))
+    }
+
     /// Whether commands may be taken at all with so much free, so that the state store will still take them.
     #[must_use]
     pub(crate) fn takes_commands(&self, free: u64) -> bool {

@@ -414,7 +414,7 @@ impl SnapshotReceiver {
                     // One at a time: the disk sets the pace.
                     let fits = index_bytes <= SMALL_INDEX_BYTES
                         || self.memory.usage().background <= self.memory_limit.deletion_bytes_max();
-                    let has_room = |bytes| fits && self.disk_space.takes(bytes);
+                    let has_room = |bytes| fits && self.disk_space.takes_beside_commands(bytes);
                     let no_memory = || "its key index does not fit into the memory limit of the receiver".to_owned();
                     tokio::task::block_in_place(|| imports.chunk(group, import, &chunk, has_room))
                         .map_err(|why| WireError::Refused(if fits { why } else { no_memory() }))?;

@@ -34,7 +34,10 @@ const CLIENTS_MAX: usize = 400;
 const WHOLE_READS_MAX: usize = 3;
 /// What the clients of a burst send together.
 const SENT_BYTES_MAX: usize = 64 << 20;
-const LIMITS: [&str; 6] = [
+/// From a member's log, when it closes a connection whose streams are left unread.
+const UNREAD: &str = "it does not read, and other requests wait for memory";
+const LIMITS: [&str; 7] = [
+    UNREAD,
     "has at most",
     "too many requests",
     "database space exceeded",
@@ -135,7 +138,23 @@ impl Burst {
             }
         };
         let all = join_all(first.iter().chain(std::iter::repeat_n(last, self.clients)).map(&send));
-        tokio::time::timeout(PATIENCE, all).await.expect("all calls end")
+        let closed = || {
+            std::fs::read_to_string(node.log_path())
+                .unwrap()
+                .matches(UNREAD)
+                .count()
+        };
+        let before = closed();
+        let results = tokio::time::timeout(PATIENCE, all).await.expect("all calls end");
+        let was_closed = closed() > before;
+        let explain = |text: String| {
+            if was_closed && text.contains("h2 protocol error") {
+                UNREAD.to_owned()
+            } else {
+                text
+            }
+        };
+        Vec::from_iter(results.into_iter().map(|result| result.map_err(explain)))
     }
 
     async fn call(

@@ -6,12 +6,15 @@ use crate::bad_volumes::freezer;
 use crate::disk_full::Small;
 use crate::many_tenants::{create_all, replicated, tenant};
 use crate::memory_limit::cluster::Cgroup;
+use crate::staged_loads::call;
 use crate::support::requests::{changes_of, next, open};
 use crate::support::{Node, eventually, hand_over};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
-use althing_api::pb::etcdserverpb::{LeaseGrantRequest, RangeRequest, WatchResponse};
+use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
+use althing_api::pb::etcdserverpb::{AlarmRequest, LeaseGrantRequest, RangeRequest, WatchResponse};
 use futures::{StreamExt, stream};
+use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -184,6 +187,27 @@ impl MatrixCluster {
         Ok(())
     }
 
+    /// No other holder of the sick member's shards may stop.
+    async fn protects_its_peers(&self, sick: usize) {
+        let (status, asked) = (
+            self.nodes[sick].status().await,
+            &self.nodes[(sick + MEMBERS - 1) % MEMBERS],
+        );
+        let shard = status.shards.iter().find(|shard| shard.id > 1).unwrap();
+        let peer = shard.voters.iter().find(|voter| **voter != status.member_id).unwrap();
+        eventually("a peer must not stop", || async {
+            let report = call(
+                std::slice::from_ref(asked),
+                &format!("GET members/{peer}/disruption"),
+                json!({}),
+                200,
+            )
+            .await;
+            (report["mayStop"] == false).then_some(()).ok_or(report.to_string())
+        })
+        .await;
+    }
+
     async fn cell(&mut self, fault: Fault, sick: usize, meta_leader: usize) {
         let (cell, mut watches) = (
             format!("{fault:?} at {sick}, with the meta group led by {meta_leader}"),
@@ -230,6 +254,15 @@ impl MatrixCluster {
                 (found == (0, false)).then_some(()).ok_or(format!("{found:?}"))
             })
             .await;
+        }
+        if fault != Fault::LinksCut(1) {
+            self.protects_its_peers(sick).await;
+        }
+        if fault == Fault::FullDisk {
+            let alarms = MaintenanceClient::new(channel(&self.nodes[sick], "t0"))
+                .alarm(AlarmRequest::default())
+                .await;
+            assert_eq!(alarms.unwrap().into_inner().alarms, [], "its puts are taken");
         }
         println!("{cell}: it led {led} of its {held} shards; ready: {ready:?}; {count} clients are served");
         assert!(!self.nodes.iter_mut().any(Node::has_ended), "{cell}: a member has died");

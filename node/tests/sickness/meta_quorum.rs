@@ -10,9 +10,11 @@ use crate::support::requests::{changes_of, open};
 use crate::support::{Node, PATIENCE, cluster_of, eventually, leader_of};
 use althing_admin::tenants::DELETION_PATH;
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
+use althing_api::pb::etcdserverpb::cluster_client::ClusterClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
+    MemberListRequest,
 };
 use serde_json::json;
 use tonic::{Code, Status};
@@ -95,7 +97,17 @@ async fn a_tenant_and_its_users_outlive_the_meta_group_also_after_a_restart() {
         }
         for node in held[..2].iter().map(|at| &nodes[*at]) {
             serves_without_meta_group(node).await;
-            writes_as(node, "app").await;
+            let list = with(&writes_as(node, "app").await, MemberListRequest { linearizable: true });
+            assert_eq!(
+                ClusterClient::new(channel(node, "blue"))
+                    .member_list(list)
+                    .await
+                    .unwrap()
+                    .into_inner()
+                    .members
+                    .len(),
+                5
+            );
             assert_eq!(
                 put(node, "blue", "k", 1).await.unwrap_err().message(),
                 "etcdserver: user name is empty"

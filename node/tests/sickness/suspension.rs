@@ -5,14 +5,16 @@ use crate::keyspaces::get;
 use crate::many_tenants::health::holders;
 use crate::many_tenants::{create_as, replicated};
 use crate::staged_loads::force_swap;
-use crate::support::{Node, eventually, hand_over, leader_of, metric};
+use crate::support::requests::{changes_of, next, open_with};
+use crate::support::{Node, PATIENCE, eventually, hand_over, leader_of, metric};
 use althing_admin::conditions::{KeyspaceCondition, MemberConditionKind};
 use std::path::PathBuf;
 use std::time::Duration;
 use tonic::Code;
+use tonic::metadata::MetadataMap;
 
 /// With the tenant `blue` beside `default`, and its shard.
-async fn start() -> (Vec<Node>, u64) {
+async fn start(replicas: u32) -> (Vec<Node>, u64) {
     let nodes = Vec::from_iter((0..3).map(|at| {
         let mut node = Node::prepare(&format!("m-{at}"), tempfile::tempdir().unwrap(), &[]);
         node.with_env(vec![("ALTHING_TEST_FAULTS".to_owned(), fault(&node, ""))]);
@@ -20,9 +22,9 @@ async fn start() -> (Vec<Node>, u64) {
         node
     }));
     join(&nodes).await;
-    create_as(&nodes, "blue", &replicated(3)).await;
+    create_as(&nodes, "blue", &replicated(replicas)).await;
     writes(&nodes[0], "blue").await;
-    let group = holders(&nodes, "blue", 3).await.0;
+    let group = holders(&nodes, "blue", replicas as usize).await.0;
     (nodes, group)
 }
 
@@ -73,7 +75,7 @@ async fn comes_back(nodes: &[Node], group: u64, name: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_at_all_replicas_costs_only_that_tenant_until_a_retry_or_a_forced_swap() {
-    let (mut nodes, group) = start().await;
+    let (mut nodes, group) = start(3).await;
     poison(&nodes, "panic").await;
     assert!(!nodes.iter_mut().any(Node::has_ended));
     assert!(nodes[1].terminate().success());
@@ -109,7 +111,7 @@ async fn a_panic_at_all_replicas_costs_only_that_tenant_until_a_retry_or_a_force
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_at_the_leader_alone_leaves_the_tenant_served_at_all_members() {
-    let (nodes, group) = start().await;
+    let (nodes, group) = start(3).await;
     hand_over(&Vec::from_iter(&nodes), group, &nodes[0]).await;
     poison(&nodes[..1], "panic").await;
     for node in &nodes {
@@ -121,8 +123,31 @@ async fn a_panic_at_the_leader_alone_leaves_the_tenant_served_at_all_members() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn old_and_new_watches_that_require_a_leader_end_at_a_member_without_the_suspended_shard() {
+    let (nodes, _) = start(1).await;
+    let (_, _, others) = holders(&nodes, "blue", 1).await;
+    let watch = async |at: usize| {
+        let (endpoint, mut metadata) = (
+            nodes[at].endpoint().origin("http://blue".parse().unwrap()),
+            MetadataMap::new(),
+        );
+        metadata.insert("hasleader", "true".parse().unwrap());
+        open_with(&endpoint, vec![changes_of("k", "", 0)], metadata)
+            .await
+            .unwrap()
+    };
+    let mut old = watch(others[0]).await;
+    assert!(next(&mut old).await.created);
+    poison(&nodes, "panic").await;
+    for mut events in [old, watch(others[1]).await] {
+        let end = tokio::time::timeout(PATIENCE, events.message()).await.unwrap();
+        assert_eq!(end.unwrap_err().message(), "etcdserver: no leader");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_entry_that_ends_every_process_is_found_and_stays_suspended_through_restarts() {
-    let (mut nodes, group) = start().await;
+    let (mut nodes, group) = start(3).await;
     poison(&nodes, "abort").await;
     let has_found = |node: &Node| {
         std::fs::read_to_string(node.log_path())
@@ -141,9 +166,7 @@ async fn an_entry_that_ends_every_process_is_found_and_stays_suspended_through_r
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(2 * crate::support::PATIENCE, kubelet)
-        .await
-        .unwrap();
+    tokio::time::timeout(2 * PATIENCE, kubelet).await.unwrap();
     assert!(deaths <= 5 * nodes.len(), "{deaths} deaths");
     // A retry that fails costs one restart.
     nodes[0].admin().retry_shard(group).await.unwrap_err();

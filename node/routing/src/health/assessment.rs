@@ -127,6 +127,10 @@ mod tests {
             (with(|own| own.disk_wait_millis = 400), Sickness::SlowDisk),
             (with(|own| own.disk_room = 0), Sickness::VolumeFull),
             (with(|own| own.index_room = 0), Sickness::MemoryFull),
+            (
+                with(|own| (own.index_room, own.over_share) = (1, [2, 3].into())),
+                Sickness::MemoryFull,
+            ),
         ] {
             assert_eq!(among(&sick, &[&well, &well]).sickness(SHARD, &voters()), Some(sickness));
             for peers in [&[&well][..], &[&well, &sick], &[&sick, &sick]] {

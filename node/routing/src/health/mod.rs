@@ -117,6 +117,14 @@ pub(crate) fn serves(platform: &impl Replicas, group: GroupId) -> bool {
     platform.is_voter(group) && !defers_to_peers(platform, group)
 }
 
+/// Whether this member's replica of a group applies nothing, because it is suspended or has lost its leader.
+pub(crate) fn is_stuck(platform: &impl Replicas, group: GroupId) -> bool {
+    platform
+        .health()
+        .and_then(MemberHealth::findings)
+        .is_some_and(|state| !state.assessment.own.serves(group))
+}
+
 pub(crate) fn lacks_meta_group(platform: &impl Replicas) -> bool {
     platform.health().is_some_and(MemberHealth::lacks_meta_group)
 }

@@ -84,7 +84,8 @@ impl MemberVitals {
     pub(super) fn shows(&self, sickness: Sickness) -> bool {
         match sickness {
             Sickness::VolumeFull => self.disk_room == 0,
-            Sickness::MemoryFull => self.index_room == 0,
+            // Shares shrink with the room. A single keyspace beyond its share is to blame itself.
+            Sickness::MemoryFull => self.index_room == 0 || self.over_share.len() > 1,
             Sickness::SlowDisk => self.disk_wait_millis >= SLOW_DISK_MILLIS,
             Sickness::LinksCut => !self.cut.is_empty(),
         }

@@ -81,7 +81,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         self.quota.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the keyspace has used up its quota, or the room of its first shard, as far as this member knows without a message.
+    /// Whether the keyspace has used up its quota, or the room of a shard, as far as this member knows without a message.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let Ok(table) = self.table() else { return false };
@@ -90,7 +90,9 @@ impl<P: Platform> KeyspaceRouter<P> {
             let meter = self.meter();
             meter.is_full && meter.is_recent(self.platform.now())
         };
-        table.full || lacks_room(table.shards()[0].group) || self.is_full_here(&table).unwrap_or_else(was_full)
+        table.full
+            || table.shards().iter().any(|route| lacks_room(route.group))
+            || self.is_full_here(&table).unwrap_or_else(was_full)
     }
 
     /// The bytes that count against the quota, of all shards that have a replica here or at a member that responds.

@@ -1,6 +1,6 @@
 //! Reads the changes of a shard: at this member if it votes in the shard, otherwise at another one.
 
-use crate::health::serves;
+use crate::health::{is_stuck, serves};
 use crate::local::failed;
 use crate::message::{ShardRequest, ShardResponse};
 use crate::platform::{ChangesAnswer, GroupRequest, Platform, PlatformEvent, Store};
@@ -251,7 +251,7 @@ impl<P: Platform> Watches<P> {
     }
 
     pub(super) fn is_cut_off(&self, group: GroupId) -> bool {
-        self.platform.soft(group).is_some_and(|soft| soft.leader.is_none())
+        self.platform.soft(group).is_some_and(|soft| soft.leader.is_none()) || is_stuck(&self.platform, group)
     }
 
     /// The changes for another member, or for a watch of this one.

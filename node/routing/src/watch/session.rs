@@ -1,5 +1,6 @@
 //! The watches of one client stream.
 
+use super::SEARCH_MAX;
 use crate::platform::Platform;
 use crate::queue::{Queue, make_way};
 use crate::task::{Task, Work};
@@ -75,6 +76,7 @@ struct Need {
 }
 
 struct Question {
+    asked: Now,
     need: Need,
     answer: oneshot::Receiver<RevisionBounds>,
 }
@@ -188,7 +190,11 @@ impl<P: Platform> WatchSession<P> {
     /// Whether one of these shards has no replica here, and no leader as far as other members tell.
     #[must_use]
     pub fn misses_remote_leader(&self) -> bool {
-        self.all.values().any(|watch| watch.misses_remote_leader())
+        // A new watch has no shard until some leader has told the present revision.
+        let is_overdue = |question: &Question| {
+            question.need.new > 0 && self.watches.platform.now() > question.asked.after(SEARCH_MAX)
+        };
+        self.question.as_ref().is_some_and(is_overdue) || self.all.values().any(|watch| watch.misses_remote_leader())
     }
 
     /// What to send next. Nothing is lost if the future is dropped before it ends. Waits for ever without watches.
@@ -273,7 +279,11 @@ impl<P: Platform> WatchSession<P> {
             start,
             answer,
         })));
-        self.question = Some(Question { need, answer: question });
+        self.question = Some(Question {
+            asked: now,
+            need,
+            answer: question,
+        });
     }
 
     fn found_present(&mut self, need: Need, present: Revision) {

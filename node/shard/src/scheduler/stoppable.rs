@@ -5,7 +5,6 @@ use crate::scheduler::view::View;
 use crate::scheduler::voter_health::groups_of;
 use crate::scheduler::{Limits, Observed};
 use althing_raft::ids::{GroupId, MemberId, Now};
-use std::collections::BTreeSet;
 
 /// Why a member should not stop now.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -43,7 +42,8 @@ pub fn stoppable(
             return Err(Unstoppable::NoLeader { group });
         };
         let votes = leader.seen.config.is_voter(member);
-        if votes && !view.quorum_without(leader, &BTreeSet::from([member])) {
+        let counts = |other| other != member && view.is_dependable(leader, group, other);
+        if votes && !leader.seen.config.is_majority(counts) {
             return Err(Unstoppable::NoQuorum { group, member });
         }
     }

@@ -144,6 +144,12 @@ impl<'a> View<'a> {
         })
     }
 
+    /// Whether a replica is caught up, and would carry its group if another one stopped. A sick one looks caught up while its
+    /// shard is quiet.
+    pub(super) fn is_dependable(&self, leader: Leader<'_>, group: GroupId, member: MemberId) -> bool {
+        self.caught_up(leader, member) && (self.would_lead(member, group) || !self.would_lead(leader.member, group))
+    }
+
     /// Whether a replica has applied almost everything that its leader has applied. Acknowledged entries do not tell: a
     /// member with a full volume acknowledges entries and does not apply them.
     pub(super) fn near(&self, leader: Leader<'_>, group: GroupId, member: MemberId) -> bool {
@@ -159,10 +165,9 @@ impl<'a> View<'a> {
         self.seen.failed_merges.pause(member, self.now, self.limits)
     }
 
-    /// Whether the members that are caught up, without these, are a majority of the configuration.
-    pub(super) fn quorum_without(&self, leader: Leader<'_>, without: &BTreeSet<MemberId>) -> bool {
-        let counts = |member| !without.contains(&member) && self.caught_up(leader, member);
-        leader.seen.config.is_majority(counts)
+    /// Whether the members that are caught up are a majority of the configuration.
+    pub(super) fn has_quorum(&self, leader: Leader<'_>) -> bool {
+        leader.seen.config.is_majority(|member| self.caught_up(leader, member))
     }
 
     /// Whether these voters alone would be a configuration with a caught-up majority.

@@ -16,7 +16,7 @@ pub struct VoterHealth {
     pub voters: BTreeSet<MemberId>,
     /// Those that answer.
     pub reachable: BTreeSet<MemberId>,
-    /// Those that have almost everything. None without a leader.
+    /// Those that have almost everything, and are not sick. None without a leader.
     pub caught_up: BTreeSet<MemberId>,
 }
 
@@ -54,7 +54,7 @@ pub fn voter_health(
             all.push(VoterHealth {
                 group,
                 reachable: those(&|id| view.reachable(id)),
-                caught_up: those(&|id| leader.is_some_and(|leader| view.caught_up(leader, id))),
+                caught_up: those(&|id| leader.is_some_and(|leader| view.is_dependable(leader, group, id))),
                 voters,
             });
         }

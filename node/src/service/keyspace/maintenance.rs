@@ -87,6 +87,10 @@ impl RoutedKeyspace {
         if self.short_of_space() {
             errors.push("etcdserver: mvcc: database space exceeded".to_owned());
         }
+        let mut suspended = member.stores.suspensions.list();
+        suspended.retain(|suspended, _| self.any_group(|group| group == *suspended));
+        // Without the cause, which may name the member's files.
+        errors.extend(suspended.keys().map(|group| format!("shard {group} is suspended")));
         let status = Status {
             db_size: i64::try_from(on_disk).unwrap_or(i64::MAX),
             // JSON would omit a 0.
@@ -108,8 +112,12 @@ impl RoutedKeyspace {
         &self,
         consistency: Consistency,
     ) -> Result<(Header, Vec<MemberEntry>), KeyspaceError> {
+        // A tenant's clients only look for endpoints, and go on without the meta group.
+        let is_degraded = self.id != KeyspaceId::DEFAULT
+            && self.member.peer_health.lacks_meta_group()
+            && self.member.health.serves(self.id);
         // Members are not keys: only a responder of everything, or the leader, may answer for itself.
-        if consistency == Consistency::Linearizable {
+        if consistency == Consistency::Linearizable && !is_degraded {
             self.catch_up_members().await?;
         }
         let store = self.layer.local.store(GroupId::META)?;

@@ -22,6 +22,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 const TENANTS: usize = 8;
+const SHARDED_TENANTS: usize = 2;
 const FOR_EVER: u64 = 3_600 * SECOND;
 /// A request that touched the slow disk would take longer.
 const SERVED_WITHIN: u64 = 250 * MS;
@@ -37,7 +38,8 @@ impl ScriptedCluster {
         let (simulation, spec) = (
             Rc::clone(&self.simulation),
             KeyspaceSpec {
-                shards: 1,
+                shards: if number < SHARDED_TENANTS { 3 } else { 1 },
+                split_keys: vec!["s".into(), "u".into()],
                 replicas: Some(3),
                 ..KeyspaceSpec::default()
             },
@@ -61,16 +63,14 @@ impl ScriptedCluster {
             progress_notify: false,
         };
         session.create(WatchId(1), spec);
-        let last = Rc::clone(&seen);
+        let (last, mut version) = (Rc::clone(&seen), 0);
         self.simulation.tasks.spawn(Some(machine), async move {
             loop {
                 if let WatchUpdate::Events { events, .. } = session.next().await {
-                    for revision in events.iter().map(|shared| shared.event.kv.mod_revision) {
-                        assert_eq!(
-                            last.replace(revision).0 + 1,
-                            revision.0,
-                            "each event comes once, in order"
-                        );
+                    for kv in events.iter().map(|shared| &shared.event.kv) {
+                        version += 1;
+                        assert_eq!(kv.version, version, "each event comes once, in order");
+                        last.set(kv.mod_revision);
                     }
                 }
             }
@@ -149,7 +149,7 @@ fn run(seed: u64) {
     let (cluster, mut rng) = (ScriptedCluster::of(world), Rng::split(seed, "sickness", 0));
     let tenants = Vec::from_iter((0..TENANTS).map(|number| cluster.add_tenant(number)));
     let tenants = Vec::from_iter(tenants.iter().map(|tenant| cluster.join(tenant).unwrap()));
-    cluster.pass(rng.between(5, 15) * SECOND);
+    cluster.pass(rng.between(15, 25) * SECOND);
     let pairs = (0..MEMBERS * TENANTS).map(|number| (number % MEMBERS, tenants[number % TENANTS]));
     let watches = Vec::from_iter(pairs.map(|(machine, tenant)| cluster.watch_tenant(machine, tenant)));
     cluster.pass(rng.between(SECOND, 6 * SECOND));
@@ -167,17 +167,16 @@ fn run(seed: u64) {
         "{what}: it leads {:?}",
         node.led_groups()
     );
-    let applied = || {
+    let bytes = || {
         node.softs()
             .into_keys()
-            .skip(2)
-            .map(|group| node.store(group).unwrap().current_revision().0)
-            .sum::<i64>()
+            .map(|group| node.store(group).unwrap().rows_size().in_use)
+            .sum::<u64>()
     };
     if cluster.world().machines[sick].shortage.is_some() {
-        let before = applied();
+        let before = bytes();
         cluster.serves_soon(&watches, &what);
-        assert_eq!(applied(), before, "{what}: its replicas grow");
+        assert!(bytes() < before + (32 << 10), "{what}: its replicas grow");
     }
     {
         let world = &mut *cluster.world();
