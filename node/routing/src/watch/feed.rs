@@ -497,15 +497,21 @@ impl<P: Platform> Watches<P> {
         found
     }
 
-    /// Reads once more at another member, with what is known now.
+    /// Reads at another member until the feed has come to the resolved revision.
     pub(super) async fn advance(&self, feed: &Feed) {
-        if feed.read().epoch.is_none() {
-            return;
-        }
-        let request = feed.next_request();
-        if let Ok(Ok(changes)) = self.changes_elsewhere(request.clone()).await {
+        loop {
+            let request = feed.next_request();
+            // Such a request would wait for the next write, and the next round of resolving with it.
+            if feed.read().epoch.is_none() || request.after >= Some(request.resolved.revision) {
+                return;
+            }
+            let Ok(Ok(changes)) = self.changes_elsewhere(request.clone()).await else {
+                return;
+            };
             // The feed's own task notices if the shard has other keys.
-            feed.publish(&request, changes, self.recent_bytes());
+            if !matches!(feed.publish(&request, changes, self.recent_bytes()), Taken::News) {
+                return;
+            }
         }
     }
 }

@@ -76,7 +76,7 @@ impl<'a> PlanBuilder<'a> {
         let config = &leader.seen.config;
         let settled = !config.is_joint() && config.learners.is_empty() && config.voters.iter().eq(&record.replicas);
         let known = leader.seen.shard_range.epoch == record.epoch && leader.seen.sealed.is_none();
-        let well = || self.view.has_quorum(leader);
+        let well = || self.view.has_quorum(leader) && !self.view.is_suspended(leader.member, group);
         (!self.is_busy(group) && settled && known && well()).then_some(leader)
     }
 

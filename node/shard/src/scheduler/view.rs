@@ -96,9 +96,13 @@ impl<'a> View<'a> {
 
     /// Whether a replica would take its group's leadership. An offer that it declines holds up writes.
     pub(super) fn would_lead(&self, member: MemberId, group: GroupId) -> bool {
+        !self.has_stepped_back(member) && !self.is_suspended(member, group)
+    }
+
+    pub(super) fn is_suspended(&self, member: MemberId, group: GroupId) -> bool {
         self.load()
             .capacity(member)
-            .is_none_or(|has| !has.has_stepped_back && !has.suspended.contains(&group.0))
+            .is_some_and(|has| has.suspended.contains(&group.0))
     }
 
     /// Whether a member has been silent for so long that its replicas are replaced, or has left the cluster.

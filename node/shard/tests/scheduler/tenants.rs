@@ -122,6 +122,32 @@ fn a_keyspace_beyond_its_share_at_a_majority_is_full_everywhere_and_no_other_is(
 }
 
 #[test]
+fn a_suspended_shard_is_not_moved_and_holds_up_no_other() {
+    let mut world = three_tenants(3);
+    let (group, _) = world
+        .meta
+        .shards
+        .iter()
+        .find(|(_, shard)| shard.keyspace == KeyspaceId(2))
+        .unwrap();
+    let capacity = MemberCapacity::new(INDEX_BUDGET, u64::MAX, []).with_health(false, [*group]);
+    for member in [1, 2, 3] {
+        world
+            .observed
+            .load
+            .record_capacity(MemberId(member), Some(capacity.clone()));
+    }
+    for name in NAMES {
+        wish(&mut world, name, &spec(1, Some(3)));
+    }
+    for _ in 0..ROUNDS_MAX {
+        drop(world.step());
+    }
+    assert_eq!(world.replica_counts(), [3, 1, 3]);
+    assert!(world.meta.operations.is_empty());
+}
+
+#[test]
 fn a_new_keyspace_does_not_serve_with_a_minority_of_its_replicas() {
     for silent_from in 0..4 {
         let mut world = World::new(5, 5);

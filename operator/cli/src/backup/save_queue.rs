@@ -78,8 +78,9 @@ impl<Connect, Save> SaveQueue<Connect, Save> {
                 .collect();
             outcomes.extend(pass(failed, self.timeouts.silence).await);
         }
-        let silent =
-            || Error::Data("it does not respond; check that a majority of the keyspace's members are up".to_owned());
+        let silent = || {
+            Error::Data("it does not respond; check that a majority of the keyspace's members are up, and no shard is suspended".to_owned())
+        };
         all()
             .map(|at| outcomes.remove(&at).unwrap_or_else(|| Err(silent())))
             .collect()
