@@ -9,8 +9,10 @@ import { theme } from './frames.js';
 const SHADE = 0.08;
 /** Seconds between two labels of the time axis. For a recording of minutes, Grafana would write a single one. */
 const TICK = 120;
+/** Seconds before the end in which a label would be cut off. */
+const EDGE = 30;
 
-const ticks = ({ from, to }) => Array.from({ length: Math.floor(to / TICK) - Math.floor(from / TICK) }, (_, at) => (Math.floor(from / TICK) + at + 1) * TICK);
+const ticks = ({ from, to }) => Array.from({ length: Math.floor((to - EDGE) / TICK) - Math.floor(from / TICK) }, (_, at) => (Math.floor(from / TICK) + at + 1) * TICK);
 /** Hour and minute of so many seconds since 1970. */
 export const clock = seconds => dateTime(seconds * 1000).format('HH:mm');
 

@@ -67,6 +67,14 @@ pub(super) fn closed(title: &'static str, panels: Vec<Panel>) -> Row {
     }
 }
 
+impl Row {
+    /// For long legends.
+    pub(super) fn in_two_columns(mut self) -> Self {
+        self.panels.iter_mut().for_each(|panel| panel.width = GRID / 2);
+        self
+    }
+}
+
 impl Mark {
     fn json(&self) -> Value {
         json!({

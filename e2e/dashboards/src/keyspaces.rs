@@ -73,7 +73,7 @@ fn signals() -> Row {
         .runbook("AlthingFullSoon")
         .runbook("AlthingWritesRefused"),
     ];
-    golden_signals(signals.map(Panel::lines_open_keyspace))
+    golden_signals(signals.map(Panel::lines_open_keyspace)).in_two_columns()
 }
 
 fn list() -> Row {
@@ -82,7 +82,7 @@ fn list() -> Row {
         vec![
             table(
                 "Keyspaces",
-                "The busiest first. Only the backups of schedules count.",
+                "The busiest first. Only the backups of schedules count. Retained is the size of the retained history.",
                 &[("keyspace", "Keyspace")],
                 &[
                     ("Available", Look::YesNo, AVAILABLE),
@@ -121,7 +121,7 @@ fn list() -> Row {
                         "max by (keyspace) (althing_keyspace_leases{KEYSPACES})",
                     ),
                     (
-                        "Retained history",
+                        "Retained",
                         Look::Number(Unit::Bytes),
                         "max by (keyspace) (althing_keyspace_retained_bytes{KEYSPACES})",
                     ),
@@ -161,28 +161,28 @@ fn usage() -> Row {
             REFUSED,
         )
         .runbook("AlthingKeyspaceLimited")
-        .sized(6, 8),
+        .sized(12, 8),
         highest(
             "Bytes",
             Unit::BytesPerSecond,
             "Bytes of requests and of their responses.",
             "sum by (keyspace) (rate(althing_keyspace_bytes_total{KEYSPACES}[RATE]))",
         )
-        .sized(6, 8),
+        .sized(12, 8),
         highest(
             "Watches",
             Unit::Count,
             "Watches at all members together.",
             "sum by (keyspace) (althing_keyspace_watches{KEYSPACES})",
         )
-        .sized(6, 8),
+        .sized(12, 8),
         highest(
             "Leases",
             Unit::Count,
             "Leases that have neither expired nor been revoked.",
             "max by (keyspace) (althing_keyspace_leases{KEYSPACES})",
         )
-        .sized(6, 8),
+        .sized(12, 8),
     ];
     open("Usage", graphs.map(Panel::lines_open_keyspace).into())
 }

@@ -24,7 +24,7 @@ pub(super) fn dashboard() -> Dashboard {
             "althing_member_info{MEMBERS}",
             "No data: none of the chosen members reports",
         ),
-        rows: vec![signals(), disk(), process(), network()],
+        rows: vec![signals(), disk(), process().in_two_columns(), network()],
     }
 }
 

@@ -47,7 +47,7 @@ fn signals() -> Row {
         graph(
             "Errors",
             Unit::RequestsPerSecond,
-            "Requests that failed because of the cluster: it was not available, too slow, or full. Wrong requests do not count.",
+            "Requests that failed because of the cluster: it was not available, too slow, or full. Refusals at a limit count too. Wrong requests do not count.",
             &[(
                 "sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{ANY,FAULTS}[RATE])) or sum by (namespace, althing_cluster) (rate(althing_grpc_requests_total{ANY}[RATE])) * 0",
                 "{{namespace}}/{{althing_cluster}}",
@@ -188,7 +188,7 @@ fn tenants() -> Row {
             "keyspaces",
             &format!("{CLUSTER_OF_LINE}&var-keyspace=${{__field.labels.keyspace}}"),
         )
-        .sized(6, 8)
+        .sized(12, 8)
     };
     open(
         "The ten worst keyspaces of all clusters",
