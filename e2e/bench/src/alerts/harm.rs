@@ -170,6 +170,14 @@ impl<'a> Harm<'a> {
                     );
                     fs::write(&file, record.to_string()).map_err(Error::io("write", &file))
                 })?;
+                // An orderly stop would write the member's own record over it.
+                if let Some(process) = cluster
+                    .status(0)
+                    .ok()
+                    .and_then(|status| ProcessId::of(status.process_id?))
+                {
+                    process.signal(Signal::KILL)?;
+                }
                 cluster.site.api.delete(&cluster.core("pods"))?;
             }
             Fault::BackupVolumeFull => {
