@@ -101,6 +101,7 @@ impl<'a> Harm<'a> {
             }
             Fault::CrashesRecorded => {
                 declare(spec)?;
+                cluster.put(100, 8 << 10)?;
                 cluster.lay_out(json!({"shards": 2}))?;
             }
             Fault::ValuesLost => {
