@@ -13,7 +13,7 @@ pub const LIST_PATH: &str = "/v1/tenants";
 pub const DELETION_PATH: &str = "/v1/tenants/{uid}/deletion";
 /// `PUT`: records an [`Order`], and responds with the one that stands. Its holder may be another.
 pub const ORDERS_PATH: &str = "/v1/orders";
-/// `POST`, at each member: a [`RevocationRequest`]. It needs no quorum, and responds with an empty object.
+/// `POST`, at each member: a [`RevocationRequest`]. It needs no meta group, and responds with an empty object.
 pub const REVOCATION_PATH: &str = "/v1/keyspaces/{name}/revocation";
 /// `POST`, at any member: the [`PlatformToken`].
 pub const PLATFORM_TOKEN_PATH: &str = "/v1/platform-token";

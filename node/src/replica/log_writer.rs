@@ -321,6 +321,7 @@ mod tests {
             clock: Clock::start(),
             starved: Arc::default(),
             wait: Arc::default(),
+            syncs: Arc::default(),
             reader: sync_channel(1).0,
             disk_space: DiskSpace::new(dir.path().to_owned(), 0),
             reserve: 0,

@@ -16,7 +16,7 @@ pub(super) const CHECKS: &[Check] = &[
 ];
 
 /// Parts of the names of tests that need the machine for themselves. `.config/nextest.toml` tells nextest the same.
-const EXCLUSIVE: [&str; 8] = [
+const EXCLUSIVE: [&str; 9] = [
     "a_leader_whose_disk_does_not_answer",
     "shards::clients_that_want_the_same_keys",
     "shards::shards_under_transactions",
@@ -25,6 +25,7 @@ const EXCLUSIVE: [&str; 8] = [
     "batches::six_hundred_",
     "bad_input::clients_that_stop_in_the_middle",
     "no_flood_of_one_tenant",
+    "whatever_ails_the_meta_leader",
 ];
 
 /// Without nextest, Cargo runs the same tests: building nextest would take longer than it saves.

@@ -15,7 +15,7 @@ use althing_raft::roster::Footprint;
 use althing_shard::map::FeatureLevel;
 use althing_shard::multi_raft::Participation;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,6 +112,10 @@ pub(crate) async fn probe<P: Platform>(platform: &P, peer: MemberId, relays: Vec
     };
 }
 
+async fn catch_up<P: Platform>(platform: &P, group: GroupId) -> (GroupId, bool) {
+    (group, platform.catch_up(group, Footprint::All).await.is_ok())
+}
+
 /// Keeps a member's [`MemberHealth`] up to date.
 pub struct HealthMonitor<P> {
     platform: P,
@@ -149,19 +153,32 @@ impl<P: Platform> HealthMonitor<P> {
     pub async fn run(mut self) {
         let platform = self.platform.clone();
         let Some(health) = platform.health() else { return };
+        // A read may take many ticks, and the vitals cannot wait for it.
+        let (mut reads, mut asked, mut returning) = (FuturesUnordered::new(), BTreeSet::new(), Vec::new());
         loop {
-            platform.sleep(TICK).await;
+            let take_reads = async {
+                while let Some((group, has_caught_up)) = reads.next().await {
+                    asked.remove(&group);
+                    if has_caught_up && returning.contains(&group) {
+                        health.write().withdrawn.remove(&group);
+                        self.announce(group, Participation::Full);
+                    }
+                }
+                std::future::pending::<()>().await;
+            };
+            within(take_reads, platform.sleep(TICK)).await;
             if !self.take_vitals(health) {
                 continue;
             }
             let mut groups = platform.softs();
             groups.retain(|group, _| self.is_relied_on(*group));
             self.begin_probes(health, &groups);
-            let mut returns = Vec::new();
-            for group in self.assess(health, &groups).into_iter().take(RETURNS_MAX) {
-                returns.push(self.bring_back(health, group));
+            returning = self.assess(health, &groups);
+            for group in &returning {
+                if asked.len() < RETURNS_MAX && asked.insert(*group) {
+                    reads.push(catch_up(&platform, *group));
+                }
             }
-            within(join_all(returns), platform.sleep(self.election_timeout / 2)).await;
         }
     }
 
@@ -315,13 +332,6 @@ impl<P: Platform> HealthMonitor<P> {
             matches!(link.route, PeerRoute::Relayed { since, .. } if has_lasted(since))
                 && state.assessment.yields_to(self.platform.me(), *peer)
         })
-    }
-
-    async fn bring_back(&self, health: &MemberHealth, group: GroupId) {
-        if self.platform.catch_up(group, Footprint::All).await.is_ok() {
-            health.write().withdrawn.remove(&group);
-            self.announce(group, Participation::Full);
-        }
     }
 
     fn announce(&self, group: GroupId, participation: Participation) {

@@ -51,6 +51,8 @@ pub(crate) struct Feed {
     pub(super) history: History,
     resolving: Mutex<Resolving>,
     is_leaderless: AtomicBool,
+    /// Its task waits for another member, which it may still do when a replica here has begun to serve.
+    pub(super) is_remote: AtomicBool,
     hold: Mutex<Hold>,
     /// Has an item when the subscription must be replaced.
     pub(super) renewal: Queue<()>,
@@ -93,6 +95,7 @@ impl Feed {
             history: History::default(),
             resolving: Mutex::default(),
             is_leaderless: AtomicBool::new(false),
+            is_remote: AtomicBool::new(false),
             hold: Mutex::default(),
             renewal: Queue::default(),
         }
@@ -414,6 +417,7 @@ impl<P: Platform> Watches<P> {
         let mut pace = SubscriptionPace::default();
         while !self.is_idle(feed, &mut empty_since) {
             let here = self.replica(feed.group).is_some();
+            feed.is_remote.store(!here, Ordering::Relaxed);
             if !here && self.subscribe(feed, &mut pace).await {
                 continue;
             }

@@ -113,7 +113,7 @@ impl<P: Platform> Watches<P> {
             match self.ask_resolved(feed).await {
                 Some(resolved) => {
                     feed.resolving().known = resolved;
-                    if self.replica(feed.group).is_some() {
+                    if self.replica(feed.group).is_some() && !feed.is_remote.load(Ordering::Relaxed) {
                         self.platform.feeds().applied(feed.group);
                     } else {
                         // The feed waits for another member, which was asked before this was known.

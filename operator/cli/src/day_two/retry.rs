@@ -41,7 +41,7 @@ pub(super) async fn run(args: &RetryShard, place: Where<'_>, cluster: &RaftClust
     }
     if voters.is_empty() {
         return Err(Error::DayTwo(format!(
-            "no such member answers and holds shard {shard}\n  `althing why {name}` names suspended shards"
+            "no such member answers and holds shard {shard}\n  `althing status {name}` names suspended shards"
         )));
     }
     let is_silent = |id: &&String| only.is_none() && statuses.iter().all(|(_, status)| status.member_id != **id);

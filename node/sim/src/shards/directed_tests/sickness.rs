@@ -196,3 +196,14 @@ fn within_ten_election_timeouts_every_tenant_is_served_at_every_member() {
     let first = std::env::var("PROPTEST_RNG_SEED").map_or(0, |seed| seed.parse().unwrap());
     (first..first + althing_search::amount(14, 300)).for_each(run);
 }
+
+#[test]
+fn a_watch_goes_on_when_its_member_begins_to_serve_one_of_its_shards() {
+    run(8_120_357);
+}
+
+#[test]
+fn a_replica_returns_although_reads_take_longer_than_an_election_timeout() {
+    let report = crate::run(Run::of(Profile::Shards, 0x651c_b663_becc_1665));
+    assert!(report.violations.is_empty(), "{report}");
+}
