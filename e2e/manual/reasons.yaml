@@ -119,6 +119,7 @@ sections:
       CreateVolume GrowVolume KeepVolume DeleteVolume: Manage a member's claim.
       StartMember StopMember KeepPod AbandonMember: Manage a member's pod.
       RecordTrial: Record the canary of a rollout.
+      KeepPorts: Record the tenants' ports, so that a freed one is not given out again soon.
       AddLearner Promote TransferLeader Drain Undrain RemoveMember: Change membership or leadership.
       ApplyServiceAccount ApplyConfigMap ApplyPeerService ApplyClientService ApplyDisruptionBudget ApplyNetworkPolicy TakeName: Write the cluster's other objects.
       CreateAuthority PrepareAuthority TrustAuthority SwitchAuthority ForgetAuthority: Create or rotate the CA.
