@@ -222,20 +222,22 @@ async fn a_transaction_over_two_shards_is_one_trace_with_its_sequencer() {
         ..TxnRequest::default()
     };
     nodes[0].kv().await.txn(traced(1, txn)).await.unwrap();
-    // Each shard prepares and commits.
-    let trace = collector
-        .trace(1, &[("sequencer", 1), ("apply", 4), ("fsync", 12)])
-        .await;
-    let shards = named(&trace, "apply").map(|(_, span)| {
-        format!(
-            "{:?}",
-            span.attributes.iter().find(|one| one.key == "althing.shard").unwrap()
-        )
-    });
-    assert_eq!(
-        (BTreeSet::from_iter(shards).len(), members(&trace, "fsync").len()),
-        (2, 3)
-    );
+    // Members export one after another.
+    eventually("it has two shards, and the syncs of three members", || async {
+        // Each shard prepares and commits.
+        let trace = collector
+            .trace(1, &[("sequencer", 1), ("apply", 4), ("fsync", 12)])
+            .await;
+        let shards = named(&trace, "apply").map(|(_, span)| {
+            format!(
+                "{:?}",
+                span.attributes.iter().find(|one| one.key == "althing.shard").unwrap()
+            )
+        });
+        let found = (BTreeSet::from_iter(shards).len(), members(&trace, "fsync").len());
+        (found == (2, 3)).then_some(()).ok_or(format!("{found:?}"))
+    })
+    .await;
     traced_put(&nodes[1], 2).await;
     collector.trace(2, &[("sequencer", 1), ("fsync", 3)]).await;
 }
