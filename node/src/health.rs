@@ -16,6 +16,12 @@ pub(crate) enum Standing {
     Ready,
 }
 
+impl Standing {
+    pub(crate) fn takes_clients(self) -> bool {
+        self != Self::Unready
+    }
+}
+
 /// Ready or why not.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Readiness {

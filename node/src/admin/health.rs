@@ -3,7 +3,6 @@
 use super::Context;
 use super::error::refuse;
 use super::shards::shard_statuses;
-use crate::health::Standing;
 use crate::storage::formats::formats;
 use althing_admin::conditions::MemberCondition;
 use althing_admin::{ClientsStatus, NodeStatus, ProblemReason, ShardStatus, StorageStatus, paths};
@@ -36,7 +35,7 @@ pub(super) async fn healthz() -> &'static str {
 ))]
 pub(super) async fn readyz(State(context): State<Context>) -> Response {
     let readiness = context.member.health.readiness();
-    if readiness.standing != Standing::Unready {
+    if readiness.standing.takes_clients() {
         "ok\n".into_response()
     } else {
         (

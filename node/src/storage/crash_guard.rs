@@ -4,6 +4,7 @@
 //! die in the same entries, these are not applied again until an administrator orders it. The file only has to outlive the
 //! process, so it is never synced; without it the search begins anew.
 
+use crate::storage::identity::FORMAT_VERSION;
 use althing_raft::ids::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const FILE: &str = "crashes.json";
-const FORMAT: u32 = 1;
+
 /// Processes in a row that must have died early before the search begins.
 const EARLY_DEATHS_MIN: u32 = 2;
 
@@ -28,6 +29,7 @@ pub(crate) struct EntrySpan {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct CrashRecord {
+    /// That of the volume. Earlier releases never open this file, so it does not raise that.
     format: u32,
     /// Processes in a row that have neither settled nor stopped in order, with this one.
     starts: u32,
@@ -44,7 +46,7 @@ impl CrashRecord {
         let first = serde_json::Deserializer::from_slice(bytes).into_iter::<Self>().next();
         first
             .and_then(Result::ok)
-            .filter(|record| record.format == FORMAT)
+            .filter(|record| record.format <= FORMAT_VERSION)
             .unwrap_or_default()
     }
 
@@ -58,7 +60,7 @@ impl CrashRecord {
             self.blocked.insert(one.group, one.first.max(other.first));
         }
         Self {
-            format: FORMAT,
+            format: FORMAT_VERSION,
             starts: self.starts.saturating_add(1),
             suspect: died_in,
             ..self

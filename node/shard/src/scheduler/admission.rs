@@ -94,6 +94,11 @@ impl<'a> PlanBuilder<'a> {
                 self.wait(Subject::Shard(*group), "it has no leader that answers");
                 continue;
             };
+            // A move would never end, and keep its turn from other shards.
+            if self.view.is_suspended(leader.member, *group) {
+                self.wait(Subject::Shard(*group), "it is suspended");
+                continue;
+            }
             let config = &leader.seen.config;
             if config.is_joint() {
                 continue;

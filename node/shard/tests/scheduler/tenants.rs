@@ -109,7 +109,7 @@ fn a_single_keyspace_that_has_filled_its_budget_still_gets_a_new_member() {
 #[test]
 fn a_keyspace_beyond_its_share_at_a_majority_is_full_everywhere_and_no_other_is() {
     let mut world = three_tenants(3);
-    wish(&mut world, NAMES[0], &spec(1, Some(3)));
+    wish(&mut world, NAMES[1], &spec(1, Some(3)));
     world.settle(ROUNDS_MAX);
     let full = |world: &World| Vec::from_iter(world.meta.keyspaces.values().map(|record| record.full));
     for (member, is_over, is_full) in [(2, true, false), (3, true, true), (2, false, false)] {
