@@ -3,9 +3,13 @@
 use althing_api::keyspace::KeyspaceError;
 use althing_routing::message::{ShardMessageError, ShardResponse};
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 /// Answers of more bytes are encoded and decoded where no socket waits: some hundred microseconds for each MiB.
 const LARGE_BYTES: usize = 256 << 10;
+/// Large answers that are encoded at a time. Each takes a thread, for which the allocator keeps memory that no budget counts.
+const ENCODINGS_MAX: usize = 2;
+static ENCODINGS: Semaphore = Semaphore::const_new(ENCODINGS_MAX);
 
 /// Encodes an answer.
 pub(crate) async fn encode(response: ShardResponse) -> Bytes {
@@ -21,6 +25,7 @@ pub(crate) async fn encode(response: ShardResponse) -> Bytes {
         | ShardResponse::Control(_) => false,
     };
     if large {
+        let _turn = ENCODINGS.acquire().await;
         // A command may have been applied, so the caller must not repeat it.
         let encoded = tokio::task::spawn_blocking(move || response.encode()).await;
         return encoded.unwrap_or_else(|_| ShardResponse::Failure(KeyspaceError::Timeout).encode());

@@ -289,7 +289,7 @@ async fn search(scale: Scale, seeds: Range<u64>) {
             () = run(&cluster.nodes, seed, &mut tally) => {}
             () = neighbours => unreachable!("the neighbour never ends"),
         }
-        cluster.check(&format!("seed {seed}")).await;
+        cluster.check_anonymous(&format!("seed {seed}")).await;
         tally
             .failures
             .range((seed, String::new())..)
