@@ -111,7 +111,10 @@ async fn finish_deletions(context: &Context) {
         let deleted: Vec<KeyspaceId> = context.tenants(&context.shard_maps.current()).deleted().collect();
         let finish = |id: KeyspaceId| async move {
             let closed = close_deleted(context, id).await;
-            update(context, &|map| map.advance_deletion(id, closed, wall_seconds())).await;
+            update(context, &|map| {
+                map.advance_deletion_without(&context.silent_members(map), id, closed, wall_seconds())
+            })
+            .await;
         };
         futures::stream::iter(deleted)
             .for_each_concurrent(CLOSES_MAX, finish)

@@ -9,6 +9,7 @@ use althing_admin::tenants::{
     PlatformToken, REVOCATION_PATH, RevocationRequest, TenantInfo, TenantList, TenantPhase, parse_state_id,
 };
 use althing_admin::{Problem, ProblemReason};
+use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::map::{KeyspaceId, KeyspaceState};
@@ -16,10 +17,12 @@ use althing_shard::meta::MetaState;
 use althing_shard::meta::tenants::{
     OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRows, TenantState,
 };
+use althing_shard::scheduler::Limits;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +31,9 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a revocation waits for its shard: less than its caller waits.
 const REVOCATION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Members that an error names.
+const NAMED_MEMBERS_MAX: usize = 5;
 
 /// The map as a change has left it.
 pub(super) struct UpdatedMap {
@@ -49,6 +55,20 @@ impl Context {
 
     pub(super) fn tenants<'a>(&self, map: &'a ShardMap) -> TenantMap<'a> {
         TenantMap::new(&map.state, &map.tenants, self.cluster())
+    }
+
+    /// The members that this leader has not heard lately: all, if it is new. Those that a recovery has removed are given up.
+    pub(super) fn silent_members(&self, map: TenantMap<'_>) -> BTreeSet<MemberId> {
+        let (seen, now, meta) = (
+            self.scheduler.seen(),
+            self.clock.now(),
+            self.member.status.soft(GroupId::META),
+        );
+        let is_silent = |member: &MemberId| {
+            meta.as_ref().is_none_or(|meta| meta.config.contains(*member))
+                && !seen.is_reachable(*member, now, &Limits::PRODUCTION)
+        };
+        map.state().members.keys().copied().filter(is_silent).collect()
     }
 
     /// The map with every acknowledged change.
@@ -187,12 +207,25 @@ pub(super) async fn delete_tenant(
     tracing::info!(uid, grace_seconds, "a tenant is deleted");
     let closed = close_deleted(&context, id).await;
     let updated = context
-        .update(&|map| Ok(map.advance_deletion(id, closed, wall_seconds())))
+        .update(&|map| Ok(map.advance_deletion_without(&context.silent_members(map), id, closed, wall_seconds())))
         .await?;
     let map = updated.tenants();
     if map.awaited_close(id).is_some() {
-        let why =
+        let mut why =
             format!("tenant {uid} is deleted, but not all of its shards have closed yet; the cluster keeps trying");
+        let silent = map.silent_majority(id, &context.silent_members(map));
+        let names = Vec::from_iter(
+            silent
+                .iter()
+                .take(NAMED_MEMBERS_MAX)
+                .map(|member| map.state().members[member].name.as_str()),
+        );
+        if !names.is_empty() {
+            why += &format!(
+                ". It is not purged while silent members may still serve it: bring back {}, or recover from their loss",
+                names.join(", ")
+            );
+        }
         return Err(refuse(ProblemReason::Unavailable, why));
     }
     Ok(Json(info(map, map.find(&uid)?)))

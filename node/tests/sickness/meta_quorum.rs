@@ -205,14 +205,12 @@ async fn no_revocation_or_drop_is_acknowledged_while_holders_that_are_cut_off_st
         .build()
         .unwrap()
         .put(leader.admin_url() + &DELETION_PATH.replace("{uid}", &uid));
-    assert_eq!(
-        deletion
-            .json(&json!({"graceSeconds": 0}))
-            .send()
-            .await
-            .unwrap()
-            .status(),
-        503
+    let refusal = deletion.json(&json!({"graceSeconds": 0})).send().await.unwrap();
+    assert_eq!(refusal.status(), 503);
+    let why = refusal.text().await.unwrap();
+    assert!(
+        why.contains("not purged") && held[..2].iter().all(|at| why.contains(&nodes[*at].name)),
+        "{why}"
     );
     writes_as(&nodes[held[0]], "app").await;
     let is_listed = async || {

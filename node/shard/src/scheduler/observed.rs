@@ -37,7 +37,9 @@ impl Observed {
         self.members.values().any(|view| view.is_non_voter)
     }
 
-    pub(super) fn is_reachable(&self, member: MemberId, now: Now, limits: &Limits) -> bool {
+    /// Whether a member has responded a moment ago.
+    #[must_use]
+    pub fn is_reachable(&self, member: MemberId, now: Now, limits: &Limits) -> bool {
         let heard = self.members.get(&member).and_then(|view| view.heard);
         heard.is_some_and(|heard| now.since(heard) <= limits.reach)
     }

@@ -3,9 +3,11 @@
 use super::{TenantChange, TenantError, TenantMap, TenantRecord, TenantState};
 use crate::map::{KeyspaceId, KeyspaceState};
 use crate::meta::MetaError;
+use althing_raft::ids::MemberId;
 use althing_store::FREEZE_BIT;
+use std::collections::BTreeSet;
 
-/// For how long shards that do not close put a purge off. Lost ones never close.
+/// For how long shards that do not close put a purge off. Suspended ones never close.
 const CLOSE_PATIENCE_SECONDS: u64 = 60;
 
 impl TenantMap<'_> {
@@ -73,9 +75,39 @@ impl TenantMap<'_> {
         self.record(id)?.frozen.filter(|_| is_open)
     }
 
-    /// Records that a deleted tenant's shards have `closed` with an operation, and drops it if that is due.
+    /// Those of the `silent` members that may be a majority of one of a keyspace's shards. If they are only cut off, they still serve it.
+    #[must_use]
+    pub fn silent_majority(self, id: KeyspaceId, silent: &BTreeSet<MemberId>) -> BTreeSet<MemberId> {
+        if silent.is_empty() || self.state.operations.values().any(|operation| operation.keyspace == id) {
+            // During an operation, the map does not tell who votes.
+            return silent.clone();
+        }
+        let mut found = BTreeSet::new();
+        for shard in self.state.shards.values().filter(|shard| shard.keyspace == id) {
+            let holders = shard.replicas.iter().filter(|holder| silent.contains(holder));
+            if holders.clone().count() > shard.replicas.len() / 2 {
+                found.extend(holders);
+            }
+        }
+        found
+    }
+
+    /// As [`Self::advance_deletion_without`], for a caller who knows that no member is cut off.
     #[must_use]
     pub fn advance_deletion(self, id: KeyspaceId, closed: Option<u64>, wall_seconds: u64) -> TenantChange {
+        self.advance_deletion_without(&BTreeSet::new(), id, closed, wall_seconds)
+    }
+
+    /// Records that a deleted tenant's shards have `closed` with an operation, and drops it if that is due and the `silent` members
+    /// cannot serve it.
+    #[must_use]
+    pub fn advance_deletion_without(
+        self,
+        silent: &BTreeSet<MemberId>,
+        id: KeyspaceId,
+        closed: Option<u64>,
+        wall_seconds: u64,
+    ) -> TenantChange {
         let mut change = TenantChange::default();
         let state = self.rows.get(id).map(|tenant| &tenant.state);
         if let (Some(&TenantState::Deleted { purge_at, is_closed }), Some(record)) = (state, self.record(id)) {
@@ -86,7 +118,8 @@ impl TenantMap<'_> {
             }
             let is_closed = is_closed || closed == record.frozen;
             self.set_state(id, TenantState::Deleted { purge_at, is_closed }, &mut change);
-            if wall_seconds >= purge_at.saturating_add(if is_closed { 0 } else { CLOSE_PATIENCE_SECONDS }) {
+            let is_due = wall_seconds >= purge_at.saturating_add(if is_closed { 0 } else { CLOSE_PATIENCE_SECONDS });
+            if is_due && (is_closed || self.silent_majority(id, silent).is_empty()) {
                 change.keyspace(self.state, id).state = KeyspaceState::Dropping;
             }
         }

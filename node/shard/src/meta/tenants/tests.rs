@@ -173,6 +173,19 @@ fn a_deleted_tenant_keeps_name_and_port_until_it_is_closed_and_due_or_its_shards
 }
 
 #[test]
+fn a_deleted_tenant_is_never_purged_while_silent_members_may_serve_it() {
+    for (silent, is_closed, is_purged) in [([2, 3], false, false), ([2, 3], true, true), ([3, 4], false, true)] {
+        let (mut meta, silent) = (Meta::new(), silent.map(MemberId).into());
+        let shard = meta.0.shards.values_mut().next().unwrap();
+        (shard.keyspace, shard.replicas) = (BLUE, [1, 2, 3].map(MemberId).into());
+        meta.run(|map| map.delete(UID, 0, 0));
+        let closed = meta.map().awaited_close(BLUE).filter(|_| is_closed);
+        meta.run(|map| Ok(map.advance_deletion_without(&silent, BLUE, closed, u64::MAX)));
+        assert_eq!(meta.map().find(UID).is_err(), is_purged, "{silent:?}");
+    }
+}
+
+#[test]
 fn a_deleted_tenant_that_an_earlier_release_has_thawed_is_not_purged() {
     let mut meta = Meta::new();
     meta.run(|map| map.delete(UID, 0, 100));
