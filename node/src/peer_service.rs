@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-/// Copies of a response while it is encoded.
+/// Copies of a response while it is encoded: its buffer, and as much for an earlier one that the allocator still keeps.
 const ENCODING_COPIES: u64 = 2;
 
 /// Answers requests.

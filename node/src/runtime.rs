@@ -15,10 +15,10 @@ use tokio::task::AbortHandle;
 
 /// Threads at most: beyond that the event loop's thread is the limit.
 pub(crate) const THREADS_MAX: usize = 8;
-/// Long reads of one keyspace at one time beside each of them; more wait for their turn. A disk and a few processors are busy with fewer.
-pub(crate) const LONG_READS_OF_ONE_MAX: usize = 16;
-/// Those of all keyspaces: while one has as many as it may have, the reads of others begin at once.
-pub(crate) const LONG_READS_MAX: usize = LONG_READS_OF_ONE_MAX + 4;
+/// Reads of few keys at one time beside each of them; more wait for their turn. They mostly wait for the disk.
+pub(crate) const SMALL_READS_MAX: usize = 16;
+/// The same for lists and hashes. They mostly need a CPU, and more of them would take it from the event loop.
+pub(crate) const LARGE_READS_MAX: usize = 4;
 
 /// Number of a thread that serves sockets.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -64,7 +64,7 @@ impl Workers {
                         WORKER.set(Some(WorkerId(number)));
                         let runtime = Builder::new_current_thread()
                             .enable_all()
-                            .max_blocking_threads(LONG_READS_MAX)
+                            .max_blocking_threads(SMALL_READS_MAX + LARGE_READS_MAX)
                             .build();
                         match runtime {
                             Ok(runtime) => {

@@ -21,6 +21,7 @@ use crate::keyspace::{
 use crate::lease_checks::LeaseChecks;
 use crate::logins::{LoginSettings, Logins};
 use crate::pb::metadata::RETAINED;
+use crate::services::{LeaderMonitor, LeaderWatch};
 use althing_auth::{AccessError, Identity, Request as Asked, leases_of};
 use althing_kv::ops::{Command, LeaseId, OpResult, Range, RangeResult, Txn};
 use async_trait::async_trait;
@@ -68,6 +69,7 @@ pub(crate) struct Gate {
     keyspace: Arc<dyn Keyspace>,
     logins: Arc<Logins>,
     lease_checks: Arc<LeaseChecks>,
+    leader_monitor: Arc<LeaderMonitor>,
     clients: Clients,
 }
 
@@ -77,7 +79,20 @@ impl Gate {
             keyspace,
             logins: Arc::new(Logins::new(logins)),
             lease_checks: Arc::default(),
+            leader_monitor: Arc::default(),
             clients,
+        }
+    }
+
+    pub(crate) fn keyspace_id(&self) -> Option<u32> {
+        self.keyspace.id()
+    }
+
+    pub(crate) fn leader_watch<M>(&self, request: &Request<M>) -> LeaderWatch {
+        if requires_leader(request) {
+            self.leader_monitor.subscribe(&self.keyspace)
+        } else {
+            LeaderWatch::default()
         }
     }
 

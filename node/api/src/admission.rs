@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::Sleep;
 use tonic::Status;
 
@@ -88,6 +89,8 @@ pub struct Metered<B> {
     /// What has yet to pass of the last frame.
     rest: Bytes,
     pause: Option<Pause>,
+    /// Lets small requests go ahead of the next piece.
+    bulk_turn: Option<oneshot::Receiver<()>>,
     /// Those of a response's connection.
     pub(crate) unsent: Option<Arc<UnsentPieces>>,
     _copies: Option<ResponseCopies>,
@@ -120,6 +123,7 @@ impl<B> Metered<B> {
             admission,
             rest: Bytes::new(),
             pause: None,
+            bulk_turn: None,
             unsent: None,
             _copies: None,
             encoded: None,
@@ -166,6 +170,9 @@ impl<B> Metered<B> {
         let more = !self.rest.is_empty();
         let wait = self.admission.transfer(piece.len(), more);
         self.pause = if more { Pause::of(wait) } else { None };
+        if more && let Some(unsent) = &self.unsent {
+            self.bulk_turn = unsent.scheduler.bulk_turn();
+        }
         Frame::data(piece)
     }
 }
@@ -184,6 +191,11 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Metered<B> {
                 left = left.min(this.admission.transfer(0, true));
             }
             this.pause = Pause::of(left);
+        }
+        if let Some(turn) = &mut this.bulk_turn {
+            // A dropped sender means the same.
+            let _ = ready!(Pin::new(turn).poll(context));
+            this.bulk_turn = None;
         }
         if !this.rest.is_empty() {
             return Poll::Ready(Some(Ok(this.piece())));

@@ -502,6 +502,11 @@ pub trait Keyspace: Kv + Watch + Lease + Cluster + Maintenance + Auth + Admissio
         self.serving()
     }
 
+    /// Whether [`Self::has_leader`] and each [`WatchStream::has_leader`] surely hold. While not, the streams look for themselves.
+    fn has_all_leaders(&self) -> bool {
+        false
+    }
+
     /// Whether this member serves no client, because its data is damaged or not checked yet.
     fn withholds_data(&self) -> bool {
         false

@@ -5,7 +5,7 @@ use crate::arrival::Arrivals;
 use crate::errors::message_too_large;
 use crate::keyspace::{Admission, MemoryHold};
 use crate::request_room::RequestRoom;
-use crate::unary;
+use crate::{stream_backlog, unary};
 use bytes::Bytes;
 use futures::StreamExt;
 use http::{HeaderMap, Request, Response};
@@ -244,13 +244,13 @@ where
                     let room = Arc::new(Mutex::new(room));
                     hold = Some(Box::new((stream, Arc::clone(&room))) as MemoryHold);
                     let (parts, body) = request.into_parts();
-                    let arrivals = Arrivals::new(
-                        axum::body::Body::new(body),
-                        method,
-                        unary::is_gzip(&parts.headers),
-                        bytes_max,
-                        room,
-                    );
+                    let mut body = axum::body::Body::new(body);
+                    if let ("etcdserverpb.Watch/Watch" | "etcdserverpb.Lease/LeaseKeepAlive", Some(memory)) =
+                        (method, admission.memory())
+                    {
+                        body = stream_backlog::counted(body, memory);
+                    }
+                    let arrivals = Arrivals::new(body, method, unary::is_gzip(&parts.headers), bytes_max, room);
                     let body = read_ahead(arrivals, wait).await;
                     Ok::<_, Status>(inner.call(Request::from_parts(parts, body)).await)
                 };

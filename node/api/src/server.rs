@@ -18,6 +18,7 @@ use crate::pb::v3lockpb::lock_server::LockServer;
 use crate::read_turns::YieldingSocket;
 use crate::request_body::RequestBody;
 use crate::request_room::RequestRoom;
+use crate::scheduling::{ConnectionKeyspace, ConnectionScheduler, RequestExecutor, RuntimeScheduler};
 use crate::services::{
     AuthService, Closing, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
     WatchService,
@@ -33,7 +34,7 @@ use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt};
 use http::Request;
 use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
@@ -94,7 +95,7 @@ const DECODING_SLACK: usize = 512 * 1024;
 const MAX_CONCURRENT_STREAMS: u32 = 65_536;
 
 /// Flow-control window of a stream in bytes: the largest request fits without a round trip.
-const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
+pub(crate) const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 
 /// Flow-control window of a connection in bytes, and so the most that one connection makes us buffer.
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
@@ -295,7 +296,11 @@ pub async fn serve<S>(connections: impl Stream<Item = (S, PortService)>, until: 
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let mut http = auto::Builder::new(TokioExecutor::new());
+    serve_scheduled(connections, until, |_| RuntimeScheduler).await;
+}
+
+fn protocols<E>(executor: E, max_concurrent_streams: u32) -> auto::Builder<E> {
+    let mut http = auto::Builder::new(executor);
     // HTTP/1 is for the probes and the JSON gateway; gRPC is HTTP/2.
     http.http1().timer(TokioTimer::new()).header_read_timeout(HTTP1_IDLE);
     http.http2()
@@ -304,9 +309,22 @@ where
         .auto_date_header(false)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_concurrent_streams(max_concurrent_streams)
         .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
         .keep_alive_interval(KEEPALIVE.0)
         .keep_alive_timeout(KEEPALIVE.1);
+    http
+}
+
+/// As [`serve`], with a scheduler for each connection.
+pub async fn serve_scheduled<S, C>(
+    connections: impl Stream<Item = (S, PortService)>,
+    until: impl Future<Output = ()>,
+    scheduler_of: impl Fn(ConnectionKeyspace) -> C,
+) where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    C: ConnectionScheduler,
+{
     let pongs = DelayedPongs::default();
     // Each connection holds a receiver, so `end.closed()` waits for all of them.
     let (end, ending) = watch::channel(false);
@@ -321,22 +339,25 @@ where
         };
         let mut port_service = port_service.for_connection();
         let (close, closing) = watch::channel(false);
-        let unsent = Arc::<UnsentPieces>::default();
+        let scheduler = Arc::new(scheduler_of(port_service.keyspace()));
+        let unsent = Arc::new(UnsentPieces::new(Arc::<C>::clone(&scheduler)));
         let service = ConnectionService {
             unsent: Arc::clone(&unsent),
             port_service: port_service.clone(),
             closing,
         };
-        http.http2()
-            .max_concurrent_streams(port_service.max_concurrent_streams());
+        let http = protocols(
+            RequestExecutor(Arc::clone(&scheduler)),
+            port_service.max_concurrent_streams(),
+        );
         let socket = WriteCoalescer::new(
             TokioIo::new(AnyAuthority::new(YieldingSocket::new(socket))),
             pongs.clone(),
         );
-        let connection = http.serve_connection(socket, service).into_owned();
+        // Pinned within its task, it would be there twice.
+        let mut connection = Box::pin(http.serve_connection(socket, service).into_owned());
         let mut ending = ending.clone();
-        let task = tokio::spawn(async move {
-            let mut connection = pin!(connection);
+        let task = scheduler.spawn(async move {
             let signals = async {
                 tokio::select! {
                     // A dropped sender means the same.
@@ -361,7 +382,7 @@ where
                 tracing::debug!(%error, "a client's connection ended");
             }
         });
-        unsent.connection.get_or_init(|| task.abort_handle());
+        unsent.connection.get_or_init(|| task);
     }
     drop(ending);
     // This fails only if no connection is open any more.
@@ -389,6 +410,10 @@ impl ClientServer {
     /// Whether clients with this common name may use the keyspace.
     pub(crate) fn is_open_to(&self, common_name: &CommonName) -> bool {
         self.0.gate.is_open_to(common_name)
+    }
+
+    pub(crate) fn keyspace_id(&self) -> Option<u32> {
+        self.0.gate.keyspace_id()
     }
 
     /// The name of its keyspace.

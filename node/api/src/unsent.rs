@@ -5,6 +5,7 @@
 
 use crate::errors::status_of;
 use crate::keyspace::{MemoryHold, ResponseMemory};
+use crate::scheduling::ConnectionScheduler;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use prost::Message;
@@ -44,8 +45,8 @@ pub(crate) fn guarded(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
 }
 
 /// The pieces of responses that a connection has yet to write.
-#[derive(Default)]
 pub(crate) struct UnsentPieces {
+    pub(crate) scheduler: Arc<dyn ConnectionScheduler>,
     numbers: Mutex<PieceNumbers>,
     pub(crate) connection: OnceLock<AbortHandle>,
 }
@@ -66,6 +67,14 @@ impl Drop for PieceGuard {
 }
 
 impl UnsentPieces {
+    pub(crate) fn new(scheduler: Arc<dyn ConnectionScheduler>) -> Self {
+        Self {
+            scheduler,
+            numbers: Mutex::default(),
+            connection: OnceLock::new(),
+        }
+    }
+
     fn numbers(&self) -> MutexGuard<'_, PieceNumbers> {
         self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
     }

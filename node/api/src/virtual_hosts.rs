@@ -14,6 +14,7 @@ use crate::client_certificate::{ClientCertificate, CommonName};
 use crate::errors::status_of;
 use crate::keyspace::{KeyspaceError, MemoryHold};
 use crate::keyspace_names::{KeyspaceNames, NameStatus};
+use crate::scheduling::ConnectionKeyspace;
 use crate::server::{ClientServer, is_probe};
 use http::Request;
 use http::uri::Authority;
@@ -70,6 +71,7 @@ struct NamedConnection {
     confirmed: ConfirmedName,
     /// Counts it for the keyspace of its first request.
     hold: OnceLock<MemoryHold>,
+    keyspace: ConnectionKeyspace,
     refused: Notify,
     /// See [`PortService::with_identified_flag`].
     is_identified: Option<Arc<AtomicBool>>,
@@ -98,6 +100,7 @@ impl NamedConnection {
             };
             // Another request may have been first.
             let _ = self.hold.set(hold);
+            self.keyspace.set(server.keyspace_id());
             if let Some(flag) = &self.is_identified {
                 flag.store(true, Ordering::Relaxed);
             }
@@ -348,7 +351,14 @@ impl PortService {
             ..self.clone()
         };
         service.open.mark_unchanged();
+        if let Behind::One(server) = &self.behind {
+            service.connection.keyspace.set(server.keyspace_id());
+        }
         service
+    }
+
+    pub(crate) fn keyspace(&self) -> ConnectionKeyspace {
+        self.connection.keyspace.clone()
     }
 
     /// The address of the client.

@@ -331,6 +331,12 @@ impl<P: Platform> KeyspaceRouter<P> {
         WatchSession::new(Arc::clone(&self.watches), self.id)
     }
 
+    /// Whether its watches need nothing but this member's replica of its only shard.
+    #[must_use]
+    pub fn is_watched_here(&self) -> bool {
+        self.watches.present_here(self.id).is_some()
+    }
+
     /// Runs a command in a group.
     async fn execute_in(
         &self,

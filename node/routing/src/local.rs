@@ -191,7 +191,7 @@ impl<P: Platform> LocalReplicas<P> {
             let tenants = self.platform.tenants();
             let reserved = tenants
                 .memory()
-                .try_reserve(tenants.account(group, MemoryUse::Response), bytes);
+                .try_reserve_ahead(tenants.account(group, MemoryUse::Response), bytes);
             memory = reserved.ok_or(KeyspaceError::Timeout)?;
         }
         memory.attach_to_result(result);

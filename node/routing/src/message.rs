@@ -32,7 +32,7 @@ use crate::watch::{WatchRequest, WatchResponse};
 use althing_raft::ids::{GroupId, MemberId, Term};
 use althing_raft::io::Witness;
 use althing_shard::route::serializable_locks;
-use althing_store::answer::{decode_answer, encode_answer};
+use althing_store::answer::{decode_answer, put_answer};
 use althing_store::codec::{CodecError, decode_command, encode_command};
 use althing_store::ops::{Command, Revision, Txn};
 use althing_store::{CommandResult, HashQuery, HistoryHash, KeyspaceError, Locks};
@@ -409,11 +409,16 @@ impl ShardResponse {
     /// As bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(HEAD_BYTES);
+        self.encode_in(BytesMut::with_capacity(HEAD_BYTES))
+    }
+
+    /// The same, in an empty buffer.
+    #[must_use]
+    pub fn encode_in(&self, mut out: BytesMut) -> Bytes {
         match self {
             Self::Answer(answer) => {
                 out.put_u8(1);
-                out.put_slice(&encode_answer(answer));
+                put_answer(answer, &mut out);
             }
             Self::Failure(KeyspaceError::MemoryLimit { needed_mib, budget_mib }) => {
                 // Earlier releases do not read beyond the kind.

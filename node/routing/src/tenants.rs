@@ -15,7 +15,7 @@ pub use usage::TenantStream;
 use althing_raft::ids::{GroupId, Now};
 use althing_shard::map::KeyspaceId;
 use althing_shard::meta::MetaState;
-use althing_shard::tenancy::{BURST, Bucket, DEBT_MAX, KeyspaceLimits, WEIGHT_MAX};
+use althing_shard::tenancy::{BURST, Bucket, DEBT_MAX, KeyspaceLimits, WEIGHT_DEFAULT, WEIGHT_MAX};
 use althing_store::KeyspaceError;
 use holds::HeldBytes;
 use memory::{MemoryAccount, MemoryBudget, MemoryUse};
@@ -364,7 +364,10 @@ impl Share {
 
 /// The shares of all groups. It is empty while there is one keyspace: then no turns are taken.
 #[derive(Debug, Default)]
-pub struct Shares(BTreeMap<GroupId, Share>);
+pub struct Shares {
+    groups: BTreeMap<GroupId, Share>,
+    weights: BTreeMap<KeyspaceId, u32>,
+}
 
 impl Shares {
     fn of_map(map: &MetaState) -> Self {
@@ -377,23 +380,34 @@ impl Shares {
             Some(Share { keyspace, weight })
         };
         let shards = map.shards.iter();
-        Self(
-            shards
+        Self {
+            groups: shards
                 .filter_map(|(group, shard)| Some((*group, share(shard.keyspace)?)))
                 .collect(),
-        )
+            weights: map
+                .keyspaces
+                .iter()
+                .map(|(id, record)| (*id, record.limits.weight()))
+                .collect(),
+        }
     }
 
     /// Whether there is only one keyspace.
     #[must_use]
     pub fn are_one(&self) -> bool {
-        self.0.is_empty()
+        self.groups.is_empty()
+    }
+
+    /// The weight of a keyspace; the default one if it is not known.
+    #[must_use]
+    pub fn weight_of(&self, keyspace: KeyspaceId) -> u32 {
+        self.weights.get(&keyspace).copied().unwrap_or(WEIGHT_DEFAULT)
     }
 
     /// The share of a group.
     #[must_use]
     pub fn of(&self, group: GroupId) -> Share {
-        self.0.get(&group).copied().unwrap_or(Share::CLUSTER)
+        self.groups.get(&group).copied().unwrap_or(Share::CLUSTER)
     }
 }
 

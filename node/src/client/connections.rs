@@ -6,6 +6,7 @@
 //! With TLS, a client shakes hands before its connection gets to a thread. A handshake takes up to milliseconds of processor time, and a
 //! thousand clients come back at once when a member is lost. The event loop, which runs on one of the threads, must not wait for them.
 
+use crate::client::scheduler::ClientScheduler;
 use crate::net::accept::Acceptor;
 use crate::net::connection::{Connection, DetachedConnection};
 use crate::net::connection_limits::{AnonymousVisit, ConnectionSlots, SlotStream, Traffic};
@@ -141,6 +142,7 @@ pub(crate) async fn serve(
     arrivals: mpsc::Receiver<Arrival>,
     mut drained: watch::Receiver<bool>,
     traffic: Arc<Traffic>,
+    tenants: Arc<Tenants>,
 ) {
     let connections = ReceiverStream::new(arrivals).filter_map(move |(socket, slot, anonymous, port_service)| {
         match socket.attach() {
@@ -161,5 +163,6 @@ pub(crate) async fn serve(
         // The other end dropped means the same.
         let _ = drained.wait_for(|drained| *drained).await;
     };
-    althing_api::serve(connections, until).await;
+    let scheduler = ClientScheduler::start(tenants);
+    althing_api::serve_scheduled(connections, until, |keyspace| scheduler.connection(keyspace)).await;
 }

@@ -5,3 +5,4 @@ pub(crate) mod endpoints;
 pub(crate) mod keyspace_names;
 pub(crate) mod port;
 pub(crate) mod readiness;
+mod scheduler;

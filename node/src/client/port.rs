@@ -58,13 +58,14 @@ impl ClientPort {
             .handles()
             .map(|(worker, thread)| {
                 let (worker_queue, arrivals) = mpsc::channel(ARRIVALS_MAX);
-                let replicas = Arc::clone(&replicas.handle);
+                let (replicas, tenants) = (Arc::clone(&replicas.handle), Arc::clone(&replicas.tenants));
                 // Answers come back to the thread that serves the client.
                 thread.spawn(async move { replicas.deliver(worker).await });
                 let serving = thread.spawn(connections::serve(
                     arrivals,
                     drained.clone(),
                     Arc::clone(&client_slots.traffic),
+                    tenants,
                 ));
                 (worker_queue, serving)
             })

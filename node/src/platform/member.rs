@@ -12,7 +12,7 @@ use crate::clock::{self, Clock};
 use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::platform::member_call;
-use crate::platform::read_turns::ReadTurns;
+use crate::platform::read_turns::{ReadSize, ReadTurns};
 use crate::platform::trace_header::{context_of, parent_of};
 use crate::replica;
 use crate::replica::handle::ReplicaHandle;
@@ -51,7 +51,7 @@ use althing_shard::load::MemberCapacity;
 use althing_shard::map::Work;
 use althing_shard::multi_raft::Participation;
 use althing_shard::{Done, Event, Refusal};
-use althing_store::ops::{KeyRange, Range, Txn};
+use althing_store::ops::{Range, Txn};
 use althing_store::{ChangeQuery, CommandResult, HashQuery, Locks, RangeAnswer, SledStore, StoreError};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -198,22 +198,22 @@ impl Member {
         group: GroupId,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, KeyspaceError> {
-        self.read_in_turn(group, false, read).await
+        self.read_in_turn(group, ReadSize::Small, read).await
     }
 
     /// As `read`. Reads that may be large take turns with one keyspace too, which leaves threads for single keys.
     async fn read_in_turn<T: Send + 'static>(
         &self,
         group: GroupId,
-        may_be_large: bool,
+        size: ReadSize,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, KeyspaceError> {
         let _reads = wait_for(WaitPlace::Read);
         let shares = self.0.tenants.shares();
-        if shares.are_one() && !may_be_large {
+        if shares.are_one() && size == ReadSize::Small {
             return elsewhere(read).await;
         }
-        let turn = self.0.read_turns.begin(shares.of(group)).await?;
+        let turn = self.0.read_turns.begin(shares.of(group), size).await?;
         elsewhere(move || {
             // It ends with the read, also if the client has gone before.
             let _turn = turn;
@@ -486,7 +486,7 @@ impl Replicas for Member {
     ) -> Result<Result<RangeAnswer, StoreError>, KeyspaceError> {
         self.read_within(
             (store.group(), MemoryUse::Range),
-            !matches!(range.keys, KeyRange::Single(_)),
+            ReadSize::of_range(&range),
             move |fits| store.range_within(&range, locks, fits),
             |memory, answer| {
                 if let Ok((_, found)) = answer {
@@ -505,7 +505,7 @@ impl Replicas for Member {
     ) -> Result<Result<TxnAnswer, StoreError>, KeyspaceError> {
         self.read_within(
             (store.group(), MemoryUse::Response),
-            true,
+            ReadSize::of_txn(&txn),
             move |fits| store.read_txn_within(&txn, locks, fits),
             |memory, answer| {
                 if let Ok((_, result)) = answer {
@@ -543,7 +543,8 @@ impl Replicas for Member {
     }
 
     async fn hash(&self, store: Arc<Store>, query: HashQuery) -> Result<Result<HashAnswer, StoreError>, KeyspaceError> {
-        self.read(store.group(), move || store.hash(query)).await
+        self.read_in_turn(store.group(), ReadSize::Large, move || store.hash(query))
+            .await
     }
 }
 

@@ -2,32 +2,32 @@
 
 use althing_api::keyspace::KeyspaceError;
 use althing_routing::message::{ShardMessageError, ShardResponse};
-use bytes::Bytes;
-use tokio::sync::Semaphore;
+use althing_store::answer::encoded_bytes;
+use bytes::{Bytes, BytesMut};
 
 /// Answers of more bytes are encoded and decoded where no socket waits: some hundred microseconds for each MiB.
 const LARGE_BYTES: usize = 256 << 10;
-/// Large answers that are encoded at a time. Each takes a thread, for which the allocator keeps memory that no budget counts.
-const ENCODINGS_MAX: usize = 2;
-static ENCODINGS: Semaphore = Semaphore::const_new(ENCODINGS_MAX);
+/// For what precedes a result.
+const HEAD_BYTES: usize = 64;
 
 /// Encodes an answer.
 pub(crate) async fn encode(response: ShardResponse) -> Bytes {
-    let large = match &response {
-        ShardResponse::Answer(answer) => answer.result.as_ref().is_ok_and(|result| result.bytes() > LARGE_BYTES),
-        ShardResponse::Watch(response) => response.bytes() > LARGE_BYTES,
+    let bytes = match &response {
+        ShardResponse::Answer(answer) => answer.result.as_ref().map_or(0, encoded_bytes),
+        ShardResponse::Watch(response) => response.bytes(),
         ShardResponse::Failure(_)
         | ShardResponse::Stamp(_)
         | ShardResponse::Newest(..)
         | ShardResponse::Lease(_)
         | ShardResponse::Batch(_)
         | ShardResponse::Hash(_)
-        | ShardResponse::Control(_) => false,
+        | ShardResponse::Control(_) => 0,
     };
-    if large {
-        let _turn = ENCODINGS.acquire().await;
+    if bytes > LARGE_BYTES {
+        // On this thread, so that it reuses the last one's memory. mimalloc keeps freed blocks for a second, and gives other threads others.
+        let buffer = BytesMut::with_capacity(HEAD_BYTES + bytes);
         // A command may have been applied, so the caller must not repeat it.
-        let encoded = tokio::task::spawn_blocking(move || response.encode()).await;
+        let encoded = tokio::task::spawn_blocking(move || response.encode_in(buffer)).await;
         return encoded.unwrap_or_else(|_| ShardResponse::Failure(KeyspaceError::Timeout).encode());
     }
     response.encode()

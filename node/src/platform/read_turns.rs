@@ -1,11 +1,12 @@
 //! Whose reads are next on the threads beside those that serve sockets: keyspaces take turns, so one that reads much waits for itself.
 
-use crate::runtime::{LONG_READS_MAX, LONG_READS_OF_ONE_MAX, THREADS_MAX, WorkerId};
+use crate::runtime::{LARGE_READS_MAX, SMALL_READS_MAX, THREADS_MAX, WorkerId};
 use althing_api::keyspace::KeyspaceError;
 use althing_routing::tenants::Share;
 use althing_shard::map::KeyspaceId;
 use althing_shard::multi_raft::REQUESTS_MAX;
 use althing_shard::tenancy::FairQueue;
+use althing_store::ops::{KeyRange, Op, Range, Txn};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -13,17 +14,48 @@ use tokio::sync::oneshot;
 
 /// What a read costs from its beginning on, in microseconds. The rest of its time is known at its end.
 const BEGIN_COST: u64 = 100;
+const SMALL_TXN_KEYS_MAX: usize = 4;
+
+/// The two have their own turns, so that a key never waits behind lists.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReadSize {
+    Small,
+    Large,
+}
+
+impl ReadSize {
+    pub(crate) fn of_range(range: &Range) -> Self {
+        if matches!(range.keys, KeyRange::Single(_)) {
+            Self::Small
+        } else {
+            Self::Large
+        }
+    }
+
+    pub(crate) fn of_txn(txn: &Txn) -> Self {
+        let is_key = |op: &Op| matches!(op, Op::Range(range) if Self::of_range(range) == Self::Small);
+        let is_small = txn.compares.len() + txn.success.len() + txn.failure.len() <= SMALL_TXN_KEYS_MAX
+            && txn
+                .compares
+                .iter()
+                .all(|compare| matches!(compare.keys, KeyRange::Single(_)))
+            && txn.success.iter().chain(&txn.failure).all(is_key);
+        if is_small { Self::Small } else { Self::Large }
+    }
+}
 
 /// The turns of all threads.
 pub(crate) struct ReadTurns {
     /// Of each thread that serves sockets, because each has its own threads for reads. The first ones are for all others.
-    of_threads: Vec<Arc<Turns>>,
+    of_threads: Vec<[Arc<Turns>; 2]>,
 }
 
 impl Default for ReadTurns {
     fn default() -> Self {
         Self {
-            of_threads: (0..=THREADS_MAX).map(|_| Arc::default()).collect(),
+            of_threads: (0..=THREADS_MAX)
+                .map(|_| [SMALL_READS_MAX, LARGE_READS_MAX].map(Turns::new))
+                .collect(),
         }
     }
 }
@@ -33,26 +65,26 @@ impl ReadTurns {
     ///
     /// # Errors
     /// `TooManyRequests` if too many reads of the keyspace wait.
-    pub(crate) async fn begin(&self, share: Share) -> Result<Turn, KeyspaceError> {
+    pub(crate) async fn begin(&self, share: Share, size: ReadSize) -> Result<Turn, KeyspaceError> {
         let thread = WorkerId::here().map_or(0, |WorkerId(worker)| worker + 1);
-        Turns::begin(&self.of_threads[thread], share).await
+        Turns::begin(&self.of_threads[thread][size as usize], share).await
     }
 }
 
 /// The reads of one thread.
-#[derive(Default)]
 struct Turns(Mutex<Reads>);
 
 #[derive(Default)]
 struct Reads {
+    running_max: usize,
     running: BTreeMap<KeyspaceId, usize>,
     waiting: FairQueue<(Share, oneshot::Sender<Turn>)>,
 }
 
-/// Whether another read of a keyspace may begin beside those that run.
-fn may_begin(running: &BTreeMap<KeyspaceId, usize>, keyspace: KeyspaceId) -> bool {
+/// Whether another read of a keyspace may begin beside those that run. One keyspace leaves a quarter of the turns.
+fn may_begin(running: &BTreeMap<KeyspaceId, usize>, max: usize, keyspace: KeyspaceId) -> bool {
     let of_one = running.get(&keyspace).copied().unwrap_or_default();
-    of_one < LONG_READS_OF_ONE_MAX && running.values().sum::<usize>() < LONG_READS_MAX
+    of_one < max - max / 4 && running.values().sum::<usize>() < max
 }
 
 impl Reads {
@@ -75,7 +107,9 @@ impl Reads {
     fn next(&mut self) -> Option<(Share, oneshot::Sender<Turn>)> {
         loop {
             let running = &self.running;
-            let (_, (share, tell)) = self.waiting.pop(|keyspace| may_begin(running, keyspace))?;
+            let (_, (share, tell)) = self
+                .waiting
+                .pop(|keyspace| may_begin(running, self.running_max, keyspace))?;
             // Its client may have gone.
             if !tell.is_closed() {
                 self.begin(share);
@@ -86,6 +120,13 @@ impl Reads {
 }
 
 impl Turns {
+    fn new(running_max: usize) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Reads {
+            running_max,
+            ..Reads::default()
+        })))
+    }
+
     fn reads(&self) -> MutexGuard<'_, Reads> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -93,7 +134,7 @@ impl Turns {
     async fn begin(turns: &Arc<Self>, share: Share) -> Result<Turn, KeyspaceError> {
         let turn = {
             let mut reads = turns.reads();
-            if may_begin(&reads.running, share.keyspace) {
+            if may_begin(&reads.running, reads.running_max, share.keyspace) {
                 reads.begin(share);
                 return Ok(Turn::new(turns, share));
             }
@@ -144,6 +185,9 @@ mod tests {
     use std::pin::Pin;
     use std::task::{Context, Poll, Waker};
 
+    const LONG_READS_MAX: usize = 20;
+    const LONG_READS_OF_ONE_MAX: usize = 15;
+
     type Begin<'a> = Pin<Box<dyn Future<Output = Result<Turn, KeyspaceError>> + 'a>>;
 
     fn share(keyspace: u32) -> Share {
@@ -162,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_keyspace_that_reads_much_leaves_room_for_others() {
-        let turns = Arc::<Turns>::default();
+        let turns = Turns::new(LONG_READS_MAX);
         let begin = |keyspace| -> Begin<'_> { Box::pin(Turns::begin(&turns, share(keyspace))) };
         let mut busy: Vec<Turn> = (0..LONG_READS_OF_ONE_MAX).filter_map(|_| poll(&mut begin(1))).collect();
         assert_eq!(busy.len(), LONG_READS_OF_ONE_MAX);
@@ -183,7 +227,7 @@ mod tests {
 
     #[test]
     fn of_those_that_wait_the_keyspace_that_has_read_least_is_next() {
-        let turns = Arc::<Turns>::default();
+        let turns = Turns::new(LONG_READS_MAX);
         let begin = |keyspace| -> Begin<'_> { Box::pin(Turns::begin(&turns, share(keyspace))) };
         let mut running: Vec<Turn> = (1..=LONG_READS_MAX as u32)
             .filter_map(|keyspace| poll(&mut begin(keyspace % 2)))

@@ -449,6 +449,11 @@ impl Keyspace for RoutedKeyspace {
         })
     }
 
+    fn has_all_leaders(&self) -> bool {
+        let store = self.first().and_then(|group| self.member.stores.get(group));
+        self.router.is_watched_here() && self.has_leader() && store.is_some_and(|store| !store.is_closed())
+    }
+
     fn tenant_uid(&self) -> Option<String> {
         let map = self.layer.shard_maps.latest().ok()?;
         map.state.keyspaces.get(&self.id)?;

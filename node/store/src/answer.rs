@@ -28,21 +28,40 @@ const ANSWER_VERSION: u8 = 1;
 #[must_use]
 pub fn encode_answer(answer: &CommandResult) -> Bytes {
     let mut out = BytesMut::new();
+    put_answer(answer, &mut out);
+    out.freeze()
+}
+
+/// About the bytes of an encoded result, rather more.
+#[must_use]
+pub fn encoded_bytes(result: &OpResult) -> usize {
+    result.bytes() + result.key_count() * size_of::<KeyValue>() + heads_bytes(result)
+}
+
+fn heads_bytes(result: &OpResult) -> usize {
+    const HEAD_BYTES: usize = 32;
+    let OpResult::Txn { results, .. } = result else {
+        return HEAD_BYTES;
+    };
+    HEAD_BYTES + results.iter().map(|(_, result)| heads_bytes(result)).sum::<usize>()
+}
+
+/// Appends what [`encode_answer`] returns.
+pub fn put_answer(answer: &CommandResult, out: &mut BytesMut) {
     out.put_u8(ANSWER_VERSION);
     out.put_i64_le(answer.revision.0);
     match &answer.result {
         Ok(result) => {
             out.put_u8(0);
             // A buffer that grows would take the memory of a large answer twice.
-            out.reserve(result.bytes() + result.key_count() * size_of::<KeyValue>());
-            put_result(result, &mut out);
+            out.reserve(encoded_bytes(result));
+            put_result(result, out);
         }
         Err(error) => {
             out.put_u8(1);
-            put_error(*error, &mut out);
+            put_error(*error, out);
         }
     }
-    out.freeze()
 }
 
 /// Decodes an answer that fills `bytes` exactly. Keys and values share its memory.

@@ -147,24 +147,11 @@ impl LimitedCluster {
 
     /// All members run, have stayed within their limit, and have got their whole budget back.
     pub(super) async fn check(&mut self, load: &str) {
-        self.check_without(load, None).await;
-    }
-
-    /// The same for a load that fills all budgets at once. The kernel evicts the pages of the binary before it kills a process, and
-    /// an unoptimised one has a fifth of the quick scale's limit in them.
-    pub(super) async fn check_anonymous(&mut self, load: &str) {
-        self.check_without(load, self.scale.of(Some("RssFile:"), None)).await;
-    }
-
-    async fn check_without(&mut self, load: &str, uncounted: Option<&str>) {
         for node in &mut self.nodes {
             assert!(!node.has_ended(), "{load}: {} was killed", node.name);
             let status = fs::read_to_string(format!("/proc/{}/status", node.pid().as_raw_pid())).unwrap();
-            let bytes = |field: &str| {
-                let text = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
-                text.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
-            };
-            let peak = bytes("VmHWM:") - uncounted.map_or(0, bytes);
+            let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+            let peak = peak.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10;
             println!("{load}: {} has a peak of {} MiB", node.name, peak >> 20);
             assert!(
                 peak < self.scale.of(SETTING_BYTES, CGROUP_BYTES),

@@ -30,6 +30,8 @@ const MEMBERS: usize = 4;
 /// Bursts of one run, of which two run at a time.
 const BURSTS: usize = 4;
 const CLIENTS_MAX: usize = 400;
+/// Each takes a tenth of a second of a CPU.
+const LOGINS_MAX: usize = 50;
 /// Snapshots and hashes of the history take turns without a deadline, and each reads the whole keyspace.
 const WHOLE_READS_MAX: usize = 3;
 /// What the clients of a burst send together.
@@ -45,8 +47,11 @@ const LIMITS: [&str; 7] = [
     "request is too large",
     "larger than max",
 ];
+const ABANDONED: &str = "another client has the lock";
+const ABANDONED_AFTER: Duration = Duration::from_secs(2);
 /// What etcd says too, after other requests of the run.
-const CONFLICTS: [&str; 6] = [
+const CONFLICTS: [&str; 7] = [
+    ABANDONED,
     "not found",
     "already exists",
     "has been compacted",
@@ -120,6 +125,13 @@ impl Burst {
                 .call(channel.clone(), path, messages.clone(), *responses)
                 .await
                 .map_err(|status| format!("{path}: {}", status.message())),
+            Call::Abandoned(path, message) => {
+                let call = self.call(channel.clone(), path, vec![message.clone()], 1);
+                let ended = tokio::time::timeout(ABANDONED_AFTER, call)
+                    .await
+                    .map_err(|_| ABANDONED)?;
+                ended.map_err(|status| format!("{path}: {}", status.message()))
+            }
             Call::Stalled(path, length) => Ok(Box::new(stall(node, tenant, path, 4, *length).await) as Open),
             Call::Json(path, body) => {
                 let request = http
@@ -221,6 +233,7 @@ async fn run(nodes: &[Node], seed: u64, tally: &mut Tally) {
     let (mut draw, tenant) = (Draw(Random(seed)), format!("seed{seed}"));
     let request = KeyspaceRequest {
         quota_bytes: draw.one_of([None, Some(8 << 20), Some(32 << 20)]),
+        shards: if seed % 5 == 4 { 2 } else { 1 },
         ..replicated(3)
     };
     create_as(nodes, &tenant, &request).await;
@@ -250,6 +263,25 @@ async fn run(nodes: &[Node], seed: u64, tally: &mut Tally) {
         for (burst, results) in pair.iter().zip(results) {
             results.iter().for_each(|result| tally.add(seed, burst.kind, result));
             open.push(results);
+        }
+    }
+    if seed % 10 == 1 {
+        let ((setup, login), member) = (draw::login(), bursts[0].member);
+        for (call, clients) in setup
+            .map(|call| (call, 1))
+            .into_iter()
+            .chain([(login, draw.size(LOGINS_MAX))])
+        {
+            let burst = Burst {
+                kind: "login",
+                calls: vec![call],
+                clients,
+                is_gzip: false,
+                member,
+            };
+            for result in burst.run(members[member].1, &tenant).await {
+                tally.add(seed, burst.kind, &result);
+            }
         }
     }
     for burst in &bursts {
@@ -289,7 +321,7 @@ async fn search(scale: Scale, seeds: Range<u64>) {
             () = run(&cluster.nodes, seed, &mut tally) => {}
             () = neighbours => unreachable!("the neighbour never ends"),
         }
-        cluster.check_anonymous(&format!("seed {seed}")).await;
+        cluster.check(&format!("seed {seed}")).await;
         tally
             .failures
             .range((seed, String::new())..)

@@ -5,7 +5,7 @@ use super::loads::assert_names_limit;
 use crate::keyspaces::{asked, channel, put};
 use crate::many_tenants::create_as;
 use crate::support::requests::{self, changes_of, next};
-use crate::support::{Node, eventually};
+use crate::support::{Node, PATIENCE, eventually};
 use althing_admin::{KeyspaceLimits, KeyspaceRequest};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::watch_client::WatchClient;
@@ -97,6 +97,38 @@ async fn stalled_calls_use_up_only_their_own_tenants_share() {
         neighbour_is_served(node).await;
     }
     cluster.check("stalled calls").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_on_streams_whose_responses_are_not_read_count_for_their_tenant() {
+    const STREAMS: usize = 200;
+    const REQUESTS: usize = 64;
+    let mut cluster = loud_and_quiet(KeyspaceLimits::default()).await;
+    let node = &cluster.nodes[0];
+    let endpoint = node
+        .endpoint()
+        .origin("http://loud".parse().unwrap())
+        .initial_stream_window_size(0);
+    let request = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(changes_of(&"k".repeat(32_000), "", 0))),
+    };
+    let (mut streams, sent) = (Vec::new(), tokio::sync::watch::Sender::new(0));
+    for stream in 1..=STREAMS {
+        let (request, counter) = (request.clone(), sent.clone());
+        let requests = tokio_stream::iter((0..REQUESTS).map(move |_| {
+            counter.send_modify(|sent| *sent += 1);
+            request.clone()
+        }));
+        streams.push(WatchClient::new(endpoint.connect_lazy()).watch(requests).await.unwrap());
+        let mut sent = sent.subscribe();
+        tokio::time::timeout(PATIENCE, sent.wait_for(|sent| *sent == stream * REQUESTS))
+            .await
+            .unwrap()
+            .unwrap();
+    }
+    neighbour_is_served(node).await;
+    drop(streams);
+    cluster.check("unread streams").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

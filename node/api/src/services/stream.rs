@@ -1,21 +1,16 @@
 //! Streams of answers. A client keeps them open as long as it wants, unless this member has to end them.
 
-use crate::access::{Gate, requires_leader};
+use super::leader_monitor::LEADER_INTERVAL;
+use crate::access::Gate;
 use crate::errors::status_of;
 use crate::keyspace::{Keyspace, KeyspaceError};
 use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::{Request, Status};
 
-/// Interval at which a stream that requires a leader looks for one: the default election timeout.
-const LEADER_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Looks in a row without a leader after which the stream ends. A new stream costs a client more than a new request, so
-/// one election is not enough, as in etcd.
+/// Looks in a row without a leader after which a call ends.
 const LEADERLESS_MAX: u32 = 3;
 
 /// Answers to a client, until a status ends them.
@@ -27,7 +22,7 @@ pub(crate) struct Closing(pub(crate) watch::Receiver<bool>);
 
 /// The status that this member ends a request's stream with, once it has to.
 pub(super) fn end_of<M>(gate: &Gate, request: &Request<M>) -> BoxFuture<'static, Status> {
-    let (closed, mut leader) = (closed(request), LeaderWatch::of(request));
+    let (closed, mut leader) = (closed(request), gate.leader_watch(request));
     let gate = gate.clone();
     async move {
         let leaderless = async {
@@ -63,64 +58,16 @@ pub(super) fn closed<M>(request: &Request<M>) -> BoxFuture<'static, Status> {
 /// Runs a call that needs a leader. `None` if there is none for longer than an election takes.
 pub(super) async fn unless_leaderless<T>(keyspace: &dyn Keyspace, call: impl Future<Output = T>) -> Option<T> {
     let leaderless = async {
-        let mut leader = LeaderWatch::new();
-        while !leader.is_missed(keyspace.has_leader()) {
-            leader.due().await;
+        let mut missed = u32::from(!keyspace.has_leader());
+        while missed < LEADERLESS_MAX {
+            tokio::time::sleep(LEADER_INTERVAL).await;
+            missed = if keyspace.has_leader() { 0 } else { missed + 1 };
         }
     };
     tokio::select! {
         biased;
         outcome = call => Some(outcome),
         () = leaderless => None,
-    }
-}
-
-/// Finds out for a stream that requires a leader when there has been none for long.
-pub(super) struct LeaderWatch {
-    /// `None`: the client requires none.
-    looks: Option<Interval>,
-    /// Looks in a row without a leader.
-    missed: u32,
-}
-
-impl LeaderWatch {
-    pub(super) fn of<M>(request: &Request<M>) -> Self {
-        // The streams of a process look at the same moments, so that a thousand of them wake their thread once.
-        static FIRST_STREAM: LazyLock<Instant> = LazyLock::new(Instant::now);
-        let looks = requires_leader(request).then(|| {
-            let first = *FIRST_STREAM;
-            let intervals = first.elapsed().div_duration_f64(LEADER_INTERVAL).round() + 1.0;
-            let mut looks = interval_at(first + LEADER_INTERVAL.mul_f64(intervals), LEADER_INTERVAL);
-            looks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            looks
-        });
-        Self { looks, missed: 0 }
-    }
-
-    /// For one call, which begins now.
-    fn new() -> Self {
-        let mut looks = interval_at(Instant::now() + LEADER_INTERVAL, LEADER_INTERVAL);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self {
-            looks: Some(looks),
-            missed: 0,
-        }
-    }
-
-    /// Waits until it is time for the next look.
-    pub(super) async fn due(&mut self) {
-        match &mut self.looks {
-            Some(looks) => {
-                looks.tick().await;
-            }
-            None => pending().await,
-        }
-    }
-
-    /// Whether the stream has to end, after a look that has found a leader or none.
-    pub(super) fn is_missed(&mut self, has_leader: bool) -> bool {
-        self.missed = if has_leader { 0 } else { self.missed + 1 };
-        self.missed >= LEADERLESS_MAX
     }
 }
 

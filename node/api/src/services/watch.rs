@@ -9,7 +9,8 @@ mod farewell;
 mod frames;
 mod responses;
 
-use super::stream::{Answers, LeaderWatch, closed};
+use super::LeaderWatch;
+use super::stream::{Answers, closed};
 use crate::access::{Gate, asks_for_retained};
 use crate::admission::{PIECE_BYTES, PlatformRequest};
 use crate::clients::StreamWatches;
@@ -34,7 +35,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::body::Body;
-use tonic::codec::CompressionEncoding;
+use tonic::codec::{BufferSettings, CompressionEncoding};
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status, Streaming};
 use tonic_prost::ProstDecoder;
@@ -43,6 +44,8 @@ use tower::Service;
 /// Path of the service's only method.
 const PATH: &str = "/etcdserverpb.Watch/Watch";
 const ENCODING: &str = "grpc-encoding";
+/// The decoder's buffer, which a stream keeps. It grows for longer requests.
+const REQUEST_BUFFER_BYTES: usize = 256;
 /// How long a stream pauses while unsent responses have filled the memory.
 const MEMORY_PAUSE: Duration = Duration::from_millis(100);
 /// Memory of a watch from its request until its cancellation, also while the keyspace does not have it, without its keys.
@@ -70,7 +73,8 @@ impl WatchService {
             Some(b"gzip") => Some(CompressionEncoding::Gzip),
             Some(_) => return Err(Status::unimplemented("grpc: the only supported compression is gzip")),
         };
-        let decoder = ProstDecoder::<pb::WatchRequest>::default();
+        let decoder =
+            ProstDecoder::<pb::WatchRequest>::new(BufferSettings::new(REQUEST_BUFFER_BYTES, REQUEST_BUFFER_BYTES));
         let request = request.map(|body| Streaming::new_request(decoder, body, compression, None));
         let responses = self.open(Request::from_http(request))?.into_inner();
         let mut response = grpc_response(Body::new(WatchFrames::new(responses, compression)));
@@ -83,7 +87,7 @@ impl WatchService {
     }
 
     fn open(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Answers<WatchResponse>>, Status> {
-        let (end, leader) = (closed(&request), LeaderWatch::of(&request));
+        let (end, leader) = (closed(&request), self.gate.leader_watch(&request));
         let of_client = StreamWatches::new(self.gate.counts_for(&request));
         let retained = asks_for_retained(&request);
         let platform = request.extensions().get::<PlatformRequest>().cloned();
@@ -112,7 +116,7 @@ impl WatchService {
             of_client,
             unsent: None,
         };
-        let responses = stream::unfold(session, |mut session| async move {
+        let responses = stream::unfold(Box::new(session), |mut session| async move {
             let response = session.next().await;
             Some((response, session))
         });

@@ -39,8 +39,16 @@ fn transient(cause: String) -> ExportFailure {
 /// `ExportMetricsServiceRequest` with its parts encoded, so that another attempt copies nothing.
 #[derive(Clone, Message)]
 struct EncodedRequest {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    resource_metrics: Vec<Bytes>,
+    #[prost(message, required, tag = "1")]
+    resource_metrics: EncodedResourceMetrics,
+}
+
+#[derive(Clone, Message)]
+struct EncodedResourceMetrics {
+    #[prost(bytes = "bytes", tag = "1")]
+    resource: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    scope_metrics: Bytes,
 }
 
 enum Transport {
@@ -71,10 +79,13 @@ impl MetricClient {
         })
     }
 
-    /// Sends an encoded `ResourceMetrics`.
-    pub(super) async fn send(&self, resource: Bytes) -> Result<(), ExportFailure> {
+    /// Sends an encoded `Resource` with its `ScopeMetrics`.
+    pub(super) async fn send(&self, resource: Bytes, scope_metrics: Bytes) -> Result<(), ExportFailure> {
         let request = EncodedRequest {
-            resource_metrics: vec![resource],
+            resource_metrics: EncodedResourceMetrics {
+                resource,
+                scope_metrics,
+            },
         };
         let mut outcome = Err(transient(format!("no response within {:?}", self.timeout)));
         let attempts = async {

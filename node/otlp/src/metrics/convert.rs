@@ -1,7 +1,8 @@
 //! Turns one page after another into OTLP's metrics, in batches that a collector accepts. Pure.
 
 use super::page::{self, MetricKind, Number, SeriesValue};
-use super::wire::{self, put_merged};
+use super::wire::{self, put_merged, put_start};
+use indexmap::IndexMap;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
 use opentelemetry_proto::tonic::metrics::v1::{
@@ -55,8 +56,10 @@ struct FamilyState {
     metric: Metric,
     kind: MetricKind,
     bounds: Vec<f64>,
-    /// By their labels.
-    series: BTreeMap<String, SeriesState>,
+    /// By their labels, in the order of the last page: the next one mostly has the same, and needs no lookups.
+    series: IndexMap<String, SeriesState>,
+    /// How many of them that page had. The others have ended.
+    present: usize,
 }
 
 /// Remembers the last page. A series that it had and the next lacks is marked as ended, or Prometheus would show it for five more minutes.
@@ -65,6 +68,8 @@ pub(super) struct PageConverter {
     /// The time of the last page, in nanoseconds since 1970.
     now: u64,
     sends_deltas: bool,
+    /// Of the first batch of the last page.
+    batch_bytes: usize,
 }
 
 impl PageConverter {
@@ -73,12 +78,14 @@ impl PageConverter {
             families: BTreeMap::new(),
             now,
             sends_deltas,
+            batch_bytes: 0,
         }
     }
 
     /// Returns an encoded `ScopeMetrics` for each request.
     pub(super) fn convert(&mut self, pages: &[&str], renamed: &[(&str, &str)], now: u64) -> Vec<Vec<u8>> {
         let start = std::mem::replace(&mut self.now, now);
+        self.families.values_mut().for_each(|family| family.present = 0);
         for family in pages.iter().flat_map(|page| page::families(page)) {
             let other_name = renamed.iter().find(|(name, _)| *name == family.name);
             let name = other_name.map_or(family.name, |(_, name)| name).to_owned();
@@ -90,26 +97,39 @@ impl PageConverter {
                 },
                 kind: family.kind,
                 bounds: family.bounds,
-                series: BTreeMap::new(),
+                series: IndexMap::new(),
+                present: 0,
             });
             let sends_deltas = self.sends_deltas && family.kind != MetricKind::Gauge;
             for (labels, total) in family.series {
-                match known.series.get_mut(labels) {
-                    Some(series) => series.advance(total, now, sends_deltas),
-                    None => drop(known.series.insert(
-                        labels.to_owned(),
-                        SeriesState {
-                            constant: constant_fields(labels, known.kind, &known.bounds),
-                            total,
-                            delta: None,
-                            start,
-                            seen: now,
-                        },
-                    )),
+                let is_next = known
+                    .series
+                    .get_index(known.present)
+                    .is_some_and(|(next, _)| next == labels);
+                let found = is_next
+                    .then_some(known.present)
+                    .or_else(|| known.series.get_index_of(labels));
+                let at = if let Some(at) = found {
+                    known.series[at].advance(total, now, sends_deltas);
+                    at
+                } else {
+                    let series = SeriesState {
+                        constant: constant_fields(labels, known.kind, &known.bounds),
+                        total,
+                        delta: None,
+                        start,
+                        seen: now,
+                    };
+                    known.series.insert_full(labels.to_owned(), series).0
+                };
+                if at >= known.present {
+                    known.series.swap_indices(at, known.present);
+                    known.present += 1;
                 }
             }
         }
         let batches = self.batches();
+        self.batch_bytes = batches.first().map_or(0, Vec::len);
         self.forget_older(ENDED_NANOS_MAX);
         batches
     }
@@ -120,7 +140,11 @@ impl PageConverter {
     }
 
     fn forget_older(&mut self, nanos: u64) {
-        for family in self.families.values_mut() {
+        for family in self
+            .families
+            .values_mut()
+            .filter(|family| family.present < family.series.len())
+        {
             family
                 .series
                 .retain(|_, series| series.seen.abs_diff(self.now) <= nanos);
@@ -128,7 +152,8 @@ impl PageConverter {
     }
 
     fn batches(&self) -> Vec<Vec<u8>> {
-        let (mut batches, mut batch, mut points) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut batches, mut points) = (Vec::new(), Vec::new());
+        let mut batch = Vec::with_capacity(self.batch_bytes + self.batch_bytes / 8);
         for family in self.families.values() {
             for (count, series) in (1..).zip(family.series.values()) {
                 if family.kind == MetricKind::Histogram {
@@ -143,13 +168,10 @@ impl PageConverter {
                 }
                 let is_full = batch.len() + points.len() >= BATCH_BYTES;
                 if is_full || count == family.series.len() {
-                    put_merged(
-                        &mut batch,
-                        wire::METRICS,
-                        &family.metric,
-                        &self.data(family.kind, &points),
-                    );
-                    points.clear();
+                    let data = self.data_start(family.kind, points.len());
+                    put_start(&mut batch, wire::METRICS, &family.metric, data.len() + points.len());
+                    batch.extend(data);
+                    batch.append(&mut points);
                 }
                 if is_full {
                     batches.push(std::mem::take(&mut batch));
@@ -160,8 +182,8 @@ impl PageConverter {
         batches
     }
 
-    /// The field of a metric that has these points.
-    fn data(&self, kind: MetricKind, points: &[u8]) -> Vec<u8> {
+    /// The field of a metric that has its points, up to them.
+    fn data_start(&self, kind: MetricKind, point_bytes: usize) -> Vec<u8> {
         let aggregation_temporality = if self.sends_deltas {
             AggregationTemporality::Delta
         } else {
@@ -170,21 +192,21 @@ impl PageConverter {
         .into();
         let mut data = Vec::new();
         match kind {
-            MetricKind::Gauge => put_merged(&mut data, wire::GAUGE, &Gauge::default(), points),
+            MetricKind::Gauge => put_start(&mut data, wire::GAUGE, &Gauge::default(), point_bytes),
             MetricKind::Counter => {
                 let sum = Sum {
                     data_points: Vec::new(),
                     aggregation_temporality,
                     is_monotonic: true,
                 };
-                put_merged(&mut data, wire::SUM, &sum, points);
+                put_start(&mut data, wire::SUM, &sum, point_bytes);
             }
             MetricKind::Histogram => {
                 let histogram = Histogram {
                     data_points: Vec::new(),
                     aggregation_temporality,
                 };
-                put_merged(&mut data, wire::HISTOGRAM, &histogram, points);
+                put_start(&mut data, wire::HISTOGRAM, &histogram, point_bytes);
             }
         }
         data
@@ -300,11 +322,12 @@ mod tests {
         for value in [0.25, 0.5, 9.0] {
             family.get_or_create(&labels(odd)).observe(value);
         }
-        let (name, Data::Histogram(found)) = only(PageConverter::new(1, false).convert(&[&page(&family)], &[], 2))
+        let (name, Data::Histogram(mut found)) = only(PageConverter::new(1, false).convert(&[&page(&family)], &[], 2))
         else {
             panic!("no histogram")
         };
-        let [point, other] = &found.data_points[..] else {
+        found.data_points.sort_by_key(|point| point.count);
+        let [other, point] = &found.data_points[..] else {
             panic!("{found:?}")
         };
         assert_eq!((name.as_str(), point.count, point.sum), ("calls", 3, Some(9.75)));
@@ -364,6 +387,30 @@ mod tests {
             }
             converter.forget_ended();
             assert!(converter.convert(&[], &[], 9).is_empty());
+        }
+    }
+
+    #[test]
+    fn series_keep_their_own_values_when_pages_change_their_order() {
+        let mut converter = PageConverter::new(0, true);
+        let steps = [
+            ([1, 2], vec![1, 2]),
+            ([2, 1], vec![2, 1]),
+            ([3, 1], vec![9, 1, -1]),
+            ([1, 3], vec![1, 3]),
+        ];
+        for (now, (ids, increases)) in (1..).zip(steps) {
+            let lines = ids.map(|id| format!("calls_total{{id=\"{id}\"}} {}\n", id * now));
+            let page = format!("# TYPE calls counter\n{}", lines.concat());
+            let (_, Data::Sum(found)) = only(converter.convert(&[&page], &[], now)) else {
+                panic!("no sum")
+            };
+            let found = found
+                .data_points
+                .iter()
+                .map(|point| point.value.unwrap_or(Value::AsInt(-1)));
+            assert!(found.eq(increases.into_iter().map(Value::AsInt)), "at {now}");
+            converter.forget_ended();
         }
     }
 

@@ -9,8 +9,9 @@ use crate::failure_log::FailureLog;
 use crate::settings::{CollectorSettings, MetricSettings};
 use client::MetricClient;
 use convert::PageConverter;
+use opentelemetry_http::Bytes;
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
-use opentelemetry_proto::tonic::metrics::v1::{ResourceMetrics, ScopeMetrics};
+use opentelemetry_proto::tonic::metrics::v1::ScopeMetrics;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
 use prost::Message;
@@ -21,8 +22,9 @@ use tokio::time::{Interval, MissedTickBehavior};
 pub struct MetricExporter {
     client: MetricClient,
     converter: PageConverter,
-    /// Both without metrics.
-    resource: ResourceMetrics,
+    /// Encoded.
+    resource: Bytes,
+    /// Without metrics.
     scope: ScopeMetrics,
     ticks: Interval,
     failures: FailureLog,
@@ -47,13 +49,12 @@ impl MetricExporter {
         Ok(Self {
             converter: PageConverter::new(unix_nanos(), settings.sends_deltas),
             client: MetricClient::new(collector, settings)?,
-            resource: ResourceMetrics {
-                resource: Some(Resource {
-                    attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
-                    ..Resource::default()
-                }),
-                ..ResourceMetrics::default()
-            },
+            resource: Resource {
+                attributes: ResourceAttributesWithSchema::from(resource).attributes.0,
+                ..Resource::default()
+            }
+            .encode_to_vec()
+            .into(),
             scope: ScopeMetrics {
                 scope: Some(InstrumentationScope {
                     name: service.to_owned(),
@@ -74,10 +75,9 @@ impl MetricExporter {
     /// Sends the series of these pages of OpenMetrics, and ends those that only the last export had. A metric has the name that it
     /// has in Prometheus, unless `renamed` pairs that with another.
     pub async fn export(&mut self, pages: &[&str], renamed: &[(&str, &str)]) {
-        for metrics in self.converter.convert(pages, renamed, unix_nanos()) {
-            let mut resource = self.resource.encode_to_vec();
-            wire::put_merged(&mut resource, wire::SCOPE_METRICS, &self.scope, &metrics);
-            if let Err(failure) = self.client.send(resource.into()).await {
+        for mut metrics in self.converter.convert(pages, renamed, unix_nanos()) {
+            self.scope.encode_raw(&mut metrics);
+            if let Err(failure) = self.client.send(self.resource.clone(), metrics.into()).await {
                 self.failures.note("metrics", &failure.cause);
                 // A refusal may concern one series, and must not hold up the others.
                 if failure.is_transient {

@@ -52,7 +52,9 @@ pub(super) struct SeriesValue {
 /// The families that have series.
 pub(super) fn families(page: &str) -> Vec<MetricFamily<'_>> {
     let (mut families, mut help, mut below) = (Vec::<MetricFamily<'_>>::new(), "", 0);
-    for line in page.lines() {
+    let mut start = 0;
+    for end in memchr::memchr_iter(b'\n', page.as_bytes()) {
+        let line = &page[std::mem::replace(&mut start, end + 1)..end];
         if let Some(comment) = line.strip_prefix("# ") {
             let mut words = comment.splitn(3, ' ');
             match [(); 3].map(|()| words.next().unwrap_or_default()) {

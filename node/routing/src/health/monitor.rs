@@ -155,6 +155,7 @@ impl<P: Platform> HealthMonitor<P> {
         let Some(health) = platform.health() else { return };
         // A read may take many ticks, and the vitals cannot wait for it.
         let (mut reads, mut asked, mut returning) = (FuturesUnordered::new(), BTreeSet::new(), Vec::new());
+        let mut last_asked = GroupId::META;
         loop {
             let take_reads = async {
                 while let Some((group, has_caught_up)) = reads.next().await {
@@ -174,9 +175,13 @@ impl<P: Platform> HealthMonitor<P> {
             groups.retain(|group, _| self.is_relied_on(*group));
             self.begin_probes(health, &groups);
             returning = self.assess(health, &groups);
+            // In turns, so that replicas which never catch up hold back no others.
+            let next = returning.partition_point(|group| *group <= last_asked);
+            returning.rotate_left(next);
             for group in &returning {
                 if asked.len() < RETURNS_MAX && asked.insert(*group) {
                     reads.push(catch_up(&platform, *group));
+                    last_asked = *group;
                 }
             }
         }

@@ -256,6 +256,17 @@ impl MemoryBudget {
         })
     }
 
+    /// Reserves bytes that exist already, ahead of those who wait. These keep their line at its share, so it gets an eighth of the capacity more.
+    pub(crate) fn try_reserve_ahead(self: &Arc<Self>, account: MemoryAccount, bytes: u64) -> Option<Reservation> {
+        let line = account.line(bytes);
+        self.change(|ledger| {
+            let (capacity, held) = (ledger.capacity(), ledger.held.get(&line).copied().unwrap_or_default());
+            let has_room =
+                ledger.fits(line, bytes) || (ledger.used + bytes <= capacity && held + bytes <= capacity / 8 * 5);
+            (has_room && bytes <= ledger.bytes_max(account.1)).then(|| self.take(ledger, line, bytes, false))
+        })
+    }
+
     /// Reserves bytes.
     ///
     /// # Errors

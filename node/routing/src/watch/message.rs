@@ -20,7 +20,7 @@
 use crate::message::{ShardMessageError, decode_witness, encode_witness};
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Witness;
-use althing_store::answer::{decode_answer, encode_answer};
+use althing_store::answer::{decode_answer, put_answer};
 use althing_store::codec::{decode_command, encode_command};
 use althing_store::ops::{
     Command, Compare, CompareOp, CompareTarget, KeyRange, Op, OpResult, Range, RangeResult, Revision, Txn,
@@ -276,10 +276,11 @@ fn encode_changes(changes: &Changes, out: &mut BytesMut) {
         kvs: kvs.cloned().collect(),
         ..RangeResult::default()
     };
-    out.put_slice(&encode_answer(&CommandResult {
+    let answer = CommandResult {
         revision: changes.upto,
         result: Ok(OpResult::Range(found)),
-    }));
+    };
+    put_answer(&answer, out);
 }
 
 fn decode_changes(mut bytes: Bytes) -> Result<Changes, ShardMessageError> {

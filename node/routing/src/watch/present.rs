@@ -43,7 +43,7 @@ impl<P: Platform> Watches<P> {
 
     /// The present revision, if this member knows it by itself: it has a replica of the only shard, which numbers its
     /// revisions.
-    pub(super) fn present_here(&self, keyspace: KeyspaceId) -> Option<Revision> {
+    pub(crate) fn present_here(&self, keyspace: KeyspaceId) -> Option<Revision> {
         let shard_map = self.shard_maps.current();
         let table = shard_map.table(keyspace)?;
         match (table.source, table.shards()) {

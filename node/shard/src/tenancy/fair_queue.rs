@@ -62,6 +62,12 @@ impl<T> FairQueue<T> {
         self.len += 1;
     }
 
+    /// An item comes back that could not use its turn.
+    pub fn push_front(&mut self, keyspace: KeyspaceId, item: T) {
+        self.push(keyspace, item);
+        self.account(keyspace).waiting.rotate_right(1);
+    }
+
     /// The next item of a keyspace that `may` have its turn now. To be followed by [`FairQueue::charge`]. It looks at each
     /// keyspace, and there are at most some hundred.
     pub fn pop(&mut self, may: impl Fn(KeyspaceId) -> bool) -> Option<(KeyspaceId, T)> {

@@ -149,7 +149,7 @@ impl Harness {
             .unwrap();
         let main = acceptor.addr().network().unwrap().port();
         let tasks = vec![
-            tokio::spawn(connections::serve(arrivals, drained, Arc::default())),
+            tokio::spawn(connections::serve(arrivals, drained, Arc::default(), Arc::default())),
             tokio::spawn(connections::accept(
                 acceptor,
                 vec![worker_queue.clone()],

@@ -1,6 +1,7 @@
 //! Reads and responses within the member's memory budget.
 
 use super::Member;
+use crate::platform::read_turns::ReadSize;
 use althing_api::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::message::{ShardRequest, ShardResponse};
@@ -77,7 +78,7 @@ impl Member {
     pub(super) async fn read_within<T: Send + 'static>(
         &self,
         (group, purpose): (GroupId, MemoryUse),
-        may_be_large: bool,
+        size: ReadSize,
         read: impl Fn(&dyn Fn(u64) -> bool) -> Result<T, StoreError> + Send + Sync + 'static,
         attach: fn(Reservation, &mut T),
     ) -> Result<Result<T, StoreError>, KeyspaceError> {
@@ -96,7 +97,7 @@ impl Member {
                 }
                 (found, needed.get())
             };
-            memory = match self.read_in_turn(group, may_be_large, attempt).await? {
+            memory = match self.read_in_turn(group, size, attempt).await? {
                 (Err(StoreError::WouldWait), _) if has_waited && self.now() >= deadline => {
                     return Err(KeyspaceError::Timeout);
                 }

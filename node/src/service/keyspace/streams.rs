@@ -10,6 +10,7 @@ use althing_store::ops::LeaseId;
 use althing_store::watch::{WatchId, WatchSpec, WatchUpdate};
 use async_trait::async_trait;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 /// Memory of a lease while all are listed, sorted and encoded.
@@ -65,11 +66,18 @@ impl WatchStream for Watches {
     }
 }
 
+/// Up to a tenth longer, as in etcd. So streams that came together drift apart.
+fn with_jitter(interval: Duration) -> Duration {
+    const STEPS: u32 = 100;
+    static STREAMS: AtomicU32 = AtomicU32::new(0);
+    interval.saturating_add(interval / (10 * STEPS) * (STREAMS.fetch_add(1, Ordering::Relaxed) % STEPS))
+}
+
 impl Watch for RoutedKeyspace {
     fn watch(&self) -> Box<dyn WatchStream> {
         let session = self.router.watch();
         Box::new(Watches {
-            session: session.with_progress_interval(self.member.progress_interval),
+            session: session.with_progress_interval(with_jitter(self.member.progress_interval)),
             member: Arc::clone(&self.member),
             first_shard: self.first(),
         })

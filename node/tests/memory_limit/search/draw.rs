@@ -21,6 +21,8 @@ pub(super) enum Call {
     /// A method of gRPC, its messages, and the number of responses to wait for. A stream stays open until its run ends.
     Grpc(&'static str, Vec<Bytes>, usize),
     Json(&'static str, Value),
+    /// A call that may wait for ever, and that its client gives up.
+    Abandoned(&'static str, Bytes),
     /// Announces a message of this length, and never sends it.
     Stalled(&'static str, usize),
 }
@@ -30,6 +32,7 @@ impl Call {
         match self {
             Self::Grpc(_, messages, _) => messages.iter().map(Bytes::len).sum(),
             Self::Json(_, body) => body.to_string().len(),
+            Self::Abandoned(_, message) => message.len(),
             Self::Stalled(..) => 0,
         }
     }
@@ -91,6 +94,37 @@ pub(super) fn big(bytes: usize) -> pb::PutRequest {
         value: vec![7; bytes].into(),
         ..pb::PutRequest::default()
     }
+}
+
+/// Calls that enable authentication one after the other, and a login.
+pub(super) fn login() -> ([Call; 3], Call) {
+    let (root, password) = (|| "root".to_owned(), || "secret".to_owned());
+    let user = pb::AuthUserAddRequest {
+        name: root(),
+        password: password(),
+        ..pb::AuthUserAddRequest::default()
+    };
+    let setup = [
+        once("/etcdserverpb.Auth/UserAdd", user),
+        once(
+            "/etcdserverpb.Auth/UserGrantRole",
+            pb::AuthUserGrantRoleRequest {
+                user: root(),
+                role: root(),
+            },
+        ),
+        once("/etcdserverpb.Auth/AuthEnable", ()),
+    ];
+    (
+        setup,
+        once(
+            "/etcdserverpb.Auth/Authenticate",
+            pb::AuthenticateRequest {
+                name: root(),
+                password: password(),
+            },
+        ),
+    )
 }
 
 pub(super) struct Draw(pub(super) Random);
@@ -291,6 +325,14 @@ impl Draw {
 
     fn lock(&mut self) -> Vec<Call> {
         let name = self.text(BYTES_MAX / 7);
+        if !name.len().is_multiple_of(2) {
+            // Each gets a lease of its own, so all but one wait.
+            let contender = lock::LockRequest {
+                name: name.into(),
+                lease: 0,
+            };
+            return vec![Call::Abandoned(LOCK, contender.encode_to_vec().into())];
+        }
         let unlock = lock::UnlockRequest {
             key: format!("{name}/{LEASE}").into(),
         };

@@ -85,3 +85,14 @@ fn a_reservation_ends_with_the_last_clone_of_its_keys() {
     drop(kept);
     assert_eq!(budget.usage().used, 0);
 }
+
+#[test]
+fn a_response_that_exists_passes_those_who_wait_and_leaves_room_for_other_keyspaces() {
+    let budget = budget();
+    let _held = budget.try_reserve(ONE, 50 * MIB).unwrap();
+    let mut waiting = Box::pin(budget.reserve(&Timers(false), ONE, MIB));
+    assert!((&mut waiting).now_or_never().is_none());
+    let _ahead = budget.try_reserve_ahead(ONE, 12 * MIB).unwrap();
+    assert!(budget.try_reserve_ahead(ONE, MIB).is_none());
+    assert!(budget.try_reserve(OTHER, 38 * MIB).is_some());
+}
