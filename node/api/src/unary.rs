@@ -308,7 +308,7 @@ pub(crate) async fn answer_soon<M: Message + 'static>(
     };
     let len = message.encoded_len();
     if len <= LARGE_BYTES {
-        return answer(&message, len);
+        return answer(&message, len, BytesMut::with_capacity(PREFIX_BYTES + len));
     }
     if len > PIECEWISE_BYTES
         && let Ok(announced) = u32::try_from(len)
@@ -320,7 +320,9 @@ pub(crate) async fn answer_soon<M: Message + 'static>(
         ))));
     }
     let copy = admission.memory().map(|memory| memory.charge(len));
-    let made = tokio::task::spawn_blocking(move || answer(&message, len)).await;
+    // On this thread, so that it reuses the last one's memory: an allocator keeps freed blocks for each thread.
+    let buffer = BytesMut::with_capacity(PREFIX_BYTES + len);
+    let made = tokio::task::spawn_blocking(move || answer(&message, len, buffer)).await;
     let mut response = made.unwrap_or_else(|_| refusal(&Status::unavailable("the server is going down")));
     if let Some(copy) = copy {
         response.extensions_mut().insert(EncodedHold::from(copy));
@@ -329,13 +331,12 @@ pub(crate) async fn answer_soon<M: Message + 'static>(
 }
 
 /// An answer with a message, which takes `len` bytes.
-fn answer<M: Message>(message: &M, len: usize) -> Response<Answer> {
+fn answer<M: Message>(message: &M, len: usize, mut out: BytesMut) -> Response<Answer> {
     let Ok(announced) = u32::try_from(len) else {
         return refusal(&Status::resource_exhausted(
             "grpc: trying to send message larger than max",
         ));
     };
-    let mut out = BytesMut::with_capacity(PREFIX_BYTES + len);
     out.put_u8(0);
     out.put_u32(announced);
     message.encode_raw(&mut out);
