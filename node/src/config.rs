@@ -530,9 +530,11 @@ impl Reader<'_> {
         if let Some(url) = &otlp_endpoint
             && let Err(error) = check_collector(url)
         {
-            self.problems.push(format!(
-                "otlp_endpoint {url:?} must be a URL such as http://HOST:PORT: {error}"
-            ));
+            self.problems.push(if url.contains('@') {
+                "otlp_endpoint must have no user or password: set OTEL_EXPORTER_OTLP_HEADERS instead".to_owned()
+            } else {
+                format!("otlp_endpoint {url:?} must be a URL such as http://HOST:PORT: {error}")
+            });
         }
         let ratio = self.get("trace_sample_ratio").unwrap_or_else(|| "0.05".to_owned());
         let trace_sample_ratio = ratio.parse::<f64>().ok().filter(|ratio| (0.0..=1.0).contains(ratio));

@@ -1,6 +1,6 @@
 //! A real process exports as OpenTelemetry's variables say.
 
-use crate::support::{Node, eventually};
+use crate::support::{Node, eventually, metric, three};
 use althing_api::pb::etcdserverpb::RangeRequest;
 use axum::Router;
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use prost::Message;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
@@ -102,7 +103,10 @@ async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics
             .env("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", files.path().join("tls.crt"))
             .env("OTEL_EXPORTER_OTLP_CLIENT_KEY", files.path().join("tls.key"))
             .env("OTEL_SERVICE_NAME", "orders")
-            .env("OTEL_RESOURCE_ATTRIBUTES", "service.name=other,team=shop")
+            .env(
+                "OTEL_RESOURCE_ATTRIBUTES",
+                "service.name=other,team=shop,k8s.namespace.name=staging",
+            )
             .env("OTEL_TRACES_SAMPLER", "always_on")
             .env("OTEL_BSP_SCHEDULE_DELAY", "100")
             .env("OTEL_METRIC_EXPORT_INTERVAL", "200"),
@@ -147,8 +151,9 @@ async fn exports_with_tls_and_headers(protocol: &str, traces_path: &str, metrics
         .await;
         assert_eq!(span.status.unwrap_or_default().code(), status, "{code}");
         assert_eq!(attribute(&span.attributes, "rpc.system.name"), Some("grpc"));
-        let names = ["service.name", "service.instance.id", "team"].map(|key| attribute(&resource.attributes, key));
-        assert_eq!(names, ["orders", "a-0", "shop"].map(Some));
+        let names = ["service.name", "service.instance.id", "team", "service.namespace"]
+            .map(|key| attribute(&resource.attributes, key));
+        assert_eq!(names, ["orders", "a-0", "shop", "staging"].map(Some));
     }
     let names = eventually("an export has the series of /metrics", || async {
         let last = exports
@@ -226,8 +231,22 @@ async fn a_failed_export_logs_its_cause_once_by_either_protocol() {
     let files = tempfile::tempdir().unwrap();
     let (untrusted, _) = start_collector(files.path()).await;
     let closed = format!("http://{}:4317", crate::support::loopback());
-    for (url, cause) in [(closed, "Connection refused"), (untrusted, "invalid peer certificate")] {
-        for protocol in ["grpc", "http/protobuf"] {
+    let listener = TcpListener::bind((crate::support::loopback(), 0)).await.unwrap();
+    let login_page = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(
+        axum::serve(
+            listener,
+            Router::new().fallback(async |_: Bytes| axum::response::Html("Log in")),
+        )
+        .into_future(),
+    );
+    let both = ["grpc", "http/protobuf"];
+    for (url, cause, protocols) in [
+        (closed, "Connection refused", &both[..]),
+        (untrusted, "invalid peer certificate", &both),
+        (login_page, "is a web page", &both[1..]),
+    ] {
+        for protocol in protocols {
             let mut node = Node::prepare(
                 "a-0",
                 tempfile::tempdir().unwrap(),
@@ -253,4 +272,24 @@ async fn a_failed_export_logs_its_cause_once_by_either_protocol() {
             );
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn puts_that_their_clients_give_up_count_as_failures_in_a_series_that_was_there() {
+    const TIMED_OUT: &str = r#"althing_grpc_requests_total{method="etcdserverpb.KV/Put",code="DeadlineExceeded"}"#;
+    let mut nodes = three().await;
+    nodes[0].fill("k", "v").await;
+    assert_eq!(metric(&nodes[0], TIMED_OUT).await, 0);
+    nodes[1..].iter_mut().for_each(Node::kill);
+    let http = althing_admin::http::direct().build().unwrap();
+    let json = http
+        .post(format!("http://{}/v3/kv/put", nodes[0].client_address()))
+        .body(r#"{"key": "aw=="}"#);
+    let puts = futures::future::join(nodes[0].put("k", "v"), json.send());
+    tokio::time::timeout(Duration::from_secs(3), puts).await.unwrap_err();
+    eventually("both have timed out", || async {
+        let count = metric(&nodes[0], TIMED_OUT).await;
+        (count == 2).then_some(()).ok_or(count.to_string())
+    })
+    .await;
 }

@@ -134,7 +134,7 @@ groups:
           dashboard_url: "GRAFANA/d/althing-shards?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-shard={{ $labels.shard }}"
       - alert: AlthingClientsWait
         expr: |
-          althing_client_connections >= althing_client_connections_max
+          althing_client_connections >= althing_client_connections_max unless on (job, instance) althing:silent
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -171,7 +171,7 @@ groups:
       # A sync that never ends is in no histogram.
       - alert: AlthingSlowFsync
         expr: |
-          max by (namespace, althing_cluster, pod) (althing_wal_wait_seconds) > 10
+          max by (namespace, althing_cluster, pod) (althing_wal_wait_seconds unless on (job, instance) althing:silent) > 10
           or histogram_quantile(0.99, sum by (namespace, althing_cluster, pod, le) (rate(althing_wal_fsync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
         labels: {severity: warning}
@@ -182,7 +182,7 @@ groups:
           dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
       - alert: AlthingApplyLag
         expr: |
-          max by (namespace, althing_cluster, pod, shard) (althing_apply_lag) > 5000
+          max by (namespace, althing_cluster, pod, shard) (althing_apply_lag unless on (job, instance) althing:silent) > 5000
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -253,7 +253,7 @@ groups:
           dashboard_url: "GRAFANA/d/althing-members?var-namespace={{ $labels.namespace }}&var-cluster={{ $labels.althing_cluster }}&var-pod={{ $labels.pod }}"
       - alert: AlthingVolumeAlmostFull
         expr: |
-          min by (namespace, althing_cluster, pod) (althing_volume_free_bytes / althing_volume_size_bytes) < 0.15
+          min by (namespace, althing_cluster, pod) (althing_volume_free_bytes / althing_volume_size_bytes unless on (job, instance) althing:silent) < 0.15
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -277,8 +277,8 @@ groups:
       # One keyspace gets at most three quarters of the key index.
       - alert: AlthingMemoryAlmostFull
         expr: |
-          max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="key_index"}) > 0.7
-          or max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="responses"}) > 0.4
+          max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="key_index"} unless on (job, instance) althing:silent) > 0.7
+          or max by (namespace, althing_cluster, pod, part) (althing_memory_budget_used_ratio{part="responses"} unless on (job, instance) althing:silent) > 0.4
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -28,5 +28,5 @@ pub(super) fn extrapolation(space: &str, used: &str, legend: &str) -> Panel {
         &[(&seconds, legend)],
     )
     .top(Rank::LowestValue)
-    .if_empty("No growth seen that fills it within a day")
+    .if_empty("No data, or no growth that fills it within a day")
 }

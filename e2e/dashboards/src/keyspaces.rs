@@ -1,10 +1,10 @@
 //! The keyspaces of one cluster, and so its tenants: which one asks for much, and which one is at a limit.
 
-use super::MARKS;
 use super::dashboard::{Dashboard, Row, golden_signals, open};
 use super::forecast::{extrapolation, forecast};
 use super::panel::{Look, Panel, Rank, TENANT, Unit, graph, table};
 use super::subject::{CLUSTER, NAMESPACE, Variable, banner};
+use super::{MARKS, NO_AVAILABILITY};
 
 const KEYSPACE: Variable = Variable {
     name: "keyspace",
@@ -45,7 +45,7 @@ fn signals() -> Row {
         highest(
             "Latency",
             Unit::Seconds,
-            "Latency of reads and writes: 99th percentile. The admin page lists slow requests with their keys.",
+            "Latency of reads and writes: 99th percentile, up to 16 s. The admin page lists slow requests with their keys.",
             LATENCY,
         )
         .see("cluster"),
@@ -87,7 +87,7 @@ fn list() -> Row {
                 &[
                     ("Available", Look::YesNo, AVAILABLE),
                     (
-                        "Takes puts",
+                        "Has space",
                         Look::YesNo,
                         "1 - max by (keyspace) (althing_writes_refused{KEYSPACES})",
                     ),
@@ -147,6 +147,7 @@ fn usage() -> Row {
             &[(AVAILABLE, TENANT)],
         )
         .top(Rank::LowestAverage)
+        .if_empty(NO_AVAILABILITY)
         .runbook("AlthingKeyspaceDown"),
         forecast(
             "Quota",

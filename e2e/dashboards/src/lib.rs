@@ -103,6 +103,7 @@ fn alerts(description: &str, alerts: &str, subject: &str) -> Panel {
 
 /// The series of requests begin with the first one.
 const NO_REQUESTS: &str = "No request is known";
+const NO_AVAILABILITY: &str = "No operator reports it";
 
 /// Neither good nor bad.
 const PLAIN: Levels = &[("blue", None)];

@@ -97,9 +97,9 @@ fn clusters() -> Row {
             )
             .runbook("AlthingNoLeader"),
             stat(
-                "Refuse puts",
+                "Out of space",
                 Unit::Count,
-                "Clusters with a keyspace that refuses puts.",
+                "Clusters with a keyspace that refuses puts for lack of space.",
                 "sum(max by (namespace, althing_cluster) (althing_writes_refused{ANY}) == bool 1)",
                 NONE_IS_NEEDED,
             )
@@ -199,7 +199,7 @@ fn tenants() -> Row {
                 "Share of the last hour in which all shards of a keyspace had a quorum and a leader.",
                 r#"min by (namespace, althing_cluster, keyspace) (label_join(avg_over_time(althing_keyspace_available{ANY}[1h]) and althing_keyspace_available{ANY}, "althing_cluster", "", "name"))"#,
             )
-            .top(Rank::LowestAverage),
+            .top(Rank::LowestAverage).if_empty(super::NO_AVAILABILITY),
             worst(
                 "Slowest",
                 Unit::Seconds,

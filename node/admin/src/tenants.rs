@@ -142,7 +142,7 @@ impl KeyspaceQuery {
 #[non_exhaustive]
 pub struct DeletionRequest {
     /// For how long it can be brought back. A repeated request can only shorten that, so 0 purges a deleted tenant. Shards that
-    /// cannot be closed put the purge off by a minute.
+    /// cannot be closed put the purge off by a minute, and for as long as most of their holders are silent.
     pub grace_seconds: u64,
 }
 

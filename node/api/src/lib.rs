@@ -26,6 +26,7 @@ pub mod keyspace;
 mod keyspace_names;
 mod lease_checks;
 mod logins;
+mod observation;
 mod observe;
 mod one_look;
 mod origins;

@@ -4,6 +4,7 @@ use crate::admission::{Entered, PlatformRequest, beyond_share, turn_of};
 use crate::arrival::Arrivals;
 use crate::errors::message_too_large;
 use crate::keyspace::{Admission, MemoryHold};
+use crate::observation::RequestObservation;
 use crate::request_room::RequestRoom;
 use crate::{stream_backlog, unary};
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tonic::{Code, Status};
 use tower::{Layer, Service};
 use tracing::{Instrument, Span};
@@ -23,7 +24,8 @@ use tracing::{Instrument, Span};
 /// Receives a measurement of every request. It is called while the request is served, so it must not block.
 pub trait Observer: Send + Sync + 'static {
     /// Records an answered request: its gRPC method (`service/method`, or `other` if it is not registered), the status
-    /// code, and the time until the answer's headers. A stream is answered when it begins, however long it lasts.
+    /// code, and the time until the answer's headers. A stream is answered when it begins, however long it lasts. A request that its
+    /// client gives up is `DeadlineExceeded` or `Cancelled`.
     fn observe(&self, method: &'static str, code: Code, duration: Duration);
 
     /// Records that a stream has ended whose answer was recorded with [`Code::Ok`], with whatever status.
@@ -216,23 +218,19 @@ where
         self.inner.poll_ready(cx)
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "this is the edge; the time goes to the observer and decides nothing"
-    )]
     fn call(&mut self, request: Request<tonic::body::Body>) -> Self::Future {
-        let started = Instant::now();
         let method = method_of(request.uri().path());
         let platform = request.extensions().get::<PlatformRequest>();
         let admission = Arc::clone(platform.map_or(&self.admission, |platform| &platform.0));
         let observer = Arc::clone(&self.observer);
         let span = observer.span(method, request.headers());
-        let path = request.uri().clone();
+        let (path, observed_span) = (request.uri().clone(), span.clone());
         let timeout = unary::timeout(request.headers());
         let entered = request.extensions().get::<Entered>().is_some();
         let (mut inner, bytes_max) = (self.inner.clone(), self.message_bytes_max);
         Box::pin(
             async move {
+                let observation = RequestObservation::begin(&*observer, method, &observed_span, &timeout);
                 let mut hold = None;
                 let work = async {
                     let wait = if entered {
@@ -262,7 +260,7 @@ where
                 // A refusal has its status in the headers. Other answers have it in the trailers, which are not there
                 // yet.
                 let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
-                observer.observe(method, code, started.elapsed());
+                observation.end(code);
                 if code != Code::Ok || !is_stream(method) {
                     return Ok(response);
                 }

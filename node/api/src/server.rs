@@ -9,6 +9,7 @@ use crate::gateway;
 use crate::health::{self, HealthSwitch};
 use crate::keyspace::{Admission, Keyspace, MemoryHold};
 use crate::logins::LoginSettings;
+use crate::observation::RequestObservation;
 use crate::observe::{ObserveLayer, Observed, Observer, method_of};
 use crate::origins::{self, Origins};
 use crate::pb::etcdserverpb::kv_server::Kv;
@@ -40,7 +41,7 @@ use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tonic::body::Body;
@@ -556,25 +557,32 @@ impl ClientServer {
     ) -> <Self as hyper::service::Service<Request<Incoming>>>::Future {
         let server = self.clone();
         Box::pin(async move {
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "this is the edge; the time goes to the observer and decides nothing"
-            )]
-            let started = Instant::now();
             let services = &*server.0;
             let span = services.observer.span(method, request.headers());
+            let timeout = unary::timeout(request.headers());
+            let observation = RequestObservation::begin(&*services.observer, method, &span, &timeout);
             let work = pin!(async {
                 let kv = &services.kv;
                 match call {
                     Call::Range => {
-                        run(request, services, method, Some(spared::range), |request| {
+                        run(request, services, method, timeout, Some(spared::range), |request| {
                             kv.range(request)
                         })
                         .await
                     }
-                    Call::Put => run(request, services, method, None, |request| kv.put(request)).await,
-                    Call::DeleteRange => run(request, services, method, None, |request| kv.delete_range(request)).await,
-                    Call::Txn => run(request, services, method, Some(spared::txn), |request| kv.txn(request)).await,
+                    Call::Put => run(request, services, method, timeout, None, |request| kv.put(request)).await,
+                    Call::DeleteRange => {
+                        run(request, services, method, timeout, None, |request| {
+                            kv.delete_range(request)
+                        })
+                        .await
+                    }
+                    Call::Txn => {
+                        run(request, services, method, timeout, Some(spared::txn), |request| {
+                            kv.txn(request)
+                        })
+                        .await
+                    }
                 }
             });
             let (response, code) = if span.is_none() {
@@ -582,7 +590,7 @@ impl ClientServer {
             } else {
                 work.instrument(span.clone()).await
             };
-            span.in_scope(|| services.observer.observe(method, code, started.elapsed()));
+            observation.end(code);
             Ok(response.map(|answer| Metered::new(answer, Arc::clone(&services.admission))))
         })
     }
@@ -607,6 +615,7 @@ async fn run<In, Out, F>(
     request: Request<RequestBody>,
     services: &Services,
     method: &str,
+    timeout: Result<Option<Duration>, Status>,
     rule: Option<spared::Rule<In>>,
     work: impl FnOnce(tonic::Request<In>) -> F,
 ) -> (http::Response<Answer>, Code)
@@ -615,7 +624,6 @@ where
     Out: prost::Message + 'static,
     F: Future<Output = Result<tonic::Response<Out>, Status>>,
 {
-    let timeout = unary::timeout(request.headers());
     let work = pin!(async {
         let admission = &*services.admission;
         let mut room = RequestRoom::of_call(admission.memory())?;

@@ -36,6 +36,15 @@ pub(crate) fn http(collector: &CollectorSettings) -> Result<reqwest::ClientBuild
     Ok(http)
 }
 
+/// Refuses the response of a login page, or of another web server in the collector's place.
+pub(crate) fn refuse_web_page(status: http::StatusCode, headers: &http::HeaderMap) -> Result<(), String> {
+    let kind = headers.get(http::header::CONTENT_TYPE);
+    if status.is_success() && kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html")) {
+        return Err("the response is a web page: check the endpoint, and any login in front of it".to_owned());
+    }
+    Ok(())
+}
+
 fn cas(collector: &CollectorSettings) -> Result<Vec<CertificateDer<'static>>, String> {
     let Some(file) = &collector.ca_file else {
         return Ok(client::system_cas());

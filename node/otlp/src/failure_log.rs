@@ -1,5 +1,6 @@
 //! Logs why exports fail. A collector that is away fails each of them.
 
+use crate::settings::CollectorSettings;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -10,17 +11,19 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct FailureLog {
     /// Its host and port. The rest of its URL may have a password.
     collector: String,
+    protocol: &'static str,
     last: Mutex<Option<Instant>>,
 }
 
 impl FailureLog {
-    pub(crate) fn new(url: &str) -> Self {
-        let url: http::Uri = url.parse().unwrap_or_default();
+    pub(crate) fn new(collector: &CollectorSettings) -> Self {
+        let url: http::Uri = collector.url.parse().unwrap_or_default();
         let address = url
             .authority()
             .and_then(|authority| authority.as_str().rsplit('@').next());
         Self {
             collector: address.unwrap_or_default().to_owned(),
+            protocol: if collector.is_grpc { "grpc" } else { "http/protobuf" },
             last: Mutex::default(),
         }
     }
@@ -31,6 +34,7 @@ impl FailureLog {
             *last = Some(Instant::now());
             tracing::warn!(
                 collector = self.collector,
+                protocol = self.protocol,
                 cause,
                 "cannot export {signal} over OTLP; this is logged once a minute"
             );

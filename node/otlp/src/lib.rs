@@ -21,7 +21,7 @@ pub use traces::TraceExporter;
 
 use opentelemetry::KeyValue;
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::resource::EnvResourceDetector;
+use opentelemetry_sdk::resource::{EnvResourceDetector, ResourceDetector};
 use settings::OtelVariables;
 
 /// The exporters of a process. Each is `None` without a collector, or with unusable settings.
@@ -56,7 +56,10 @@ impl Exporters {
             .iter()
             .chain(attributes)
             .map(|(key, value)| KeyValue::new(*key, (*value).to_owned()));
+        // Prometheus tells processes of one name apart by it.
+        let namespace = EnvResourceDetector::new().detect().get(&"k8s.namespace.name".into());
         let resource = Resource::builder()
+            .with_attributes(namespace.map(|name| KeyValue::new("service.namespace", name)))
             .with_attributes(own)
             .with_detector(Box::new(EnvResourceDetector::new()))
             .with_attributes(

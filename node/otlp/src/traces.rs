@@ -135,7 +135,8 @@ impl HttpClient for CauseRecorder {
             .map_err(|error| match error.downcast::<reqwest::Error>() {
                 Ok(error) => describe(*error),
                 Err(other) => with_causes(&*other),
-            });
+            })
+            .and_then(|response| connection::refuse_web_page(response.status(), response.headers()).map(|()| response));
         *self.1.lock().unwrap_or_else(PoisonError::into_inner) = response.as_ref().err().cloned();
         Ok(response?)
     }
@@ -174,7 +175,7 @@ impl LoggingExporter {
         Ok(Self {
             exporter: exporter.map_err(causes)?,
             cause,
-            failures: FailureLog::new(&collector.url),
+            failures: FailureLog::new(collector),
         })
     }
 }

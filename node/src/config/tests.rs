@@ -272,3 +272,16 @@ fn raft_threads_are_from_one_to_four() {
         assert!(error.to_string().contains("must be a number from 1 to 4"), "{error}");
     }
 }
+
+#[test]
+fn a_password_in_the_collectors_url_is_refused_and_not_printed() {
+    let args = RunArgs {
+        otlp_endpoint: Some("http://user:dummy@collector:4317".to_owned()),
+        ..RunArgs::default()
+    };
+    let error = args.resolve(None).unwrap_err().to_string();
+    assert!(
+        error.contains("OTEL_EXPORTER_OTLP_HEADERS") && !error.contains("dummy"),
+        "{error}"
+    );
+}

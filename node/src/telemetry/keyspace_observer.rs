@@ -114,7 +114,7 @@ mod tests {
                 .text()
                 .contains(r#"althing_keyspace_failed_total{keyspace="blue"} 1"#)
         );
-        assert_eq!(series(), 11, "docs/reference/metrics.md has this number");
+        assert_eq!(series(), 12, "docs/reference/metrics.md has this number");
         KeyspaceObserver::forget(&metrics, "blue");
         assert_eq!(series(), 0);
     }

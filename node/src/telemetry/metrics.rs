@@ -248,9 +248,9 @@ fn latency() -> Histogram {
     Latency.new_metric()
 }
 
-/// Few buckets, from 1 ms to 4 s: a member may have a thousand keyspaces.
+/// Few buckets, from 1 ms to 16 s: a member may have a thousand keyspaces.
 fn keyspace_latency() -> Histogram {
-    Histogram::new(exponential_buckets(0.001, 4.0, 7))
+    Histogram::new(exponential_buckets(0.001, 4.0, 8))
 }
 
 fn latencies<L: Clone + std::hash::Hash + Eq>() -> Histograms<L> {

@@ -10,6 +10,14 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tonic::Code;
 
+const KV_METHODS: [&str; 4] = [
+    "etcdserverpb.KV/Range",
+    "etcdserverpb.KV/Put",
+    "etcdserverpb.KV/DeleteRange",
+    "etcdserverpb.KV/Txn",
+];
+const OUTAGE_CODES: [Code; 2] = [Code::Unavailable, Code::DeadlineExceeded];
+
 /// Where requests of one method are counted.
 struct Counted {
     requests: Counter,
@@ -45,6 +53,15 @@ impl RequestObserver {
         }
         if let Some(found) = self.good.read().unwrap_or_else(PoisonError::into_inner).get(method) {
             return self.note_good(found, duration);
+        }
+        if KV_METHODS.contains(&method) {
+            // Prometheus sees no increase in the first value of a series, and would miss the first burst of failures.
+            for (method, code) in KV_METHODS
+                .into_iter()
+                .flat_map(|method| OUTAGE_CODES.map(|code| (method, format!("{code:?}"))))
+            {
+                drop(self.metrics.grpc_requests.get_or_create(&Request { method, code }));
+            }
         }
         let found = self.find(method, code);
         self.note_good(&found, duration);

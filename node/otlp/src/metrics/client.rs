@@ -175,6 +175,10 @@ impl MetricClient {
                 is_transient: matches!(status.as_u16(), 429 | 502..=504),
             });
         }
+        connection::refuse_web_page(status, response.headers()).map_err(|cause| ExportFailure {
+            cause,
+            is_transient: false,
+        })?;
         // Some receivers respond with JSON, or with nothing.
         let body = read_body(response, RESPONSE_BYTES_MAX).await.unwrap_or_default();
         Ok(ExportMetricsServiceResponse::decode(&body[..]).unwrap_or_default())

@@ -63,7 +63,7 @@ impl MetricExporter {
                 ..ScopeMetrics::default()
             },
             ticks,
-            failures: FailureLog::new(&collector.url),
+            failures: FailureLog::new(collector),
         })
     }
 
