@@ -1,18 +1,23 @@
 //! Starts members of etcd or Althing on loopback, with their data in one folder.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use althing_admin::ShardList;
 use althing_harness::background::{Background, bound};
 use althing_harness::binaries::Binaries;
 use althing_harness::command::{run, wait_until};
 use althing_harness::error::{Error, Result};
 use althing_harness::http::call;
 use althing_harness::ports::member_addresses;
+use althing_harness::process::ProcessId;
 use althing_launcher::{Addresses, MemberSpec};
+use rustix::process::Signal;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::disk::SlowDisk;
@@ -26,6 +31,8 @@ use super::usage::{self, Usage};
 pub(super) const MEMBERS: usize = 3;
 /// Time limit until a member serves. It opens an empty volume and fills its first log segment in a second or two.
 pub(super) const READY_LIMIT: Duration = Duration::from_secs(60);
+/// Time limit for a member to hand over its leaderships and drain its connections.
+const STOP_LIMIT: Duration = Duration::from_secs(120);
 /// Bytes that etcd's database may have: more than any run writes. By default etcd refuses writes beyond 2 GiB.
 const ETCD_QUOTA_BYTES: u64 = 64 << 30;
 /// The scheduler plans once a second. If nothing moves for this long, it has nothing left to do.
@@ -46,6 +53,8 @@ pub(super) struct Programs {
     pub(super) etcd_has_http_port: bool,
     /// A command that executes our members, such as `env`.
     pub(super) wrapper: Vec<String>,
+    /// More flags for the members of either system.
+    pub(super) flags: Vec<String>,
 }
 
 impl Programs {
@@ -60,6 +69,7 @@ impl Programs {
             tls: None,
             etcd_has_http_port: false,
             wrapper: Vec::new(),
+            flags: Vec::new(),
         }
     }
 
@@ -71,6 +81,10 @@ impl Programs {
         let addresses = addresses.map(|address| address.to_string()).collect();
         self.tls = Some(Tls::create(folder, addresses)?);
         Ok(self)
+    }
+
+    pub(super) fn tls_files(&self) -> Option<[PathBuf; 3]> {
+        self.tls.as_ref().map(Tls::files)
     }
 }
 
@@ -135,7 +149,7 @@ impl Cluster {
                 data_dir: &data,
                 addresses: addresses[at],
             };
-            let launch = match system {
+            let mut launch = match system {
                 System::Etcd => Launch {
                     wrapper: Vec::new(),
                     program: programs.etcd.clone(),
@@ -151,6 +165,7 @@ impl Cluster {
                     log,
                 },
             };
+            launch.arguments.extend_from_slice(&programs.flags);
             cluster.members.push(Member {
                 client,
                 peer,
@@ -238,7 +253,20 @@ impl Cluster {
         self.members[member].process.kill()
     }
 
-    /// Starts a member again that was killed.
+    /// Stops a member with SIGTERM, and waits until it has ended.
+    pub(super) fn stop(&mut self, member: usize) -> Result<()> {
+        let process = &mut self.members[member].process;
+        if let Some(running) = ProcessId::of(process.id()) {
+            running.signal(Signal::TERM)?;
+        }
+        let stopped = wait_until("the member has stopped", STOP_LIMIT, || {
+            let ended = process.ended().map_err(|error| error.to_string())?;
+            ended.map(drop).ok_or_else(|| "it runs".to_owned())
+        });
+        stopped.map_err(|error| self.blame(error))
+    }
+
+    /// Starts a member again that was killed or stopped.
     pub(super) fn start_again(&mut self, member: usize) -> Result<()> {
         let member = &mut self.members[member];
         member.process = member.launch.start()?;
@@ -382,7 +410,7 @@ impl Cluster {
     }
 
     /// Waits until there is a shard map.
-    fn mapped(&self) -> Result<()> {
+    pub(super) fn mapped(&self) -> Result<()> {
         let mapped = wait_until(
             "there is a shard map",
             READY_LIMIT,
@@ -447,6 +475,30 @@ impl Cluster {
         });
         let all: std::result::Result<Vec<_>, String> = pages.collect();
         all.map_err(|what| self.blame(Error::refused(what, "run it again")))
+    }
+
+    /// The whole log of each member.
+    pub(super) fn logs(&self) -> Result<Vec<String>> {
+        let paths = self.members.iter().map(|member| &member.launch.log);
+        paths
+            .map(|path| fs::read_to_string(path).map_err(Error::io("read", path)))
+            .collect()
+    }
+
+    /// Adds up the highest term of each of our Raft groups.
+    pub(super) fn sum_of_terms(&self) -> Result<u64> {
+        let mut terms = BTreeMap::new();
+        for member in &self.members {
+            let answer = wait_until("a member lists its shards", READY_LIMIT, || {
+                self.call("GET", member.admin, "/v1/shards", "")
+            })?;
+            let list: ShardList = parse(&answer)?;
+            for shard in list.shards {
+                let highest = terms.entry(shard.id).or_insert(0);
+                *highest = shard.term.max(*highest);
+            }
+        }
+        Ok(terms.values().sum())
     }
 
     /// The status of a shard from its leader; `None` if this member does not lead it.
@@ -520,7 +572,7 @@ pub(super) fn with_members<T>(
     Ok(outcome)
 }
 
-fn parse(answer: &str) -> Result<Value> {
+fn parse<T: DeserializeOwned>(answer: &str) -> Result<T> {
     serde_json::from_str(answer).map_err(|source| Error::Json {
         what: "a member's status".to_owned(),
         source,

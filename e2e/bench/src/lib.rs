@@ -10,7 +10,7 @@
 //! `apiserver` compares them below a kube-apiserver. `operator` measures the operator, and `why` whether `althing why` names
 //! the right cause. `forecast` judges when members say that they are full, and `alerts` causes the fault of each alert.
 //! [`instructions`] counts what the processor does for fixed work. [`history`] keeps the figures of each release.
-//! [`baseline`] compares two builds of the member.
+//! [`baseline`] compares two builds of the member. [`fleet`] measures tenants of real size.
 //!
 //! [`plan`], [`tool`], [`scrape`], [`report`], [`chart`], [`history`] and `picture` are pure. [`usage`], [`beside`],
 //! `disk`, `tls`, `cluster` and this module use the machine.
@@ -28,6 +28,7 @@ pub mod beside;
 pub mod chart;
 mod cluster;
 mod disk;
+pub mod fleet;
 pub mod forecast;
 pub mod history;
 pub mod idle;

@@ -26,10 +26,15 @@ impl Tls {
         Ok(Self(folder))
     }
 
+    /// The certificate, its key and the authority.
+    pub(super) fn files(&self) -> [PathBuf; 3] {
+        ["bench.crt", "bench.key", "ca.crt"].map(|file| self.0.join(file))
+    }
+
     /// Arguments with the files of the certificate, its key and the authority, for a program whose flags have these
     /// names.
     pub(super) fn arguments(&self, flags: [&str; 3]) -> Vec<String> {
-        let files = ["bench.crt", "bench.key", "ca.crt"].map(|file| self.0.join(file).display().to_string());
+        let files = self.files().map(|file| file.display().to_string());
         let pairs = flags.into_iter().zip(files);
         pairs.flat_map(|(flag, file)| [format!("--{flag}"), file]).collect()
     }

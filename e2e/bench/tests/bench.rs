@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use althing_bench::watchers::{self, plan::Shape};
 use althing_bench::why::{self, Times, plan::Kind};
 use althing_harness::binaries::{Binaries, OWN_PROFILE, build_cli, build_node};
 use althing_harness::chaos::plan::Abilities;
+use althing_harness::command::run;
 use althing_harness::paths::checkout;
 use althing_harness::single::Member;
 use serde_json::Value;
@@ -139,6 +141,37 @@ fn a_noisy_tenant_is_refused_and_each_tenant_has_keys() {
     assert_eq!((hosted.processes, hosted.clusters), (3, 1));
     let answered = hosted.apiservers.iter().filter(|one| one.listed == one.written);
     assert_eq!(answered.count(), apiservers, "{hosted:?}");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn tenants_of_real_size_list_flood_and_resume_their_watches_without_a_lost_write() {
+    let _alone = alone();
+    let out = tempfile::tempdir().unwrap();
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_althing-bench"));
+    bench
+        .args("bench tenants --tenants=2 --connections=14 --size-percent=1 --seconds=0.3 --rounds=1".split(' '))
+        .args("--phases=connections,storm,list-flood,value-flood,return --return-seconds=0 --without-etcd".split(' '))
+        .args(["--generator", env!("CARGO_BIN_EXE_bench-streams")])
+        .arg("--node")
+        .arg(node())
+        .arg("--out")
+        .arg(out.path());
+    run(&mut bench).unwrap();
+    let report: Value = serde_json::from_slice(&std::fs::read(out.path().join("tenants-2.json")).unwrap()).unwrap();
+    let median = |phase: &str, figure: &str| {
+        let mut lines = report["lines"].as_array().unwrap().iter();
+        let line = lines.find(|line| line["phase"] == phase && line["figure"] == figure);
+        line.unwrap()["althing"]["median"].as_f64().unwrap()
+    };
+    for phase in ["storm", "list-flood", "value-flood"] {
+        assert!(
+            median(phase, "bulk requests") > median(phase, "failed bulk requests"),
+            "{phase}: {report}"
+        );
+    }
+    assert!(median("return", "resumed watches") > 0.0, "{report}");
+    assert_eq!(median("all", "lost writes"), 0.0);
 }
 
 #[test]

@@ -227,7 +227,28 @@ impl WatchCache {
     }
 }
 
-fn revision(header: Option<ResponseHeader>) -> i64 {
+/// kube-apiserver's write: puts an object that nothing has changed since this revision, and reads it otherwise.
+pub(crate) fn compare_and_put(put: PutRequest, since: i64) -> TxnRequest {
+    let key = put.key.clone();
+    let read = RangeRequest {
+        key: key.clone(),
+        ..RangeRequest::default()
+    };
+    let operation = |request: Operation| RequestOp { request: Some(request) };
+    TxnRequest {
+        compare: vec![Compare {
+            result: CompareResult::Equal.into(),
+            target: CompareTarget::Mod.into(),
+            key,
+            target_union: Some(TargetUnion::ModRevision(since)),
+            ..Compare::default()
+        }],
+        success: vec![operation(Operation::RequestPut(put))],
+        failure: vec![operation(Operation::RequestRange(read))],
+    }
+}
+
+pub(crate) fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
@@ -348,26 +369,9 @@ impl Client<'_> {
         ))
     }
 
-    /// Writes an object that nothing has changed since this revision, and returns the new one. Otherwise the response has the
-    /// object, as kube-apiserver asks for.
+    /// Writes an object that nothing has changed since this revision, and returns the new one.
     async fn change(&self, put: PutRequest, since: i64) -> std::result::Result<i64, Status> {
-        let key = put.key.clone();
-        let read = RangeRequest {
-            key: key.clone(),
-            ..RangeRequest::default()
-        };
-        let operation = |request: Operation| RequestOp { request: Some(request) };
-        let request = TxnRequest {
-            compare: vec![Compare {
-                result: CompareResult::Equal.into(),
-                target: CompareTarget::Mod.into(),
-                key,
-                target_union: Some(TargetUnion::ModRevision(since)),
-                ..Compare::default()
-            }],
-            success: vec![operation(Operation::RequestPut(put))],
-            failure: vec![operation(Operation::RequestRange(read))],
-        };
+        let request = compare_and_put(put, since);
         let answer = KvClient::new(self.channel.clone()).txn(request).await?.into_inner();
         if answer.succeeded {
             Ok(revision(answer.header))

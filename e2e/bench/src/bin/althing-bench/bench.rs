@@ -10,6 +10,7 @@ mod rollback;
 mod scale;
 mod shards;
 mod streams;
+mod tenants;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -64,9 +65,8 @@ pub(crate) enum Task {
     Leases(streams::Leases),
     /// Measure members with much data: a list of all keys, a compaction under writes, a restart, memory and disk.
     Large(streams::Large),
-    /// Measure what a tenant far beyond its limits costs the others, and what many tenants of one cluster cost beside a
-    /// cluster of etcd for each.
-    Tenants(streams::Tenants),
+    /// Measure tenants of real size beside a cluster of etcd for each: their cost, a storm of lists, floods and restarts.
+    Tenants(tenants::Args),
     /// Measure a kube-apiserver with its state in Althing, beside one with its state in etcd.
     Apiserver(streams::Apiserver),
     /// Measure what the operator needs for many clusters: processor time, memory, duration of reconciliations, requests.
@@ -186,7 +186,7 @@ pub(crate) fn run(task: Task) -> Result<()> {
         Task::Watchers(args) => streams::watchers(args),
         Task::Leases(args) => streams::leases(args),
         Task::Large(args) => streams::large(args),
-        Task::Tenants(args) => streams::tenants(args),
+        Task::Tenants(args) => tenants::run(args),
         Task::Apiserver(args) => streams::apiserver(args),
         Task::Operator(args) => streams::operator(args),
         Task::Backup(args) => streams::backup(args),

@@ -58,6 +58,9 @@ enum Cli {
     /// Ask a cluster as kube-apiserver does; started by `cargo xtask bench etcd`.
     #[command(hide = true)]
     Kubernetes(clients::Kubernetes),
+    /// Generate the load of tenants of real size; started by `cargo xtask bench tenants`.
+    #[command(hide = true)]
+    Fleet,
 }
 
 #[derive(Args)]
@@ -252,6 +255,7 @@ fn main() -> ExitCode {
         Cli::Sql(args) => sql::sql(args),
         Cli::Beside(args) => clients::beside(args),
         Cli::Kubernetes(args) => clients::kubernetes(args),
+        Cli::Fleet => althing_bench::fleet::generate(),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

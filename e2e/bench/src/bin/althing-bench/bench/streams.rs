@@ -1,4 +1,4 @@
-//! `cargo xtask bench watchers`, `leases`, `large`, `tenants`, `apiserver`, `operator`, `backup`, `why` and `forecast`. The
+//! `cargo xtask bench watchers`, `leases`, `large`, `apiserver`, `operator`, `backup`, `why` and `forecast`. The
 //! program `bench-streams` runs them. It also checks the options.
 
 use std::path::PathBuf;
@@ -73,31 +73,6 @@ pub(crate) struct Large {
     /// Length of the measurement before the compaction in seconds.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
-    #[command(flatten)]
-    common: Common,
-}
-
-#[derive(Args)]
-pub(crate) struct Tenants {
-    /// Requests per second that each tenant may make at each member.
-    #[arg(long, default_value_t = 100)]
-    limit: u32,
-    /// Puts per second of each tenant that keeps within its limits.
-    #[arg(long, default_value_t = 50)]
-    rate: u32,
-    /// Length of each phase in seconds: the noisy tenant asks for nothing, for its limits, and for ten times as much.
-    #[arg(long, default_value_t = 10.0)]
-    seconds: f64,
-    /// Number of times that it goes through them.
-    #[arg(long, default_value_t = 3)]
-    rounds: u64,
-    /// Number of tenants that share a cluster, or have a cluster of etcd each. 0 leaves this comparison out.
-    #[arg(long, default_value_t = 20)]
-    tenants: u64,
-    /// Number of these tenants that are the store of a real kube-apiserver while they are measured. The first run builds
-    /// Kubernetes.
-    #[arg(long, default_value_t = 2)]
-    apiservers: u64,
     #[command(flatten)]
     common: Common,
 }
@@ -203,16 +178,16 @@ pub(crate) struct Forecast {
 }
 
 #[derive(Args)]
-struct Common {
+pub(super) struct Common {
     /// Measure Althing only, for a quick look.
     #[arg(long)]
-    without_etcd: bool,
+    pub(super) without_etcd: bool,
     /// Path of a built althing-node, instead of building one.
     #[arg(long)]
-    node: Option<PathBuf>,
+    pub(super) node: Option<PathBuf>,
     /// Folder for the figures [default: docs/bench of the checkout].
     #[arg(long)]
-    out: Option<PathBuf>,
+    pub(super) out: Option<PathBuf>,
 }
 
 pub(super) fn watchers(args: Watchers) -> Result<()> {
@@ -248,18 +223,6 @@ pub(super) fn large(args: Large) -> Result<()> {
         format!("--seconds={}", args.seconds),
     ];
     run("large", &options, args.common)
-}
-
-pub(super) fn tenants(args: Tenants) -> Result<()> {
-    let options = [
-        format!("--limit={}", args.limit),
-        format!("--rate={}", args.rate),
-        format!("--seconds={}", args.seconds),
-        format!("--rounds={}", args.rounds),
-        format!("--tenants={}", args.tenants),
-        format!("--apiservers={}", args.apiservers),
-    ];
-    run("tenants", &options, args.common)
 }
 
 pub(super) fn apiserver(args: Apiserver) -> Result<()> {
@@ -351,7 +314,7 @@ pub(super) fn forecast(args: Forecast) -> Result<()> {
     start("forecast", &options, args.out)
 }
 
-fn run(name: &str, options: &[String], common: Common) -> Result<()> {
+pub(super) fn run(name: &str, options: &[String], common: Common) -> Result<()> {
     let node = common.node.map_or_else(build_node, Ok)?;
     let mut options = options.to_vec();
     options.push(format!("--node={}", node.display()));
