@@ -18,6 +18,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("althing-insight", &["althing-admin"]),
     ("althing-slots", &[]),
     ("althing-fsync", &[]),
+    ("althing-allocator", &[]),
     ("althing-bolt", &[]),
     ("althing-tls", &[]),
     ("althing-exposition", &[]),
@@ -74,6 +75,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "althing-api",
             "althing-tls",
             "althing-otlp",
+            "althing-allocator",
         ],
     ),
     ("althing-lincheck", &[]),
@@ -360,7 +362,7 @@ fn crates_that_decide_have_no_clock_no_network_and_no_dice() {
 }
 
 /// The crates with `unsafe` code; the workspace's lints forbid it, and what is forbidden cannot be allowed again.
-const UNSAFE: [&str; 2] = ["althing-slots", "althing-fsync"];
+const UNSAFE: [&str; 3] = ["althing-slots", "althing-fsync", "althing-allocator"];
 
 #[test]
 fn every_crate_takes_the_workspaces_lints() {

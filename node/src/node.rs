@@ -2,6 +2,7 @@
 //!
 //! Each folder creates and starts its own parts. This file has the order, and connects what the folders must not know of each other.
 
+mod allocator_purge;
 mod dismissal;
 pub(crate) mod outdated_peer_url;
 mod repair;
@@ -438,6 +439,7 @@ impl Node {
         // Everything that goes on by itself. The order does not matter here: none of these waits for another.
         let mut tasks = Tasks::default();
         tasks.spawn(tls.follow());
+        tasks.spawn(allocator_purge::run(setup.memory_limit.total()));
         tasks.spawn(Arc::clone(&member).count_clients(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
         let initial_peers = setup.config.initial_peers.clone();

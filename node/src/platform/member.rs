@@ -322,7 +322,7 @@ impl Rpc for Member {
             let reply = tokio::time::timeout(timeout.min(CALL_TIMEOUT_MAX), here.reply(request)).await;
             return reply.map_err(|_| no_answer(&RpcError::Timeout(member)));
         }
-        self.call_within(member, &request, timeout).await
+        self.call_within(member, request, timeout).await
     }
 
     fn notify(&self, member: MemberId, request: ShardRequest) -> bool {

@@ -5,8 +5,10 @@ use althing_routing::message::{ShardMessageError, ShardResponse};
 use althing_store::answer::encoded_bytes;
 use bytes::{Bytes, BytesMut};
 
-/// Answers of more bytes are encoded and decoded where no socket waits: some hundred microseconds for each MiB.
+/// Answers of more bytes are encoded where no socket waits: some hundred microseconds for each MiB.
 const LARGE_BYTES: usize = 256 << 10;
+/// The same for decoding, which copies no values. An answer that waits for a thread is not counted yet.
+const LARGE_DECODED_BYTES: usize = 4 << 20;
 /// For what precedes a result.
 const HEAD_BYTES: usize = 64;
 
@@ -39,7 +41,7 @@ pub(crate) async fn encode(response: ShardResponse) -> Bytes {
 /// As of [`ShardResponse::decode`].
 pub(crate) async fn decode(bytes: Bytes) -> Result<ShardResponse, ShardMessageError> {
     let len = bytes.len();
-    if len > LARGE_BYTES {
+    if len > LARGE_DECODED_BYTES {
         let decoded = tokio::task::spawn_blocking(move || ShardResponse::decode(bytes)).await;
         return decoded.unwrap_or(Err(ShardMessageError::Short(len)));
     }

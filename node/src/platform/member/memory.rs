@@ -1,6 +1,6 @@
 //! Reads and responses within the member's memory budget.
 
-use super::Member;
+use super::{Member, WaitPlace, wait_for};
 use crate::platform::read_turns::ReadSize;
 use althing_api::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
 use althing_raft::ids::{GroupId, MemberId};
@@ -13,9 +13,11 @@ use althing_store::codec::decode_command;
 use althing_store::ops::{Command, Op, Txn};
 use althing_store::{CommandResult, StoreError};
 use async_trait::async_trait;
+use opentelemetry::trace::FutureExt;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// What an operation that returns values counts until another member's response tells: etcd's largest value.
 const RETURNED_BYTES_ASSUMED: u64 = 3 << 19;
@@ -121,9 +123,26 @@ impl Member {
         }
     }
 
-    /// Calls another member, and counts the keys that it returns. Only the response tells their size. So a read that does not fit is
-    /// dropped, and repeated when it has its memory. Writes and transactions wait for room before.
+    /// Calls another member, and counts the keys that it returns.
     pub(super) async fn call_within(
+        &self,
+        member: MemberId,
+        request: ShardRequest,
+        timeout: Duration,
+    ) -> Result<ShardResponse, CallError> {
+        if !matches!(request, ShardRequest::Read { .. }) {
+            return self.call_and_count(member, &request, timeout).await;
+        }
+        // A client's task may wait long for its turn, and nothing would count the response meanwhile.
+        let (this, mut task, _asks) = (self.clone(), JoinSet::new(), wait_for(WaitPlace::OtherMember));
+        task.spawn(async move { this.call_and_count(member, &request, timeout).await }.with_current_context());
+        let ended = task.join_next().await.and_then(Result::ok);
+        ended.unwrap_or(Ok(ShardResponse::Failure(KeyspaceError::Stopped)))
+    }
+
+    /// Only the response tells its size. So a read that does not fit is dropped, and repeated when it has its memory. Writes and
+    /// transactions wait for room before.
+    async fn call_and_count(
         &self,
         member: MemberId,
         request: &ShardRequest,
