@@ -33,6 +33,8 @@ use std::time::Duration;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(7);
 /// Longest time for the sequencer, and for a part of a read; both are asked again.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a part that is asked for later. A large one, or one that waits for memory, would never end otherwise.
+const LATE_PART_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// How often what dead members left is looked for. What is there twice in a row is no transaction in its usual course.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// How long locks are being freed before the leader of their shard begins anew.
@@ -335,6 +337,7 @@ impl<P: Platform> CrossShard<P> {
             self.platform.note(PlatformEvent::CrossShardRead);
         }
         let (mut read, mut out) = SnapshotRead::new(parts);
+        let late = self.platform.now().after(ASK_TIMEOUT);
         let refusal = SizeRefusal::default();
         let inputs = Arc::new(Queue::default());
         let mut beat = Ticker { end: Some(end) };
@@ -353,6 +356,11 @@ impl<P: Platform> CrossShard<P> {
                         group,
                         attempt,
                         ranges,
+                        timeout: if self.platform.now() < late {
+                            ASK_TIMEOUT
+                        } else {
+                            LATE_PART_TIMEOUT
+                        },
                         inputs,
                         refusal: refusal.clone(),
                     })),
@@ -383,6 +391,7 @@ impl<P: Platform> CrossShard<P> {
         table: &RouteTable,
         group: GroupId,
         ranges: Vec<Range>,
+        timeout: Duration,
         refusal: &SizeRefusal,
     ) -> Option<Result<Vec<RangeResult>, OpError>> {
         let ask = ShardRequest::Read {
@@ -397,7 +406,7 @@ impl<P: Platform> CrossShard<P> {
             },
         };
         let replicas = self.replicas(table, group);
-        let response = self.shard_client.ask(group, &replicas, &ask, ASK_TIMEOUT).await;
+        let response = self.shard_client.ask(group, &replicas, &ask, timeout).await;
         refusal.note(&response);
         let Ok(ShardResponse::Answer(answer)) = response else {
             return None;

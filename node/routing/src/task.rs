@@ -76,6 +76,7 @@ pub(crate) enum Work<P: Platform> {
         group: GroupId,
         attempt: u32,
         ranges: Vec<Range>,
+        timeout: Duration,
         refusal: SizeRefusal,
         inputs: Arc<Queue<ReadInput>>,
     },
@@ -224,10 +225,11 @@ impl<P: Platform> Task<P> {
                 group,
                 attempt,
                 ranges,
+                timeout,
                 inputs,
                 refusal,
             } => {
-                let answer = cross_shard.part(&table, group, ranges, &refusal).await;
+                let answer = cross_shard.part(&table, group, ranges, timeout, &refusal).await;
                 inputs.push(ReadInput::Answered { group, attempt, answer });
             }
             Work::Recover {
