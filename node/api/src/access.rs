@@ -51,7 +51,10 @@ static HISTORY: HeaderName = HeaderName::from_static(crate::pb::metadata::HISTOR
 const LISTED_MAX: usize = 1000;
 
 pub(crate) fn requires_leader<M>(request: &Request<M>) -> bool {
-    let headers: &HeaderMap = request.metadata().as_ref();
+    headers_require_leader(request.metadata().as_ref())
+}
+
+pub(crate) fn headers_require_leader(headers: &HeaderMap) -> bool {
     let value = headers.get(&REQUIRE_LEADER);
     value.is_some_and(|value| value.as_bytes() == b"true")
 }

@@ -320,6 +320,19 @@ async fn streams_that_require_a_leader_end_when_there_is_none_for_long() {
 }
 
 #[tokio::test]
+async fn a_watch_that_comes_during_an_election_waits_for_its_end() {
+    let server = Server::start().await;
+    server.keyspace.led.store(false, Ordering::SeqCst);
+    let elect = async {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        server.keyspace.led.store(true, Ordering::SeqCst);
+    };
+    let mut client = tokio::join!(server.watch_with(require_leader), elect).0.unwrap();
+    client.create("a", 0);
+    assert_eq!(client.hears(1).await, ["0 at 5 created"]);
+}
+
+#[tokio::test]
 async fn a_part_of_the_keyspace_without_a_leader_ends_only_the_streams_that_watch_it() {
     let server = Server::start().await;
     let mut client = server.watch_with(require_leader).await.unwrap();

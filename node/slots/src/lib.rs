@@ -12,8 +12,7 @@
 //! fix its values. It does not defend against clients that search for keys of one slot: they could as well write to one
 //! key.
 //!
-//! Only this crate and `althing-fsync` contain `unsafe` code. Here it is vector loads and stores through pointers, in
-//! `avx2` and `neon`.
+//! Its `unsafe` code is vector loads and stores through pointers, in `avx2` and `neon`.
 
 #[cfg(target_arch = "x86_64")]
 #[allow(

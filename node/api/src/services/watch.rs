@@ -11,7 +11,7 @@ mod responses;
 
 use super::LeaderWatch;
 use super::stream::{Answers, closed};
-use crate::access::{Gate, asks_for_retained};
+use crate::access::{Gate, asks_for_retained, headers_require_leader};
 use crate::admission::{PIECE_BYTES, PlatformRequest};
 use crate::clients::StreamWatches;
 use crate::errors::{WatchRefusal, status_of};
@@ -46,6 +46,9 @@ const PATH: &str = "/etcdserverpb.Watch/Watch";
 const ENCODING: &str = "grpc-encoding";
 /// The decoder's buffer, which a stream keeps. It grows for longer requests.
 const REQUEST_BUFFER_BYTES: usize = 256;
+/// How long a new stream that requires a leader waits for one.
+const ELECTION_PATIENCE: Duration = Duration::from_secs(3);
+const ELECTION_POLL: Duration = Duration::from_millis(200);
 /// How long a stream pauses while unsent responses have filled the memory.
 const MEMORY_PAUSE: Duration = Duration::from_millis(100);
 /// Memory of a watch from its request until its cancellation, also while the keyspace does not have it, without its keys.
@@ -64,6 +67,14 @@ pub(crate) struct WatchService {
 impl WatchService {
     pub(crate) fn new(gate: Gate, fragment_bytes: usize) -> Self {
         Self { gate, fragment_bytes }
+    }
+
+    /// The clients of a member that has died come while its successor is elected. Refused, a kube-apiserver would list again.
+    async fn outlast_election(&self) {
+        let end = Instant::now() + ELECTION_PATIENCE;
+        while !self.gate.has_leader() && Instant::now() < end {
+            sleep(ELECTION_POLL).await;
+        }
     }
 
     /// Responses are compressed if requests are.
@@ -142,6 +153,9 @@ impl Service<http::Request<Body>> for WatchService {
         async move {
             if request.uri().path() != PATH {
                 return Ok(Status::unimplemented("").into_http());
+            }
+            if headers_require_leader(request.headers()) {
+                service.outlast_election().await;
             }
             Ok(service.respond(request).unwrap_or_else(Status::into_http))
         }
