@@ -101,6 +101,9 @@ pub(crate) const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 /// Flow-control window of a connection in bytes, and so the most that one connection makes us buffer.
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 
+/// Unsent bytes of a stream from which on it gets no further response. No budget counts small responses, and hyper's default is 400 KiB.
+const SEND_BUFFER_BYTES: usize = 32 << 10;
+
 /// Streams that a client may reset before we have read them; beyond it the connection is closed (CVE-2023-44487).
 /// Clients with short deadlines reset many streams when a member is slow, and hyper's default of 20 would close their
 /// connections.
@@ -310,6 +313,7 @@ fn protocols<E>(executor: E, max_concurrent_streams: u32) -> auto::Builder<E> {
         .auto_date_header(false)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_concurrent_streams(max_concurrent_streams)
         .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
         .keep_alive_interval(KEEPALIVE.0)

@@ -13,6 +13,7 @@ use crate::memory_limit::MemoryLimit;
 use crate::node_info::NodeInfo;
 use crate::platform::member_call;
 use crate::platform::read_turns::{ReadSize, ReadTurns};
+use crate::platform::read_windows::ReadWindows;
 use crate::platform::trace_header::{context_of, parent_of};
 use crate::replica;
 use crate::replica::handle::ReplicaHandle;
@@ -104,6 +105,7 @@ struct Inner {
     load: Arc<ThreadLoad>,
     health: Arc<MemberHealth>,
     read_turns: ReadTurns,
+    read_windows: ReadWindows,
     steps: Arc<ReplicaSteps>,
     rpc: Arc<RpcClient>,
     metrics: Arc<Metrics>,
@@ -144,6 +146,7 @@ impl Member {
             feeds: Arc::clone(&replicas.feeds),
             tenants: Arc::clone(&replicas.tenants),
             read_turns: ReadTurns::default(),
+            read_windows: ReadWindows::default(),
             load: Arc::clone(&replicas.load),
             health: Arc::clone(&replicas.health),
             steps,

@@ -3,6 +3,7 @@
 pub(crate) mod member;
 pub(crate) mod member_call;
 mod read_turns;
+mod read_windows;
 pub(crate) mod revision_client;
 pub(crate) mod trace_header;
 

@@ -17,7 +17,7 @@ const BEGIN_COST: u64 = 100;
 const SMALL_TXN_KEYS_MAX: usize = 4;
 
 /// The two have their own turns, so that a key never waits behind lists.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ReadSize {
     Small,
     Large,

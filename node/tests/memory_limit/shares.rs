@@ -8,9 +8,12 @@ use crate::support::requests::{self, changes_of, next};
 use crate::support::{Node, PATIENCE, eventually};
 use althing_admin::{KeyspaceLimits, KeyspaceRequest};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
+use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::watch_client::WatchClient;
 use althing_api::pb::etcdserverpb::watch_request::RequestUnion;
-use althing_api::pb::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest, WatchRequest, request_op};
+use althing_api::pb::etcdserverpb::{
+    Compare, LeaseKeepAliveRequest, RangeRequest, RequestOp, TxnRequest, WatchRequest, request_op,
+};
 use althing_api::pb::v3electionpb::LeaderRequest;
 use althing_api::pb::v3electionpb::election_client::ElectionClient;
 use futures::future::join_all;
@@ -129,6 +132,33 @@ async fn requests_on_streams_whose_responses_are_not_read_count_for_their_tenant
     neighbour_is_served(node).await;
     drop(streams);
     cluster.check("unread streams").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renewals_under_way_count_for_their_tenant() {
+    let mut cluster = loud_and_quiet(KeyspaceLimits::default()).await;
+    let node = &cluster.nodes[0];
+    let endpoint = node
+        .endpoint()
+        .origin("http://loud".parse().unwrap())
+        .initial_stream_window_size(64);
+    let leases = LeaseClient::new(endpoint.connect_lazy());
+    let streams = join_all((0..400).map(async |_| {
+        let renewals = futures::stream::iter(vec![LeaseKeepAliveRequest { id: 7 }; 4_000]);
+        let mut responses = leases.clone().lease_keep_alive(renewals).await?.into_inner();
+        responses.message().await.map(|_| responses)
+    }))
+    .await;
+    assert!(streams.iter().any(Result::is_ok));
+    assert!(
+        streams
+            .iter()
+            .filter_map(|stream| stream.as_ref().err())
+            .all(|status| status.message().starts_with(TOO_MANY))
+    );
+    neighbour_is_served(node).await;
+    drop(streams);
+    cluster.check("renewals").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

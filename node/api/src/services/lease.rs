@@ -8,16 +8,22 @@ use crate::keyspace::{Header, Keyspace, KeyspaceError};
 use crate::pb::etcdserverpb as pb;
 use crate::render;
 use althing_kv::ops::LeaseId;
-use futures::StreamExt;
+use futures::stream::{self, FuturesUnordered};
+use futures::{FutureExt, Stream, StreamExt};
 use std::sync::Arc;
+use std::task::Poll;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Longest time to live in seconds; etcd's limit.
 const TTL_MAX: i64 = 9_000_000_000;
 
 /// Renewals of one stream that are under way at once. A client that renews many leases sends all of them together, and
-/// the keyspace confirms them together. A waiting renewal costs less than a KiB.
+/// the keyspace confirms them together.
 const RENEWALS_MAX: usize = 1024;
+/// So many need no room in their keyspace's share, and go on at any limit.
+const RENEWALS_UNCOUNTED: usize = 2;
+/// Memory of each further one.
+const RENEWAL_BYTES: usize = 2 << 10;
 
 /// The Lease service of one keyspace's client port.
 pub(crate) struct LeaseService {
@@ -44,6 +50,32 @@ async fn renew(
         header: Some(render::header(header)),
         id,
         ttl: ttl.unwrap_or(0),
+    })
+}
+
+/// In any order: each response names its lease, and one that is being revoked must not hold up the others.
+fn renew_all(
+    keyspace: Arc<dyn Keyspace>,
+    client: Arc<Counts>,
+    requests: Streaming<pb::LeaseKeepAliveRequest>,
+) -> impl Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> {
+    let (mut requests, mut renewals) = (requests.fuse(), FuturesUnordered::new());
+    stream::poll_fn(move |context| {
+        while renewals.len() < RENEWALS_MAX {
+            let memory = keyspace.memory().filter(|_| renewals.len() >= RENEWALS_UNCOUNTED);
+            let hold = memory.map(|memory| memory.receive(RENEWAL_BYTES));
+            if matches!(hold, Some(None)) {
+                break;
+            }
+            let Poll::Ready(Some(request)) = requests.poll_next_unpin(context) else {
+                break;
+            };
+            renewals.push(renew(Arc::clone(&keyspace), Arc::clone(&client), request).inspect(|_| drop(hold)));
+        }
+        if renewals.is_empty() && !requests.is_done() {
+            return Poll::Pending;
+        }
+        renewals.poll_next_unpin(context)
     })
 }
 
@@ -102,10 +134,7 @@ impl pb::lease_server::Lease for LeaseService {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (end, client) = (end_of(&self.gate, &request), self.gate.counts_for(&request));
         let (keyspace, requests) = self.gate.admit_stream(request)?;
-        let answers = requests
-            .map(move |request| renew(Arc::clone(&keyspace), Arc::clone(&client), request))
-            // Each answer names its lease. One that is being revoked must not hold up the others.
-            .buffer_unordered(RENEWALS_MAX);
+        let answers = renew_all(keyspace, client, requests);
         Ok(Response::new(until(answers, end)))
     }
 

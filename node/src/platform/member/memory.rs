@@ -2,6 +2,7 @@
 
 use super::{Member, WaitPlace, wait_for};
 use crate::platform::read_turns::ReadSize;
+use crate::platform::read_windows::{WINDOW_BYTES, WindowRefusal};
 use althing_api::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::message::{ShardRequest, ShardResponse};
@@ -17,7 +18,7 @@ use opentelemetry::trace::FutureExt;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 
 /// What an operation that returns values counts until another member's response tells: etcd's largest value.
 const RETURNED_BYTES_ASSUMED: u64 = 3 << 19;
@@ -50,6 +51,13 @@ fn needs_room(request: &ShardRequest) -> Option<(GroupId, u64)> {
         Command::Compact(_) | Command::Shard(_) => 0,
     };
     (ops > 0).then_some((*group, ops))
+}
+
+fn response_bytes(response: &ShardResponse) -> Option<u64> {
+    let ShardResponse::Answer(answer) = response else {
+        return None;
+    };
+    answer.result.as_ref().ok().map(result_bytes)
 }
 
 /// Makes a reservation enough for so many bytes, if that needs no wait.
@@ -130,14 +138,44 @@ impl Member {
         request: ShardRequest,
         timeout: Duration,
     ) -> Result<ShardResponse, CallError> {
-        if !matches!(request, ShardRequest::Read { .. }) {
+        let ShardRequest::Read { group, txn, .. } = &request else {
             return self.call_and_count(member, &request, timeout).await;
-        }
-        // A client's task may wait long for its turn, and nothing would count the response meanwhile.
-        let (this, mut task, _asks) = (self.clone(), JoinSet::new(), wait_for(WaitPlace::OtherMember));
-        task.spawn(async move { this.call_and_count(member, &request, timeout).await }.with_current_context());
-        let ended = task.join_next().await.and_then(Result::ok);
-        ended.unwrap_or(Ok(ShardResponse::Failure(KeyspaceError::Stopped)))
+        };
+        let (this, key, end) = (
+            self.clone(),
+            (*group, member, ReadSize::of_txn(txn)),
+            self.now().after(timeout),
+        );
+        let (mut respond, response) = oneshot::channel();
+        // A task of its own: that of a client may wait long for its turn, or be cancelled while the response is on its way.
+        let read = async move {
+            let entered = tokio::select! {
+            entered = this.0.read_windows.enter(key, timeout / 2) => entered,
+            () = respond.closed() => return,
+            };
+            let outcome = match entered {
+                Ok(permit) => {
+                    let outcome = this.call_and_count(member, &request, end.since(this.now())).await;
+                    outcome.inspect(|response| permit.end(response_bytes(response)))
+                }
+                Err(WindowRefusal::SilentPeer) => {
+                    Err(CallError::NotSent("it has not answered earlier reads".to_owned()))
+                }
+                Err(WindowRefusal::Crowded { expected_bytes }) => {
+                    Ok(ShardResponse::Failure(KeyspaceError::MemoryLimit {
+                        needed_mib: expected_bytes.div_ceil(1 << 20),
+                        budget_mib: WINDOW_BYTES >> 20,
+                    }))
+                }
+            };
+            // Its client may have gone.
+            let _ = respond.send(outcome);
+        };
+        tokio::spawn(read.with_current_context());
+        let _asks = wait_for(WaitPlace::OtherMember);
+        response
+            .await
+            .unwrap_or(Ok(ShardResponse::Failure(KeyspaceError::Stopped)))
     }
 
     /// Only the response tells its size. So a read that does not fit is dropped, and repeated when it has its memory. Writes and

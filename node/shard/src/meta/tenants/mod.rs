@@ -180,11 +180,17 @@ impl<'a> TenantMap<'a> {
             return Ok(());
         };
         let TenantRecord { uid, state, .. } = self.tenant(id);
-        Err(TenantError::Conflict(if matches!(state, TenantState::Deleted { .. }) {
-            format!("the name {name:?} belongs to the deleted tenant {uid}; bring that back, or purge it")
-        } else {
-            format!("keyspace {name:?} belongs to a load, and changes only with that")
-        }))
+        Err(TenantError::Conflict(
+            if matches!(state, TenantState::Deleted { is_closed: false, .. }) {
+                format!(
+                    "the name {name:?} belongs to the deleted tenant {uid}, whose shards have not closed yet; bring back their holders, or recover from their loss"
+                )
+            } else if matches!(state, TenantState::Deleted { .. }) {
+                format!("the name {name:?} belongs to the deleted tenant {uid}; bring that back, or purge it")
+            } else {
+                format!("keyspace {name:?} belongs to a load, and changes only with that")
+            },
+        ))
     }
 
     fn check_uid(self, uid: &str, owner: Option<KeyspaceId>) -> Result<(), TenantError> {
