@@ -364,7 +364,10 @@ impl Share {
 
 /// The shares of all groups. It is empty while there is one keyspace: then no turns are taken.
 #[derive(Debug, Default)]
-pub struct Shares {
+pub struct Shares(ShareTables);
+
+#[derive(Debug, Default)]
+struct ShareTables {
     groups: BTreeMap<GroupId, Share>,
     weights: BTreeMap<KeyspaceId, u32>,
 }
@@ -380,7 +383,7 @@ impl Shares {
             Some(Share { keyspace, weight })
         };
         let shards = map.shards.iter();
-        Self {
+        Self(ShareTables {
             groups: shards
                 .filter_map(|(group, shard)| Some((*group, share(shard.keyspace)?)))
                 .collect(),
@@ -389,25 +392,25 @@ impl Shares {
                 .iter()
                 .map(|(id, record)| (*id, record.limits.weight()))
                 .collect(),
-        }
+        })
     }
 
     /// Whether there is only one keyspace.
     #[must_use]
     pub fn are_one(&self) -> bool {
-        self.groups.is_empty()
+        self.0.groups.is_empty()
     }
 
     /// The weight of a keyspace; the default one if it is not known.
     #[must_use]
     pub fn weight_of(&self, keyspace: KeyspaceId) -> u32 {
-        self.weights.get(&keyspace).copied().unwrap_or(WEIGHT_DEFAULT)
+        self.0.weights.get(&keyspace).copied().unwrap_or(WEIGHT_DEFAULT)
     }
 
     /// The share of a group.
     #[must_use]
     pub fn of(&self, group: GroupId) -> Share {
-        self.groups.get(&group).copied().unwrap_or(Share::CLUSTER)
+        self.0.groups.get(&group).copied().unwrap_or(Share::CLUSTER)
     }
 }
 

@@ -305,6 +305,16 @@ impl MemoryBudget {
         granted.ok_or_else(|| self.ledger().refuse(account.1, bytes))
     }
 
+    /// Whether the large responses of an account take an eighth of the capacity or more.
+    #[must_use]
+    pub fn is_heavy(&self, account: MemoryAccount) -> bool {
+        let ledger = self.ledger();
+        ledger
+            .held
+            .get(&account.line(u64::MAX))
+            .is_some_and(|held| *held >= ledger.capacity() / 8)
+    }
+
     /// Whether watches should take few events at a time.
     #[must_use]
     pub fn is_crowded(&self) -> bool {

@@ -120,7 +120,7 @@ impl Tenants {
         }
         let (shares, mut held) = (self.shares(), BTreeMap::<KeyspaceId, u64>::new());
         for (group, bytes) in indexes {
-            if let Some(share) = shares.groups.get(group) {
+            if let Some(share) = shares.0.groups.get(group) {
                 *held.entry(share.keyspace).or_default() += bytes;
             }
         }
@@ -133,7 +133,7 @@ impl Tenants {
                     share
                 };
             // A full member refuses all puts itself. Other members may have room for its small keyspaces.
-            is_over && *bytes >= budget / shares.groups.len() as u64
+            is_over && *bytes >= budget / shares.0.groups.len() as u64
         });
         *over_share = held.into_keys().collect();
         usage.any_over_share.store(!over_share.is_empty(), Ordering::Relaxed);

@@ -124,8 +124,9 @@ impl Member {
         if let Some(reserved) = self.budget().try_reserve(account, bytes) {
             return Ok(Box::new(reserved));
         }
-        let tenant = self.0.tenants.get(account.0);
-        match tenant.hold(ClientPool::Messages, self.0.client_pools.requests, bytes) {
+        // The share is free again once the response has come, so it does not bound those that wait for their clients.
+        let tenant = (!self.budget().is_heavy(account)).then(|| self.0.tenants.get(account.0));
+        match tenant.and_then(|tenant| tenant.hold(ClientPool::Messages, self.0.client_pools.requests, bytes)) {
             Some(share) => Ok(Box::new(share)),
             None => Ok(Box::new(self.budget().reserve(self, account, bytes).await?)),
         }

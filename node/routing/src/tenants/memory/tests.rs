@@ -94,5 +94,6 @@ fn a_response_that_exists_passes_those_who_wait_and_leaves_room_for_other_keyspa
     assert!((&mut waiting).now_or_never().is_none());
     let _ahead = budget.try_reserve_ahead(ONE, 12 * MIB).unwrap();
     assert!(budget.try_reserve_ahead(ONE, MIB).is_none());
+    assert!(budget.is_heavy(ONE) && !budget.is_heavy(OTHER));
     assert!(budget.try_reserve(OTHER, 38 * MIB).is_some());
 }
