@@ -51,7 +51,7 @@ impl MemoryParts {
             log += view.raft.log_bytes as u64;
             requests += view.pending_bytes as u64;
         }
-        let usage = ProcessUsage::read();
+        let usage = ProcessUsage::read_memory();
         let bytes = |bytes: Option<i64>| bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
         let outgoing = self.tenants.memory().usage();
         let known = [

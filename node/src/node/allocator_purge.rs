@@ -12,7 +12,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Purges while the process has more than half of its limit, until the task is aborted.
 pub(super) async fn run(limit: u64) {
     loop {
-        let used = ProcessUsage::read().anonymous.unwrap_or_default().unsigned_abs();
+        let used = ProcessUsage::read_memory().anonymous.unwrap_or_default().unsigned_abs();
         if used > limit / 2 {
             althing_allocator::purge();
         }

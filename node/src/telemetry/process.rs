@@ -22,17 +22,26 @@ impl ProcessUsage {
     /// As it is now.
     #[must_use]
     pub(crate) fn read() -> Self {
+        let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+        Self {
+            processor: used(&stat).map(|(_, seconds)| seconds),
+            ..Self::read_memory()
+        }
+    }
+
+    /// The same without the processor time, for which the kernel visits all threads.
+    #[must_use]
+    pub(crate) fn read_memory() -> Self {
         let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
         let pages = |field: usize| statm.split(' ').nth(field)?.parse::<i64>().ok();
         let (resident, of_files) = (pages(1), pages(2));
-        let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
         let bytes = |pages: i64| pages * rustix::param::page_size() as i64;
         Self {
             memory: resident.map(bytes),
             anonymous: resident
                 .zip(of_files)
                 .map(|(resident, of_files)| bytes(resident - of_files)),
-            processor: used(&stat).map(|(_, seconds)| seconds),
+            processor: None,
         }
     }
 }

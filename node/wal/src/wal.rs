@@ -565,22 +565,26 @@ impl Wal {
         let padded = padded_end(self.offset..end, self.active_bytes()) - self.offset;
         self.batch
             .resize(usize::try_from(padded).expect("invariant: at most a segment"), 0);
-        let path = self.dir.join(segment_name(self.active_segment()));
         self.active
             .write_all_at(&self.batch, self.offset)
-            .map_err(io_error("write", &path))?;
+            .map_err(|error| self.active_error("write", error))?;
         self.offset = end;
         self.batch.clear();
         Ok(())
+    }
+
+    fn active_error(&self, action: &'static str, error: io::Error) -> WalError {
+        io_error(action, &self.dir.join(segment_name(self.active_segment())))(error)
     }
 
     fn sync_active(&mut self) -> Result<(), WalError> {
         if self.durable_seq + 1 == self.next_seq {
             return Ok(());
         }
-        let path = self.dir.join(segment_name(self.active_segment()));
         if !Mutant::SkipSync.active() {
-            self.active.sync_data().map_err(io_error("sync", &path))?;
+            self.active
+                .sync_data()
+                .map_err(|error| self.active_error("sync", error))?;
         }
         self.durable_seq = self.next_seq - 1;
         self.write_watermark(self.oldest_segment())
