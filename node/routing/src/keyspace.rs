@@ -40,7 +40,7 @@ use crate::write_admission::WriteAdmission;
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
-use althing_shard::map::{KeyspaceId, Route, RouteTable};
+use althing_shard::map::{KeyspaceId, KeyspaceState, Route, RouteTable};
 use althing_shard::route::{
     Compaction, Mismatch, Parts, Plan, ReadConsistency, ReadPlan, Request, RouteError, look, plan,
 };
@@ -220,7 +220,10 @@ impl<P: Platform> KeyspaceRouter<P> {
                 }
                 return Ok(Arc::clone(table));
             }
-            if shard_map.state.version > 0 || !self.platform.has_cluster() {
+            // The leader may have told the client already that it serves.
+            let record = shard_map.state.keyspaces.get(&self.id);
+            let is_new = record.is_some_and(|record| record.state == KeyspaceState::Creating);
+            if (shard_map.state.version > 0 && !is_new) || !self.platform.has_cluster() {
                 return Err(KeyspaceError::NoLeader);
             }
             self.again(KeyspaceError::NoLeader, retry).await?;
