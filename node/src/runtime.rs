@@ -7,9 +7,10 @@
 use crate::log_output;
 use std::cell::Cell;
 use std::io;
+use std::sync::LazyLock;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
@@ -112,6 +113,29 @@ impl Workers {
         }
         ended
     }
+}
+
+/// Threads for large reads. While all CPUs are busy, each gets a third of what the member's other threads get. With much less, those would wait
+/// for the locks that these hold.
+pub(crate) fn bulk_threads() -> &'static Handle {
+    static POOL: LazyLock<Runtime> = LazyLock::new(|| {
+        let mut builder = Builder::new_current_thread();
+        builder
+            .thread_name("bulk")
+            .max_blocking_threads((THREADS_MAX + 1) * LARGE_READS_MAX);
+        // Elsewhere it would apply to the whole process.
+        #[cfg(target_os = "linux")]
+        builder.on_thread_start(|| {
+            const NICENESS: i32 = 5;
+            if let Err(error) = rustix::process::nice(NICENESS) {
+                tracing::debug!(%error, "large reads keep their priority");
+            }
+        });
+        builder
+            .build()
+            .expect("invariant: without drivers it asks the system for nothing")
+    });
+    POOL.handle()
 }
 
 /// Starts a thread that the node cannot do without: its panic ends the process.

@@ -15,12 +15,14 @@ use crate::platform::member_call;
 use crate::platform::read_turns::{ReadSize, ReadTurns};
 use crate::platform::read_windows::ReadWindows;
 use crate::platform::trace_header::{context_of, parent_of};
+use crate::platform::write_turns::{self, WriteTurns};
 use crate::replica;
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
 use crate::replica::pending::Answer;
 use crate::replica::steps::ReplicaSteps;
 use crate::replica::thread_load::ThreadLoad;
+use crate::runtime::bulk_threads;
 use crate::setup::Setup;
 use crate::storage::groups::{Groups, Store};
 use crate::storage::volume_status::VolumeStatus;
@@ -106,6 +108,7 @@ struct Inner {
     health: Arc<MemberHealth>,
     read_turns: ReadTurns,
     read_windows: ReadWindows,
+    write_turns: WriteTurns,
     steps: Arc<ReplicaSteps>,
     rpc: Arc<RpcClient>,
     metrics: Arc<Metrics>,
@@ -147,6 +150,7 @@ impl Member {
             tenants: Arc::clone(&replicas.tenants),
             read_turns: ReadTurns::default(),
             read_windows: ReadWindows::default(),
+            write_turns: WriteTurns::default(),
             load: Arc::clone(&replicas.load),
             health: Arc::clone(&replicas.health),
             steps,
@@ -217,7 +221,11 @@ impl Member {
             return elsewhere(read).await;
         }
         let turn = self.0.read_turns.begin(shares.of(group), size).await?;
-        elsewhere(move || {
+        let threads = match size {
+            ReadSize::Small => Handle::current(),
+            ReadSize::Large => bulk_threads().clone(),
+        };
+        run_on(&threads, move || {
             // It ends with the read, also if the client has gone before.
             let _turn = turn;
             read()
@@ -276,7 +284,14 @@ pub(crate) fn broken(error: &StoreError) -> KeyspaceError {
 pub(crate) async fn elsewhere<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, KeyspaceError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| {
+    run_on(&Handle::current(), work).await
+}
+
+async fn run_on<T: Send + 'static>(
+    threads: &Handle,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, KeyspaceError> {
+    threads.spawn_blocking(work).await.map_err(|error| {
         tracing::error!(%error, "a read ended early");
         KeyspaceError::Stopped
     })
@@ -408,7 +423,16 @@ impl Replicas for Member {
         let answer = {
             let _proposes = wait_for(WaitPlace::Quorum);
             let announce = |request| self.announce_command(group, request);
-            self.0.replicas.propose(group, command, announce).await
+            if command.len() > write_turns::UNIT_BYTES
+                && let Some(share) = self.0.tenants.contended_share(group)
+            {
+                let bytes = command.len();
+                let write = async { self.0.replicas.propose(group, command, announce).await };
+                let in_turn = Box::pin(self.0.write_turns.run(share, bytes, write)).await;
+                in_turn.unwrap_or(Ok(Answer::Host(Err(Refusal::TooManyRequests))))
+            } else {
+                self.0.replicas.propose(group, command, announce).await
+            }
         };
         match answer {
             Ok(Answer::Applied(result, timeline)) => {

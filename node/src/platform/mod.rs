@@ -1,11 +1,13 @@
 //! What the request layer (`althing_routing`) runs on in this process: replicas, peers, clocks and threads.
 
+mod fair_turns;
 pub(crate) mod member;
 pub(crate) mod member_call;
 mod read_turns;
 mod read_windows;
 pub(crate) mod revision_client;
 pub(crate) mod trace_header;
+mod write_turns;
 
 use member::Member;
 

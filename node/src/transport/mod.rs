@@ -72,7 +72,7 @@ impl Transport {
             Arc::clone(&handshake),
             Arc::clone(&replicas.handle),
             Arc::clone(&metrics),
-            Arc::clone(replicas.tenants.memory()),
+            Arc::clone(&replicas.tenants),
             clock,
             threads.first().clone(),
         ));

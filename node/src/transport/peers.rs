@@ -12,7 +12,7 @@ use crate::transport::liveness::{ATTEMPT_REST, Liveness, Look, Phase};
 use crate::transport::send_queue::{QueuedMessages, SendQueue};
 use althing_raft::ids::{MemberId, Now};
 use althing_raft::message::Message;
-use althing_routing::tenants::memory::MemoryBudget;
+use althing_routing::tenants::Tenants;
 use althing_shard::Event;
 use althing_shard::frame::{Frame, Purpose};
 use althing_shard::meta::LARGE_CLUSTER_MIN;
@@ -89,7 +89,7 @@ pub(crate) struct Peers {
     handshake: Arc<Handshake>,
     replicas: Arc<ReplicaHandle>,
     metrics: Arc<Metrics>,
-    memory: Arc<MemoryBudget>,
+    tenants: Arc<Tenants>,
     clock: Clock,
     runtime: Handle,
     links: Mutex<BTreeMap<MemberId, Link>>,
@@ -104,7 +104,7 @@ impl Peers {
         handshake: Arc<Handshake>,
         replicas: Arc<ReplicaHandle>,
         metrics: Arc<Metrics>,
-        memory: Arc<MemoryBudget>,
+        tenants: Arc<Tenants>,
         clock: Clock,
         runtime: Handle,
     ) -> Self {
@@ -112,7 +112,7 @@ impl Peers {
             handshake,
             replicas,
             metrics,
-            memory,
+            tenants,
             clock,
             runtime,
             links: Mutex::default(),
@@ -137,7 +137,7 @@ impl Peers {
         let is_large = book.len() + 1 >= LARGE_CLUSTER_MIN;
         for (peer, address) in book {
             let link = links.entry(peer).or_insert_with(|| {
-                let (send_queue, queued) = SendQueue::new(peer, &self.metrics, Arc::clone(&self.memory));
+                let (send_queue, queued) = SendQueue::new(peer, &self.metrics, Arc::clone(&self.tenants));
                 let mut liveness = Liveness::new(self.clock.now(), self.handshake.election_timeout);
                 liveness.enter(Phase::Unused);
                 let life = Arc::new(Life {

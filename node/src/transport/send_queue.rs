@@ -2,15 +2,17 @@
 //!
 //! Messages go into the socket at once, on the event loop's own turn, for as long as it takes them; only what it does not take waits for
 //! the stream's task. So a message costs no task's turn, and has left when `althing_routing::effects` goes on to the next step, such as the
-//! write of the leader's own log.
+//! write of the leader's own log. Of what waits, keyspaces take turns by their bytes, and each keeps its order.
 
 use crate::mailbox::Refused;
 use crate::net::connection::WriteHalf;
 use crate::telemetry::metrics::{Metrics, Peer};
 use althing_raft::ids::MemberId;
 use althing_raft::message::{Body, Message};
-use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget, Reservation};
+use althing_routing::tenants::Tenants;
+use althing_routing::tenants::memory::{MemoryAccount, Reservation};
 use althing_shard::frame::messages_to_frames;
+use althing_shard::tenancy::FairQueue;
 use bytes::Bytes;
 use prometheus_client::metrics::counter::Counter;
 use std::io;
@@ -25,10 +27,20 @@ const PARCELS_MAX: usize = 512;
 /// Bytes of entries that wait for one peer, unless a single turn has more: the appends that four shards may have under way.
 const ENTRY_BYTES_MAX: u32 = 64 << 20;
 
+/// Bytes that are written before new messages get their turn.
+const SLICE_BYTES: u64 = 256 << 10;
+/// What a message costs beside its entries, in bytes.
+const MESSAGE_COST: u64 = 64;
+/// Messages that take turns. Further parcels stay in their queue.
+const SORTED_MESSAGES_MAX: usize = 16_384;
+
 /// A parcel's share of the queue and of the member's memory.
 type ParcelRoom = (OwnedSemaphorePermit, Reservation);
 
 fn entry_bytes(message: &Message) -> u64 {
+    if let Body::Forward { commands } = &message.body {
+        return commands.iter().map(|command| command.len() as u64).sum();
+    }
     let Body::Append { entries, .. } = &message.body else {
         return 0;
     };
@@ -48,7 +60,7 @@ pub(crate) struct SendQueue {
     peer: MemberId,
     queue: mpsc::Sender<(Queued, ParcelRoom)>,
     room: Arc<Semaphore>,
-    memory: Arc<MemoryBudget>,
+    tenants: Arc<Tenants>,
     /// Parcels that are queued, or being written by the stream's task: nothing may overtake them.
     waiting: AtomicUsize,
     socket: Mutex<Option<Arc<WriteHalf>>>,
@@ -63,14 +75,14 @@ pub(crate) struct QueuedMessages(mpsc::Receiver<(Queued, ParcelRoom)>);
 
 impl SendQueue {
     /// Not connected yet.
-    pub(crate) fn new(peer: MemberId, metrics: &Metrics, memory: Arc<MemoryBudget>) -> (Arc<Self>, QueuedMessages) {
+    pub(crate) fn new(peer: MemberId, metrics: &Metrics, tenants: Arc<Tenants>) -> (Arc<Self>, QueuedMessages) {
         let label = Peer { peer: peer.to_string() };
         let (queue, queued) = mpsc::channel(PARCELS_MAX);
         let send_queue = Self {
             peer,
             queue,
             room: Arc::new(Semaphore::new(ENTRY_BYTES_MAX as usize)),
-            memory,
+            tenants,
             waiting: AtomicUsize::new(0),
             socket: Mutex::default(),
             bytes: metrics.peer_sent.get_or_create_owned(&label),
@@ -108,7 +120,7 @@ impl SendQueue {
             self.failures.inc();
             return Err(Refused);
         };
-        let room = (permit, self.memory.charge(MemoryAccount::BACKGROUND, bytes));
+        let room = (permit, self.tenants.memory().charge(MemoryAccount::BACKGROUND, bytes));
         // Under the lock, so that nothing overtakes it.
         self.waiting.fetch_add(1, Ordering::AcqRel);
         self.queue.try_send((parcel, room)).map_err(|_| {
@@ -142,29 +154,43 @@ impl SendQueue {
         *self.socket.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// Sends what waits, in as few frames as possible, once something does. To be called again and again while the stream is open.
+    /// Sends what waits, once something does. To be called again and again while the stream is open.
     pub(crate) async fn deliver(&self, socket: &WriteHalf, queued: &mut QueuedMessages) -> io::Result<()> {
-        let parcel = queued.0.recv().await;
-        let (parcel, room) = parcel.expect("invariant: this queue holds a sender itself");
-        let mut rooms = vec![room];
+        let mut first = queued.0.recv().await;
         // Over when they are written, and also when the stream ends meanwhile.
-        let mut taken = Taken(&self.waiting, 1);
-        let frames = match parcel {
-            Queued::Rest(frames) => frames,
-            Queued::Turn(mut messages) => {
-                while let Ok((parcel, room)) = queued.0.try_recv() {
-                    rooms.push(room);
-                    taken.1 += 1;
-                    match parcel {
-                        Queued::Turn(more) => messages.extend(more),
-                        Queued::Rest(_) => unreachable!("invariant: nothing was begun while something waited"),
+        let mut taken = Taken(&self.waiting, 0);
+        // The same shares throughout, or a group's messages could stand in two lines.
+        let (shares, mut lines) = (self.tenants.shares(), FairQueue::default());
+        while first.is_some() || !lines.is_empty() {
+            let (mut frames, mut rooms) = (Vec::new(), Vec::new());
+            while lines.len() < SORTED_MESSAGES_MAX
+                && let Some((parcel, room)) = first.take().or_else(|| queued.0.try_recv().ok())
+            {
+                taken.1 += 1;
+                let room = Arc::new(room);
+                match parcel {
+                    // Only the first can be one: nothing is begun while something waits.
+                    Queued::Rest(rest) => (frames, rooms) = (rest, vec![room]),
+                    Queued::Turn(messages) => {
+                        for message in messages {
+                            lines.push(shares.of(message.group).keyspace, (message, Arc::clone(&room)));
+                        }
                     }
                 }
-                self.frames(&messages)
             }
-        };
-        for frame in frames {
-            socket.write_all(&frame).await?;
+            let (mut slice, mut bytes) = (Vec::new(), 0);
+            while bytes < SLICE_BYTES
+                && let Some((keyspace, (message, room))) = lines.pop(|_| true)
+            {
+                let cost = entry_bytes(&message) + MESSAGE_COST;
+                lines.charge(keyspace, shares.of(message.group).weight, cost);
+                bytes += cost;
+                slice.push(message);
+                rooms.push(room);
+            }
+            for frame in frames.into_iter().chain(self.frames(&slice)) {
+                socket.write_all(&frame).await?;
+            }
         }
         Ok(())
     }
@@ -203,6 +229,8 @@ mod tests {
     use althing_raft::ids::{GroupId, Term};
     use althing_raft::message::Body;
     use althing_shard::frame::Frame;
+    use althing_shard::map::MemberRecord;
+    use althing_shard::meta::{KeyspaceSpec, MetaState};
     use std::pin::pin;
     use std::time::Duration;
     use tokio::net::{TcpListener, TcpStream};
@@ -324,6 +352,46 @@ mod tests {
             () = reading => {}
         }
         assert_eq!(seen, (1..=MESSAGES).collect::<Vec<_>>());
+    }
+
+    #[tokio::test]
+    async fn a_message_of_the_meta_group_overtakes_the_flood_of_a_keyspace() {
+        let (mut map, tenants) = (MetaState::default(), Arc::<Tenants>::default());
+        map.apply(
+            &map.initial_map(&[(MemberId(1), MemberRecord::default())].into())
+                .unwrap(),
+        );
+        map.apply(
+            &map.put_keyspace(
+                "other",
+                &KeyspaceSpec {
+                    shards: 1,
+                    ..KeyspaceSpec::default()
+                },
+            )
+            .unwrap(),
+        );
+        tenants.update(&map);
+        let (send_queue, mut queued) = SendQueue::new(PEER, &metrics(), tenants);
+        let (writer, mut reader) = connected().await;
+        send_queue.open(Arc::clone(&writer), &mut queued);
+        for group in [GroupId::FIRST_SHARD; 300].into_iter().chain([GroupId::META]) {
+            send_queue.send(vec![message(group.0, 100_000)]).unwrap();
+        }
+        let (waiting, mut seen) = (send_queue.waiting.load(Ordering::Acquire), Vec::new());
+        let reading = async {
+            while seen.len() <= 300 {
+                seen.extend(numbers(&mut reader).await);
+            }
+        };
+        tokio::join!(send_queue.deliver(&writer, &mut queued), reading)
+            .0
+            .unwrap();
+        let overtaken = seen.iter().rev().position(|group| *group == GroupId::META.0);
+        assert!(
+            waiting > 2 && overtaken == Some(waiting - 2),
+            "{overtaken:?} of {waiting}"
+        );
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! What all keyspaces together hold of the member's watches, connections and key index, and the share of each
 //! ([`share_of`]). A keyspace that is alone may have everything.
 
-use super::{Tenant, TenantConnection, Tenants};
+use super::{Share, Tenant, TenantConnection, Tenants};
 use althing_raft::ids::GroupId;
 use althing_shard::map::KeyspaceId;
 use althing_shard::tenancy::share_of;
@@ -69,12 +69,14 @@ impl Tenant {
         Some(TenantStream(Arc::clone(self)))
     }
 
+    fn connections(&self) -> usize {
+        self.counts.connections.load(Ordering::Relaxed) + self.counts.named_connections.load(Ordering::Relaxed)
+    }
+
     /// Whether the keyspace may have another connection while so many are `free`, with that one. If not, it counts as refused.
     #[must_use]
     pub fn admits_connection(&self, free: usize) -> bool {
-        let counts = &self.counts;
-        let own = counts.connections.load(Ordering::Relaxed) + counts.named_connections.load(Ordering::Relaxed);
-        let admits = self.member.may_grow(own, free);
+        let admits = self.member.may_grow(self.connections(), free);
         if !admits {
             self.refuse();
         }
@@ -137,6 +139,14 @@ impl Tenants {
         });
         *over_share = held.into_keys().collect();
         usage.any_over_share.store(!over_share.is_empty(), Ordering::Relaxed);
+    }
+
+    /// The share of a shard's keyspace, if others have clients at this member.
+    #[must_use]
+    pub fn contended_share(&self, group: GroupId) -> Option<Share> {
+        let share = *self.shares().0.groups.get(&group)?;
+        let own = self.get(share.keyspace).connections() + self.platform().connections();
+        (self.usage.connections.load(Ordering::Relaxed) > own).then_some(share)
     }
 
     /// The keyspace of a shard.

@@ -24,6 +24,8 @@ use tokio::sync::oneshot;
 const RETURNED_BYTES_ASSUMED: u64 = 3 << 19;
 /// A request counts one part in so many of the budget at most, so that two of a keyspace can be under way.
 const ASSUMED_PARTS: u64 = 5;
+/// By one part in so many, the forwarded responses of all keyspaces may exceed a full budget.
+const EXCESS_PARTS: u64 = 4;
 
 fn returning_ops(txn: &Txn) -> u64 {
     let of_op = |op: &Op| match op {
@@ -125,7 +127,10 @@ impl Member {
             return Ok(Box::new(reserved));
         }
         // The share is free again once the response has come, so it does not bound those that wait for their clients.
-        let tenant = (!self.budget().is_heavy(account)).then(|| self.0.tenants.get(account.0));
+        let usage = self.budget().usage();
+        let may_exceed =
+            usage.used < usage.capacity + usage.capacity / EXCESS_PARTS && !self.budget().is_heavy(account);
+        let tenant = may_exceed.then(|| self.0.tenants.get(account.0));
         match tenant.and_then(|tenant| tenant.hold(ClientPool::Messages, self.0.client_pools.requests, bytes)) {
             Some(share) => Ok(Box::new(share)),
             None => Ok(Box::new(self.budget().reserve(self, account, bytes).await?)),
