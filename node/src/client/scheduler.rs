@@ -8,10 +8,10 @@ mod rounds;
 use althing_api::{ConnectionKeyspace, ConnectionScheduler};
 use althing_routing::tenants::Tenants;
 use althing_shard::map::KeyspaceId;
-use rounds::{COST_MIN, ClientRounds, TaskClaim};
+use rounds::{COST_MIN, ClientRounds, EXCESS_MIN, TaskClaim};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -35,34 +35,53 @@ struct SchedulerState {
 }
 
 /// The scheduler of one thread.
-#[derive(Clone)]
-pub(super) struct ClientScheduler(Arc<Mutex<SchedulerState>>);
+pub(super) struct ClientScheduler {
+    state: Mutex<SchedulerState>,
+    /// [`ClientRounds::allowance`] at the last change, and what tasks have taken since, in nanoseconds. They spare most polls the lock.
+    allowance: AtomicU64,
+    unreported: AtomicU64,
+}
+
+const fn nanos(time: Duration) -> u64 {
+    time.as_secs() * 1_000_000_000 + time.subsec_nanos() as u64
+}
 
 impl ClientScheduler {
     /// Runs for as long as the current runtime.
-    pub(super) fn start(tenants: Arc<Tenants>) -> Self {
-        let scheduler = Self(Arc::new(Mutex::new(SchedulerState {
-            rounds: Rounds::new(tenants.shares()),
-            dispatcher: None,
-        })));
-        tokio::spawn(scheduler.clone().dispatch(tenants));
+    pub(super) fn start(tenants: Arc<Tenants>) -> Arc<Self> {
+        let scheduler = Arc::new(Self {
+            state: Mutex::new(SchedulerState {
+                rounds: Rounds::new(tenants.shares()),
+                dispatcher: None,
+            }),
+            allowance: AtomicU64::new(0),
+            unreported: AtomicU64::new(0),
+        });
+        tokio::spawn(Arc::clone(&scheduler).dispatch(tenants));
         scheduler
     }
 
-    pub(super) fn connection(&self, keyspace: ConnectionKeyspace) -> ScheduledConnection {
+    pub(super) fn connection(self: &Arc<Self>, keyspace: ConnectionKeyspace) -> ScheduledConnection {
         ScheduledConnection {
-            scheduler: self.clone(),
+            scheduler: Arc::clone(self),
             keyspace,
         }
     }
 
     fn state(&self) -> MutexGuard<'_, SchedulerState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state
+            .rounds
+            .spend(Duration::from_nanos(self.unreported.swap(0, Ordering::Relaxed)));
+        self.allowance.store(0, Ordering::Relaxed);
+        state
     }
 
+    #[inline(never)]
     fn change(&self, change: impl FnOnce(&mut Rounds)) {
         let mut state = self.state();
         change(&mut state.rounds);
+        self.allowance.store(nanos(state.rounds.allowance()), Ordering::Relaxed);
         if state.rounds.is_due()
             && let Some(dispatcher) = state.dispatcher.take()
         {
@@ -71,7 +90,7 @@ impl ClientScheduler {
         }
     }
 
-    async fn dispatch(self, tenants: Arc<Tenants>) {
+    async fn dispatch(self: Arc<Self>, tenants: Arc<Tenants>) {
         loop {
             let round = poll_fn(|context| {
                 let mut state = self.state();
@@ -97,7 +116,7 @@ impl ClientScheduler {
 }
 
 pub(super) struct ScheduledConnection {
-    scheduler: ClientScheduler,
+    scheduler: Arc<ClientScheduler>,
     keyspace: ConnectionKeyspace,
 }
 
@@ -111,7 +130,7 @@ impl ConnectionScheduler for ScheduledConnection {
     fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let turn = TaskTurn {
             connection: Arc::clone(self),
-            expected: COST_MIN,
+            expected_nanos: nanos(COST_MIN),
             is_released: None,
         };
         tokio::spawn(ScheduledTask { task, turn }).abort_handle()
@@ -128,14 +147,21 @@ impl ConnectionScheduler for ScheduledConnection {
 struct TaskTurn {
     connection: Arc<ScheduledConnection>,
     /// What its last poll took.
-    expected: Duration,
+    expected_nanos: u64,
     /// Only while it is deferred.
     is_released: Option<Arc<AtomicBool>>,
 }
 
 impl TaskTurn {
     /// Whether the task runs now. If not, it is woken in a later round.
+    #[inline]
     fn begin(&mut self, waker: &Waker) -> bool {
+        let is_free = self.is_released.is_none() && self.connection.scheduler.allowance.load(Ordering::Relaxed) > 0;
+        is_free || self.claim(waker)
+    }
+
+    #[inline(never)]
+    fn claim(&mut self, waker: &Waker) -> bool {
         let claim = match self.is_released.take_if(|flag| flag.load(Ordering::Relaxed)) {
             Some(_) => TaskClaim::Released,
             None if self.is_released.is_some() => return false,
@@ -149,20 +175,27 @@ impl TaskTurn {
             waker: waker.clone(),
             is_released: Arc::clone(self.is_released.insert(Arc::default())),
         };
-        connection
-            .scheduler
-            .change(|rounds| rounds.defer(connection.keyspace(), claim, task, self.expected));
+        connection.scheduler.change(|rounds| {
+            rounds.defer(
+                connection.keyspace(),
+                claim,
+                task,
+                Duration::from_nanos(self.expected_nanos),
+            )
+        });
         false
     }
 
+    #[inline]
     fn end(&mut self, took: Duration) {
-        let (connection, expected) = (
-            &self.connection,
-            std::mem::replace(&mut self.expected, took.max(COST_MIN)),
-        );
-        connection
-            .scheduler
-            .change(|rounds| rounds.charge(connection.keyspace(), expected, took));
+        let (scheduler, expected) = (&self.connection.scheduler, self.expected_nanos);
+        self.expected_nanos = nanos(took).max(nanos(COST_MIN));
+        let unreported = scheduler.unreported.load(Ordering::Relaxed) + nanos(took);
+        if unreported < scheduler.allowance.load(Ordering::Relaxed) && nanos(took) < expected + nanos(EXCESS_MIN) {
+            scheduler.unreported.store(unreported, Ordering::Relaxed);
+        } else {
+            scheduler.change(|rounds| rounds.charge(self.connection.keyspace(), Duration::from_nanos(expected), took));
+        }
     }
 }
 

@@ -13,7 +13,11 @@ const SLICE_OF_ONE: Duration = Duration::from_millis(32);
 /// What a task is expected to take at least.
 pub(super) const COST_MIN: Duration = Duration::from_micros(10);
 /// By how much a task must exceed its expected cost to be charged for the rest.
-const EXCESS_MIN: Duration = Duration::from_micros(100);
+pub(super) const EXCESS_MIN: Duration = Duration::from_micros(100);
+
+/// While more tasks wait than a round takes, only one round in so many has pieces. Otherwise the tasks that send them would pile up, and
+/// a keyspace's small requests would stand in its line behind them.
+const ROUNDS_PER_PIECE_MAX: u32 = 8;
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
@@ -37,6 +41,7 @@ pub(super) struct ClientRounds<T, P> {
     pieces: FairQueue<P>,
     /// Charged when the round ends: until then others may not wait yet, and the queue would forget it.
     excess: Vec<(KeyspaceId, Duration)>,
+    rounds_without_piece: u32,
 }
 
 impl<T, P> ClientRounds<T, P> {
@@ -47,6 +52,7 @@ impl<T, P> ClientRounds<T, P> {
             tasks: FairQueue::default(),
             pieces: FairQueue::default(),
             excess: Vec::new(),
+            rounds_without_piece: 0,
         }
     }
 
@@ -70,6 +76,20 @@ impl<T, P> ClientRounds<T, P> {
 
     pub(super) fn defer_piece(&mut self, keyspace: KeyspaceId, piece: P) {
         self.pieces.push(keyspace, piece);
+    }
+
+    /// Counts tasks that took about what was expected.
+    pub(super) fn spend(&mut self, took: Duration) {
+        self.spent += took;
+    }
+
+    /// What tasks may take before anything is to be decided.
+    pub(super) fn allowance(&self) -> Duration {
+        if self.is_due() {
+            Duration::ZERO
+        } else {
+            self.slice() / 2 - self.spent
+        }
     }
 
     pub(super) fn charge(&mut self, keyspace: KeyspaceId, expected: Duration, took: Duration) {
@@ -100,8 +120,13 @@ impl<T, P> ClientRounds<T, P> {
             left = left.saturating_sub(expected);
             tasks.push(task);
         }
-        // Long rounds have more pieces, so that large responses keep about a tenth of a busy thread.
         let length = std::mem::take(&mut self.spent).min(self.slice());
+        self.rounds_without_piece += 1;
+        if !self.tasks.is_empty() && self.rounds_without_piece < ROUNDS_PER_PIECE_MAX {
+            return (tasks, Vec::new());
+        }
+        self.rounds_without_piece = 0;
+        // Long rounds have more pieces, so that large responses keep their part of a busy thread.
         let pieces = (0..=micros(length) / micros(SLICE)).map_while(|_| {
             let (keyspace, piece) = self.pieces.pop(|_| true)?;
             self.pieces.charge(keyspace, self.shares.weight_of(keyspace), 1);
@@ -129,11 +154,9 @@ mod tests {
             rounds.defer(keyspace, TaskClaim::Woken, keyspace, SLICE_OF_ONE / 4);
             rounds.defer_piece(keyspace, keyspace);
         }
-        assert_eq!(
-            rounds.begin(Arc::default()),
-            (vec![NOISY, QUIET, NOISY, NOISY], vec![NOISY])
-        );
-        assert_eq!(rounds.begin(Arc::default()), (vec![NOISY; 4], vec![QUIET]));
+        assert_eq!(rounds.begin(Arc::default()), (vec![NOISY, QUIET, NOISY, NOISY], vec![]));
+        let pieces = (1..2 * ROUNDS_PER_PIECE_MAX).flat_map(|_| rounds.begin(Arc::default()).1);
+        assert_eq!(Vec::from_iter(pieces), [NOISY, QUIET]);
         assert!(rounds.admits(TaskClaim::Released) && !rounds.admits(TaskClaim::Woken));
     }
 
