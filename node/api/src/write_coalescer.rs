@@ -21,6 +21,9 @@ use std::time::Duration;
 /// Most bytes held back: h2's largest frame with its header.
 const HELD_BYTES_MAX: usize = (16 << 10) + 64;
 
+/// A larger buffer is released after each flush: most connections are idle.
+const IDLE_BYTES_MAX: usize = 1 << 10;
+
 /// Writes of at least this size are not copied: they go to the socket at once, together with what is held. From here on
 /// the copy costs more than the system call that a later merge might save.
 const UNCOPIED_BYTES_MIN: usize = 8 << 10;
@@ -176,6 +179,9 @@ impl<T: Write + Unpin> Write for WriteCoalescer<T> {
             return Poll::Pending;
         }
         ready!(this.send(context))?;
+        if this.held.capacity() > IDLE_BYTES_MAX {
+            this.held = Vec::new();
+        }
         Pin::new(&mut this.io).poll_flush(context)
     }
 

@@ -9,6 +9,10 @@ use std::time::Duration;
 /// Shortest interval between two bookmarks of one watch, as in etcd.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
+/// All streams look at the same moments, if their interval has so many. Waking a thread costs as much as several notifications.
+const TICK: Duration = Duration::from_millis(50);
+const TICKS_MIN: u32 = 50;
+
 /// The bookmarks of one stream.
 pub(super) struct Bookmarks {
     interval: Duration,
@@ -42,7 +46,12 @@ impl Bookmarks {
 
     /// When to look next.
     pub(super) fn next_due(&self) -> Option<Now> {
-        self.due.first().map(|(at, _)| *at)
+        let (at, _) = self.due.first()?;
+        Some(if self.interval >= TICK * TICKS_MIN {
+            at.next_tick(TICK)
+        } else {
+            *at
+        })
     }
 
     /// Sets when to look at a watch next. `before`: the time that was set for it until now.

@@ -56,6 +56,9 @@ impl Arrivals {
     /// What becomes of the first one now, if that is known. `admit` asks the keyspace for a place
     /// ([`crate::keyspace::WatchStream::admit`]).
     pub(super) fn step(&mut self, now: Instant, admit: impl FnOnce() -> Option<Duration>) -> Option<Outcome> {
+        if self.waiting.is_empty() {
+            self.waiting.shrink_to_fit();
+        }
         if self.due(now)? > now {
             return None;
         }

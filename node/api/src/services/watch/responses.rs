@@ -110,6 +110,10 @@ impl Responses {
 
     /// The next response, if there is one to send.
     pub(super) fn pop(&mut self) -> Option<WatchResponse> {
+        if self.ready.is_empty() && self.creations.is_empty() {
+            // Most streams are idle.
+            (self.ready, self.creations) = Default::default();
+        }
         self.ready.pop_front()
     }
 
