@@ -64,6 +64,7 @@ sections:
       WritesRefused: A member is out of space or memory, or a keyspace is at its quota.
       FullSoon: A volume is forecast to fill within a day.
       QuotasOvercommitted: The quotas of a member's keyspaces add up to more than its volume.
+      ConnectionsOvercommitted: If one member stopped, the others would lack room for its clients' connections.
       NoMemberAnswers: Free space is unknown.
       NodeEach NodeShared OneVoter: Each voter has its own node; some share one safely; there is nothing to spread.
       OneNodeHoldsQuorum: Losing one node would cost the quorum.

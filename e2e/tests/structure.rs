@@ -518,6 +518,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
         "client",
         &[
             "clock",
+            "diagnostics",
             "health",
             "net",
             "node_info",

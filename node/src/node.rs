@@ -14,6 +14,7 @@ pub use repair::RepairError;
 pub(crate) use start_options::StartOptions;
 
 use crate::admin;
+use crate::client::balancer;
 use crate::client::endpoints::Endpoints;
 use crate::client::keyspace_names::MetaKeyspaceNames;
 use crate::client::port::ClientPort;
@@ -442,6 +443,7 @@ impl Node {
         tasks.spawn(allocator_purge::run(setup.memory_limit.total()));
         tasks.spawn(Arc::clone(&member).count_clients(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
+        tasks.spawn(balancer::run(Arc::clone(&member), Arc::clone(&layer)));
         let initial_peers = setup.config.initial_peers.clone();
         let peers_each = connections.peers.div_ceil(ports.peers.len());
         for port in ports.peers {
@@ -565,12 +567,15 @@ impl Node {
         });
     }
 
-    /// Goes down in order. Takes at most about the sum of the timeouts for the handover and for clients' requests, and the last sync.
+    /// Goes down in order. Takes at most about the sum of the timeouts for the handover and for clients, and the last sync.
     pub async fn shutdown(mut self) {
         tracing::info!("shutting down");
         // Not ready first: clients that watch it go elsewhere, and all others are still served.
         self.member.health.drain();
         self.clients.health.shut_down().await;
+        if !self.transport.peers.connected().is_empty() {
+            self.clients.thin_out().await;
+        }
         // Then leadership, while requests still come in: the new leaders take them, and no client waits for an election.
         self.replicas.hand_over().await;
         // Then no new requests or connections, and the end of those there are.

@@ -1,5 +1,7 @@
 //! Clients' connections: more than a process has file descriptors, and their end when it stops.
 
+mod balance;
+
 use crate::keyspaces::{asked, channel, put};
 use crate::many_tenants::create_as;
 use crate::support::requests::{changes_of, next, open};

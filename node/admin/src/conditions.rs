@@ -79,6 +79,8 @@ pub enum MemberConditionKind {
     SteppedBack,
     /// It has suspended replicas, whose next entries it cannot apply.
     ShardSuspended,
+    /// The other members lack room for its clients' connections.
+    ConnectionsOvercommitted,
     /// One of a later release.
     #[serde(other)]
     Unknown,
@@ -100,7 +102,12 @@ impl MemberCondition {
             Kind::VolumeFull => "the volume is almost full: writes are refused: ",
             Kind::MemoryFull => "writes are refused: ",
             Kind::QuotasOvercommitted => OVERCOMMITTED_PREFIX,
-            Kind::NotReady | Kind::ConnectionsFull | Kind::SteppedBack | Kind::ShardSuspended | Kind::Unknown => "",
+            Kind::NotReady
+            | Kind::ConnectionsFull
+            | Kind::ConnectionsOvercommitted
+            | Kind::SteppedBack
+            | Kind::ShardSuspended
+            | Kind::Unknown => "",
         };
         format!("{prefix}{}", self.message)
     }

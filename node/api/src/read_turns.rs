@@ -5,6 +5,8 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -15,11 +17,22 @@ const TURN_BYTES: usize = 32 << 10;
 pub(crate) struct YieldingSocket<S> {
     socket: S,
     read: usize,
+    /// Bytes that the socket has taken.
+    written: Arc<AtomicU64>,
 }
 
 impl<S> YieldingSocket<S> {
-    pub(crate) fn new(socket: S) -> Self {
-        Self { socket, read: 0 }
+    pub(crate) fn new(socket: S, written: Arc<AtomicU64>) -> Self {
+        Self {
+            socket,
+            read: 0,
+            written,
+        }
+    }
+
+    fn count(&self, bytes: usize) -> usize {
+        self.written.fetch_add(bytes as u64, Ordering::Relaxed);
+        bytes
     }
 }
 
@@ -44,7 +57,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for YieldingSocket<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for YieldingSocket<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(context, bytes)
+        Pin::new(&mut self.socket)
+            .poll_write(context, bytes)
+            .map_ok(|bytes| self.count(bytes))
     }
 
     fn poll_write_vectored(
@@ -52,7 +67,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for YieldingSocket<S> {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write_vectored(context, parts)
+        Pin::new(&mut self.socket)
+            .poll_write_vectored(context, parts)
+            .map_ok(|bytes| self.count(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {

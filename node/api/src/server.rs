@@ -267,7 +267,9 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         // Calls of KV are short and frequent, and an extension costs an allocation.
         if !request.uri().path().starts_with("/etcdserverpb.KV/") {
-            request.extensions_mut().insert(Closing(self.closing.clone()));
+            request
+                .extensions_mut()
+                .insert(Closing(self.closing.clone(), self.port_service.control()));
             if let Some(address) = self.port_service.address() {
                 request.extensions_mut().insert(address);
             }
@@ -356,12 +358,15 @@ pub async fn serve_scheduled<S, C>(
             port_service.max_concurrent_streams(),
         );
         let socket = WriteCoalescer::new(
-            TokioIo::new(AnyAuthority::new(YieldingSocket::new(socket))),
+            TokioIo::new(AnyAuthority::new(YieldingSocket::new(
+                socket,
+                Arc::clone(&unsent.written),
+            ))),
             pongs.clone(),
         );
         // Pinned within its task, it would be there twice.
         let mut connection = Box::pin(http.serve_connection(socket, service).into_owned());
-        let mut ending = ending.clone();
+        let (mut ending, entry) = (ending.clone(), port_service.list_connection());
         let task = scheduler.spawn(async move {
             let signals = async {
                 tokio::select! {
@@ -374,6 +379,7 @@ pub async fn serve_scheduled<S, C>(
                 biased;
                 ended = connection.as_mut() => ended,
                 deadline = when_woken(signals) => {
+                    drop(entry);
                     close.send_replace(true);
                     connection.as_mut().graceful_shutdown();
                     tokio::select! {
@@ -397,7 +403,8 @@ pub async fn serve_scheduled<S, C>(
 
 /// Polls a future only after its own wake-ups, and not for each request of the connection whose task it shares.
 fn when_woken<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    let mut set = FuturesUnordered::from_iter([future]);
+    // Boxed, because the set has room for a second one.
+    let mut set = FuturesUnordered::from_iter([Box::pin(future)]);
     async move { set.select_next_some().await }
 }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use prost::Message;
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::task::AbortHandle;
@@ -21,6 +22,9 @@ pub(crate) const UNCOUNTED_BYTES: usize = 4 << 10;
 const LOOK: Duration = Duration::from_millis(500);
 /// Looks that find the same piece unsent, after which the client counts as stalled: before a waiting range is refused.
 const STALLED_LOOKS: u32 = 6;
+/// The same for a client that takes [`FLOWING_BYTES`] between two looks. Its streams take turns, so with hundreds of them no piece ends soon.
+const FLOWING_LOOKS: u32 = 60;
+const FLOWING_BYTES: u64 = 256 << 10;
 /// Copies of a response in JSON or with compression: encoded, decoded, and written in base64 to a buffer that grows.
 const COPIES: usize = 4;
 /// Bytes of a key in each of them, beside the key and its value.
@@ -48,6 +52,8 @@ pub(crate) fn guarded(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
 pub(crate) struct UnsentPieces {
     pub(crate) scheduler: Arc<dyn ConnectionScheduler>,
     numbers: Mutex<PieceNumbers>,
+    /// Bytes of all its streams.
+    pub(crate) written: Arc<AtomicU64>,
     pub(crate) connection: OnceLock<AbortHandle>,
 }
 
@@ -56,6 +62,25 @@ struct PieceNumbers {
     unsent: BTreeSet<u64>,
     last: u64,
     is_watched: bool,
+}
+
+/// What the looks at a connection have found.
+#[derive(Default)]
+struct StallDetector {
+    oldest: u64,
+    written: u64,
+    /// In a row with this oldest piece, and of those the last ones without a flow.
+    looks: (u32, u32),
+}
+
+impl StallDetector {
+    fn is_stalled(&mut self, oldest: u64, written: u64) -> bool {
+        let (same, still) = if oldest == self.oldest { self.looks } else { (0, 0) };
+        let flows = same > 0 && written - self.written >= FLOWING_BYTES;
+        let looks = (same.saturating_add(1), if flows { 0 } else { still.saturating_add(1) });
+        *self = Self { oldest, written, looks };
+        looks.0 >= FLOWING_LOOKS || looks.1 >= STALLED_LOOKS
+    }
 }
 
 struct PieceGuard(Arc<UnsentPieces>, u64);
@@ -71,6 +96,7 @@ impl UnsentPieces {
         Self {
             scheduler,
             numbers: Mutex::default(),
+            written: Arc::default(),
             connection: OnceLock::new(),
         }
     }
@@ -98,12 +124,13 @@ impl UnsentPieces {
     }
 
     async fn watch(self: Arc<Self>, memory: Arc<dyn ResponseMemory>) {
-        let (mut before, mut looks) = (0, 0_u32);
-        while looks < STALLED_LOOKS || !memory.is_contended() {
+        let mut detector = StallDetector::default();
+        loop {
             tokio::time::sleep(LOOK).await;
             let Some(oldest) = self.oldest() else { return };
-            looks = if oldest == before { looks.saturating_add(1) } else { 1 };
-            before = oldest;
+            if detector.is_stalled(oldest, self.written.load(Ordering::Relaxed)) && memory.is_contended() {
+                break;
+            }
         }
         if let Some(connection) = self.connection.get() {
             tracing::info!("closing a client connection: it does not read, and other requests wait for memory");
@@ -203,5 +230,22 @@ pub(crate) struct EncodedHold {
 impl From<MemoryHold> for EncodedHold {
     fn from(hold: MemoryHold) -> Self {
         Self { _hold: Arc::new(hold) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_that_reads_other_streams_has_more_time_for_a_piece() {
+        let stalled_at = |pieces: u64, bytes: u64| {
+            let mut detector = StallDetector::default();
+            (1..100).find(|look| detector.is_stalled(1 + look * pieces, look * bytes))
+        };
+        assert_eq!(
+            [stalled_at(0, 100), stalled_at(0, FLOWING_BYTES), stalled_at(1, 100)],
+            [Some(6), Some(60), None]
+        );
     }
 }

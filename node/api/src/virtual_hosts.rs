@@ -14,6 +14,7 @@ use crate::client_certificate::{ClientCertificate, CommonName};
 use crate::errors::status_of;
 use crate::keyspace::{KeyspaceError, MemoryHold};
 use crate::keyspace_names::{KeyspaceNames, NameStatus};
+use crate::open_connections::{ConnectionControl, ConnectionEntry, OpenConnections};
 use crate::scheduling::ConnectionKeyspace;
 use crate::server::{ClientServer, is_probe};
 use http::Request;
@@ -25,7 +26,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -71,8 +72,9 @@ struct NamedConnection {
     confirmed: ConfirmedName,
     /// Counts it for the keyspace of its first request.
     hold: OnceLock<MemoryHold>,
-    keyspace: ConnectionKeyspace,
-    refused: Notify,
+    control: Arc<ConnectionControl>,
+    /// The first `:authority` with its [`label`]. Clients send the same with each request.
+    first_host: OnceLock<(Box<str>, Option<Box<str>>)>,
     /// See [`PortService::with_identified_flag`].
     is_identified: Option<Arc<AtomicBool>>,
 }
@@ -87,6 +89,20 @@ impl NamedConnection {
         })
     }
 
+    /// The [`label`] of a request's host.
+    fn label_of<B>(&self, request: &Request<B>) -> Option<Cow<'_, str>> {
+        let parse = || label(&host(request)?).map(Cow::into_owned);
+        if let Some(authority) = request.uri().authority().map(Authority::as_str) {
+            let (first, label) = self
+                .first_host
+                .get_or_init(|| (authority.into(), parse().map(Box::from)));
+            if **first == *authority {
+                return label.as_deref().map(Cow::Borrowed);
+            }
+        }
+        parse().map(Cow::Owned)
+    }
+
     fn call(&self, server: &ClientServer, request: Request<Incoming>) -> ResponseFuture {
         // A client of another keyspace is refused by the server, and takes nothing of this one.
         let is_stranger = || {
@@ -95,12 +111,12 @@ impl NamedConnection {
         };
         if self.hold.get().is_none() && !is_stranger() {
             let Some(hold) = server.connect(&request) else {
-                self.refused.notify_one();
+                self.control.dismissed.notify_one();
                 return server.refuse(request, &beyond_share("connections"));
             };
             // Another request may have been first.
             let _ = self.hold.set(hold);
-            self.keyspace.set(server.keyspace_id());
+            self.control.keyspace.set(server.keyspace_id());
             if let Some(flag) = &self.is_identified {
                 flag.store(true, Ordering::Relaxed);
             }
@@ -158,9 +174,8 @@ impl VirtualHosts {
     }
 
     /// The server of the keyspace that a request is for, or the name that [`VirtualHosts::resolve`] has to look into.
-    fn server<B>(&self, request: &Request<B>, confirmed: &ConfirmedName) -> Result<ClientServer, String> {
-        let host = host(request);
-        let Some(name) = host.as_deref().and_then(label) else {
+    fn server<B>(&self, request: &Request<B>, connection: &NamedConnection) -> Result<ClientServer, String> {
+        let Some(name) = connection.label_of(request) else {
             return Ok(self.0.default.clone());
         };
         if let Some(server) = self.listed(&name) {
@@ -168,7 +183,8 @@ impl VirtualHosts {
         }
         match &self.0.names {
             Some(names)
-                if name != self.0.default.keyspace() && confirmed.version_of(&name) != Some(names.version()) =>
+                if name != self.0.default.keyspace()
+                    && connection.confirmed.version_of(&name) != Some(names.version()) =>
             {
                 Err(name.into_owned())
             }
@@ -253,6 +269,7 @@ pub struct PortService {
     /// Where the connection comes from, if that is known.
     address: Option<ClientAddress>,
     connection: Arc<NamedConnection>,
+    open_connections: Option<Arc<OpenConnections>>,
 }
 
 /// The address of a client, as an extension of its requests.
@@ -315,6 +332,7 @@ impl PortService {
             certificate: None,
             address: None,
             connection: Arc::default(),
+            open_connections: None,
         };
         (service, PortGuard(PortSignals { close, revoke }))
     }
@@ -344,6 +362,23 @@ impl PortService {
         }
     }
 
+    /// The same for connections that are listed there.
+    #[must_use]
+    pub fn listed_in(self, open_connections: Arc<OpenConnections>) -> Self {
+        Self {
+            open_connections: Some(open_connections),
+            ..self
+        }
+    }
+
+    pub(crate) fn list_connection(&self) -> Option<ConnectionEntry> {
+        Some(self.open_connections.as_ref()?.add(self.control()))
+    }
+
+    pub(crate) fn control(&self) -> Arc<ConnectionControl> {
+        Arc::clone(&self.connection.control)
+    }
+
     /// The same for a new connection, which has confirmed no name.
     pub(crate) fn for_connection(&self) -> Self {
         let mut service = Self {
@@ -352,13 +387,13 @@ impl PortService {
         };
         service.open.mark_unchanged();
         if let Behind::One(server) = &self.behind {
-            service.connection.keyspace.set(server.keyspace_id());
+            service.connection.control.keyspace.set(server.keyspace_id());
         }
         service
     }
 
     pub(crate) fn keyspace(&self) -> ConnectionKeyspace {
-        self.connection.keyspace.clone()
+        self.connection.control.keyspace.clone()
     }
 
     /// The address of the client.
@@ -408,13 +443,13 @@ impl PortService {
         next_deadline(&mut self.revoked).await
     }
 
-    /// Returns when the [`PortGuard`] is dropped or closes connections, or the connection's keyspace has refused it. After a
+    /// Returns when the [`PortGuard`] is dropped or closes connections, or the connection is dismissed. After a
     /// revocation it returns the time at which the connection ends.
     pub(crate) async fn shut(&mut self) -> Option<Instant> {
         tokio::select! {
             deadline = next_deadline(&mut self.revoked) => Some(deadline),
             _ = self.open.changed() => None,
-            () = self.connection.refused.notified() => None,
+            () = self.connection.control.dismissed.notified() => None,
         }
     }
 }
@@ -434,7 +469,7 @@ impl hyper::service::Service<Request<Incoming>> for PortService {
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         match &self.behind {
             Behind::One(server) => server.call(request),
-            Behind::ByName(virtual_hosts) => match virtual_hosts.server(&request, &self.connection.confirmed) {
+            Behind::ByName(virtual_hosts) => match virtual_hosts.server(&request, &self.connection) {
                 Ok(server) => self.connection.call(&server, request),
                 Err(name) => {
                     let (virtual_hosts, connection) = (virtual_hosts.clone(), Arc::clone(&self.connection));
@@ -465,11 +500,8 @@ mod tests {
             }
             request
         };
-        let named = |uri, header| {
-            let request = request(uri, header);
-            let host = host(&request)?;
-            label(&host).map(Cow::into_owned)
-        };
+        let connection = NamedConnection::default();
+        let named = |uri, header| connection.label_of(&request(uri, header));
         for (uri, header, expected) in [
             ("http://orders/x", "", Some("orders")),
             ("http://orders:2379/x", "", Some("orders")),

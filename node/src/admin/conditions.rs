@@ -46,6 +46,7 @@ pub(super) fn of_member(context: &Context, not_ready: String) -> Vec<MemberCondi
             Kind::QuotasOvercommitted,
             overcommitment(&shard_map.state, member.node.me, volume_bytes),
         ),
+        (Kind::ConnectionsOvercommitted, member.client_slots.overcommitment()),
     ];
     if !member.health.takes_clients() {
         // Why it serves nothing is graver.

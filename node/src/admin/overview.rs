@@ -8,6 +8,7 @@ use super::layout_view::{ObservedGroups, lags, loads};
 use super::splits::Suggestions;
 use crate::diagnostics::descriptions::{Describer, Question, Unsaid};
 use crate::platform::member::Member;
+use crate::service::connection_report::ConnectionReport;
 use althing_admin::activity::Activity;
 use althing_admin::overview::{ClusterRole, MemberOverview, Overview, ShardLoad};
 use althing_admin::{LayoutStatus, NodeStatus, paths};
@@ -62,6 +63,9 @@ impl Describer for Context {
             Question::Status => serde_json::to_vec(&node_status(self, Vec::new())),
             Question::Layout => serde_json::to_vec(&shards(self, observe(self).await)),
             Question::Activity => serde_json::to_vec(&of_this_member(self)),
+            Question::Connections => {
+                serde_json::to_vec(&ConnectionReport::of(&self.member, &self.shard_maps.current()))
+            }
             Question::Takeover => serde_json::to_vec(&self.member.takeover.status()),
             Question::TakeoverCheck => serde_json::to_vec(&self.member.takeover.check()),
             Question::Disruption(id) => serde_json::to_vec(&super::disruption::impacts(self, MemberId(id))),

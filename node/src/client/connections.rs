@@ -29,14 +29,14 @@ type Slot = (OwnedSemaphorePermit, Option<TenantConnection>);
 /// A connection on its way to a thread, its slot, and the service of the port that accepted it.
 pub(crate) type Arrival = (DetachedConnection, Slot, Option<AnonymousVisit>, PortService);
 
-/// Accepts connections for `port_service` until the task is aborted. Without a free slot it accepts none: the descriptors
+/// Accepts connections for `port_service` until the member stops. Without a free slot it accepts none: the descriptors
 /// and the memory that are left are for the log, the state store and peers. If the port is that of `tenant` and has as many
 /// connections as it may have, a new one is closed. Clients of gRPC take that for a server that is not there yet, and come back
 /// after ever longer pauses. Connections whose keyspace is not known have one share, in which the oldest gives way to a new one.
 pub(crate) async fn accept(
     mut acceptor: Acceptor,
     worker_queues: Vec<mpsc::Sender<Arrival>>,
-    mut port_service: PortService,
+    port_service: PortService,
     client_slots: Arc<ConnectionSlots>,
     (tenants, tenant): (Arc<Tenants>, Option<Arc<Tenant>>),
 ) {
@@ -48,10 +48,13 @@ pub(crate) async fn accept(
     });
     // They end with the port. Each has a slot.
     let mut greetings = JoinSet::new();
+    let mut port_service = port_service.listed_in(Arc::clone(&client_slots.open));
+    let mut is_accepting = client_slots.is_accepting.subscribe();
     loop {
         // A handshake has the authorities of the moment of `accept`. So every later revocation applies to its connection.
         let (socket, client) = tokio::select! {
             biased;
+            _ = is_accepting.wait_for(|is_accepting| !is_accepting) => break,
             _ = port_service.revocation() => continue,
             accepted = acceptor.accept() => accepted,
         };
@@ -65,6 +68,8 @@ pub(crate) async fn accept(
             dealer.deal(accepted, slot).await;
         }
     }
+    drop(acceptor);
+    while greetings.join_next().await.is_some() {}
 }
 
 /// Deals out the connections of a port.

@@ -13,6 +13,7 @@ use crate::net::connection_limits::ConnectionSlots;
 use crate::net::socket_options::Caller;
 use crate::net::tls::{KeyspaceClients, PortTls};
 use crate::platform::ShardMapCache;
+use crate::service::connection_report::holders;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::{KeyspaceObserver, RequestObserver};
 use althing_api::health::HealthSwitch;
@@ -57,9 +58,8 @@ pub(crate) struct Wanted {
 /// The endpoints that the shard map wants. A keyspace that is being made or dropped has one too: what is meant for it must not end up
 /// in the default one. The `outdated` ones get no port.
 fn wanted(shard_map: &ShardMap, member: MemberId, outdated: &BTreeSet<String>) -> BTreeMap<String, Wanted> {
-    let shards = shard_map.state.shards.values();
-    let here = shards.filter(|shard| !shard.sequencer && shard.replicas.contains(&member));
-    let held: BTreeSet<KeyspaceId> = here.map(|shard| shard.keyspace).collect();
+    let here = holders(shard_map).filter(|(_, holder)| *holder == member);
+    let held: BTreeSet<KeyspaceId> = here.map(|(keyspace, _)| keyspace).collect();
     let keyspaces = shard_map.visible().map(|(id, record)| {
         let wanted = Wanted {
             id: id.0,

@@ -1,5 +1,6 @@
 //! The client ports: connections, keyspaces that have a name or a port of their own, and whether this member is ready.
 
+pub(crate) mod balancer;
 pub(crate) mod connections;
 pub(crate) mod endpoints;
 pub(crate) mod keyspace_names;

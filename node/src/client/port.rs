@@ -24,11 +24,19 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long clients are still served after they were asked to leave: longer than watches wait for their last progress notification.
 const DISMISSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
+/// So many connections leave a stopping member at once.
+const LAST_CONNECTIONS_MAX: usize = 64;
+/// Before that 400 a second do, or more if it would take over eight seconds.
+const THINNING_INTERVAL: Duration = Duration::from_millis(20);
+const THINNING_BATCH_MIN: usize = 8;
+const THINNING_STEPS_MAX: usize = 400;
+
 /// The client port. Every worker thread serves a part of its connections.
 pub(crate) struct ClientPort {
     /// The health service of the default keyspace.
     pub(crate) health: HealthSwitch,
     accepting: Vec<AbortHandle>,
+    client_slots: Arc<ConnectionSlots>,
     /// Tells the port to finish, on each thread.
     drain: watch::Sender<bool>,
     serving: Vec<JoinHandle<()>>,
@@ -94,6 +102,7 @@ impl ClientPort {
         let port = Self {
             health,
             accepting,
+            client_slots: Arc::clone(&client_slots),
             drain,
             serving,
             _open: open,
@@ -115,8 +124,21 @@ impl ClientPort {
         (port, endpoints)
     }
 
+    /// With many connections: accepts no more, and sends their clients away at a pace that the other members can take.
+    pub(crate) async fn thin_out(&self) {
+        let open = &self.client_slots.open;
+        let batch = open.count().div_ceil(THINNING_STEPS_MAX).max(THINNING_BATCH_MIN);
+        let mut pace = tokio::time::interval(THINNING_INTERVAL);
+        while open.count() > LAST_CONNECTIONS_MAX {
+            self.client_slots.is_accepting.send_replace(false);
+            open.dismiss(batch);
+            pace.tick().await;
+        }
+    }
+
     /// Accepts no more connections, asks all clients to leave, and gives them a moment.
     pub(crate) async fn dismiss(&self) {
+        self.client_slots.is_accepting.send_replace(false);
         self.accepting.iter().for_each(AbortHandle::abort);
         self.drain.send_replace(true);
         // `finish` waits for the others.

@@ -35,6 +35,8 @@ pub(crate) enum Question {
     TakeoverCheck,
     /// What a disruption of the member with this id does to its shards.
     Disruption(u64),
+    /// Its clients' connections.
+    Connections,
 }
 
 /// A question as it is sent.

@@ -5,6 +5,7 @@
 
 use crate::net::connection::Connection;
 use crate::net::places::{Visit, Visits};
+use althing_api::OpenConnections;
 use rustix::process::{Resource, getrlimit};
 use std::io;
 use std::pin::Pin;
@@ -84,6 +85,11 @@ pub(crate) struct ConnectionSlots {
     pub(crate) traffic: Arc<Traffic>,
     /// The open ports of keyspaces, whose connections share these slots.
     pub(crate) keyspace_ports: watch::Sender<Vec<u16>>,
+    pub(crate) open: Arc<OpenConnections>,
+    /// Turns `false` when the member stops, which closes all listeners.
+    pub(crate) is_accepting: watch::Sender<bool>,
+    /// Whether the other members lack slots for these connections.
+    pub(crate) is_overcommitted: AtomicBool,
 }
 
 impl ConnectionSlots {
@@ -99,6 +105,9 @@ impl ConnectionSlots {
             turns: AtomicUsize::new(0),
             traffic: Arc::default(),
             keyspace_ports: watch::Sender::default(),
+            open: Arc::default(),
+            is_accepting: watch::Sender::new(true),
+            is_overcommitted: AtomicBool::new(false),
         }
     }
 
@@ -166,6 +175,15 @@ impl ConnectionSlots {
     #[must_use]
     pub(crate) fn problem(&self) -> Option<String> {
         (self.free.available_permits() == 0 && self.greetings.is_empty()).then(|| self.full())
+    }
+
+    /// The operator writes it into the cluster's status, so it has no figure that changes.
+    pub(crate) fn overcommitment(&self) -> Option<String> {
+        let message = "if this member stops, the others lack room for the connections of its clients; give the members more memory or \
+                       file descriptors, or add members";
+        self.is_overcommitted
+            .load(Ordering::Relaxed)
+            .then(|| message.to_owned())
     }
 
     fn full(&self) -> String {

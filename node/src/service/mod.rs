@@ -1,5 +1,6 @@
 //! etcd's calls on top of the request layer: keys, membership, maintenance, the root user and the quota.
 
+pub(crate) mod connection_report;
 pub(crate) mod invitations;
 pub(crate) mod keyspace;
 pub(crate) mod local_member;

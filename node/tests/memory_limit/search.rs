@@ -20,6 +20,7 @@ use futures::future::join_all;
 use prost::Message;
 use std::any::Any;
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::ops::Range;
 use std::time::Duration;
 use tonic::codec::CompressionEncoding::Gzip;
@@ -124,7 +125,10 @@ impl Burst {
             Call::Grpc(path, messages, responses) => self
                 .call(channel.clone(), path, messages.clone(), *responses)
                 .await
-                .map_err(|status| format!("{path}: {}", status.message())),
+                .map_err(|status| {
+                    let cause = status.source().map(|cause| format!(": {cause:?}"));
+                    format!("{path}: {}{}", status.message(), cause.unwrap_or_default())
+                }),
             Call::Abandoned(path, message) => {
                 let call = self.call(channel.clone(), path, vec![message.clone()], 1);
                 let ended = tokio::time::timeout(ABANDONED_AFTER, call)
@@ -159,8 +163,9 @@ impl Burst {
         let before = closed();
         let results = tokio::time::timeout(PATIENCE, all).await.expect("all calls end");
         let was_closed = closed() > before;
+        // Calls that have their headers get the first error, and the others the second.
         let explain = |text: String| {
-            if was_closed && text.contains("h2 protocol error") {
+            if was_closed && (text.contains("h2 protocol error") || text.contains("transport error")) {
                 UNREAD.to_owned()
             } else {
                 text
@@ -221,7 +226,7 @@ impl Tally {
             Err(text) => {
                 return *self
                     .failures
-                    .entry((seed, text.chars().take(200).collect()))
+                    .entry((seed, text.chars().take(400).collect()))
                     .or_default() += 1;
             }
         };

@@ -36,6 +36,7 @@ reasons! {
     VolumeTerminating, VolumesDeleted, VersionRefused, VersionPending, PodSpecRefused, WritesRefused, FullSoon,
     NoMemberAnswers, NodeEach, NodeShared, OneVoter, OneNodeHoldsQuorum, NoVoterSeen, VotersUnknown, Deleting,
     PodRefused, PlannedChange, Settling, QuotasOvercommitted, MemberUnreachable, ShardSuspended,
+    ConnectionsOvercommitted,
     // Certificates
     Valid, NotSigned, CertificatePending, EndsSoon, Ended, AuthorityChanges, ClientsMove, CertificateRefused,
     SecretUnavailable, TlsHeld,

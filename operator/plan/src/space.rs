@@ -56,7 +56,7 @@ pub fn volume_hours(observed: &Observed) -> Option<u64> {
     within_hours(forecasts.min()?, observed.told_hours)
 }
 
-/// Judges the volumes of the members that answer. Layouts tell of single quotas.
+/// Judges the volumes and connections of the members that answer. Layouts tell of single quotas.
 pub(crate) fn enough_space(desired: &Desired, observed: &ClusterState) -> ConditionState {
     use ConditionStatus::{False, True, Unknown};
     let kind = ConditionKind::EnoughSpace;
@@ -83,11 +83,13 @@ pub(crate) fn enough_space(desired: &Desired, observed: &ClusterState) -> Condit
         let hours = within_hours(report.full_in_seconds?, observed.told_hours)?;
         Some((hours, name))
     });
-    let overcommitted = observed.slots.keys().find_map(|ordinal| {
-        let why = observed.condition(*ordinal, MemberConditionKind::QuotasOvercommitted)?;
-        Some((ordinal.member(&desired.name), why))
-    });
-    match (full.min(), overcommitted) {
+    let first_with = |kind| {
+        observed
+            .slots
+            .keys()
+            .find_map(|ordinal| Some((ordinal.member(&desired.name), observed.condition(*ordinal, kind)?)))
+    };
+    match (full.min(), first_with(MemberConditionKind::QuotasOvercommitted)) {
         (Some((hours, name)), _) => {
             let when = forecast(hours);
             let message =
@@ -99,6 +101,9 @@ pub(crate) fn enough_space(desired: &Desired, observed: &ClusterState) -> Condit
             state(kind, False, Reason::QuotasOvercommitted, message)
         }
         (None, None) => {
+            if let Some((name, why)) = first_with(MemberConditionKind::ConnectionsOvercommitted) {
+                return state(kind, False, Reason::ConnectionsOvercommitted, format!("{name}: {why}"));
+            }
             let message = "no volume is known to be full within a day".to_owned();
             state(kind, True, Reason::SpaceLasts, message)
         }

@@ -290,6 +290,29 @@ fn a_suspended_shard_and_a_member_that_steps_back_are_told_and_nothing_is_replac
 }
 
 #[test]
+fn connections_that_would_not_fit_the_other_members_are_told() {
+    let mut world = World::settled(3);
+    let mut state = ClusterState::from(world.observe());
+    state.conditions.insert(
+        Ordinal(2),
+        vec![MemberCondition::new(
+            MemberConditionKind::ConnectionsOvercommitted,
+            "why".into(),
+        )],
+    );
+    let judged = assess_cluster(&world.desired, &state, &plan_cluster(&world.desired, &state));
+    let told = judged
+        .assessment
+        .conditions
+        .iter()
+        .filter(|one| one.reason == "ConnectionsOvercommitted");
+    assert_eq!(
+        Vec::from_iter(told.map(|one| (one.kind, one.status))),
+        [(ConditionKind::EnoughSpace, ConditionStatus::False)]
+    );
+}
+
+#[test]
 fn one_condition_of_a_member_hides_no_other() {
     let mut world = World::settled(3);
     let mut state = ClusterState::from(world.observe());

@@ -68,6 +68,10 @@ pub(crate) struct LeaderWatch {
 }
 
 impl LeaderWatch {
+    pub(super) fn is_required(&self) -> bool {
+        self.looks.is_some()
+    }
+
     /// Waits until the stream has to look for its leaders.
     pub(super) async fn due(&mut self) {
         let Some(looks) = &mut self.looks else {

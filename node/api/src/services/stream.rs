@@ -4,8 +4,10 @@ use super::leader_monitor::LEADER_INTERVAL;
 use crate::access::Gate;
 use crate::errors::status_of;
 use crate::keyspace::{Keyspace, KeyspaceError};
+use crate::open_connections::ConnectionControl;
 use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{self, BoxStream, Stream, StreamExt};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tonic::{Request, Status};
@@ -18,7 +20,7 @@ pub(crate) type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
 /// An extension of requests: becomes true when their connection is about to close.
 #[derive(Clone)]
-pub(crate) struct Closing(pub(crate) watch::Receiver<bool>);
+pub(crate) struct Closing(pub(crate) watch::Receiver<bool>, pub(crate) Arc<ConnectionControl>);
 
 /// The status that this member ends a request's stream with, once it has to.
 pub(super) fn end_of<M>(gate: &Gate, request: &Request<M>) -> BoxFuture<'static, Status> {
@@ -41,11 +43,15 @@ pub(super) fn end_of<M>(gate: &Gate, request: &Request<M>) -> BoxFuture<'static,
     .boxed()
 }
 
-/// The same for a stream that looks for its leaders itself.
+/// The same for a stream that needs no leader. Its connection is not movable.
 pub(super) fn closed<M>(request: &Request<M>) -> BoxFuture<'static, Status> {
     let closing = request.extensions().get::<Closing>().cloned();
+    when_closing(closing.inspect(|closing| closing.1.note_stream(false)))
+}
+
+pub(super) fn when_closing(closing: Option<Closing>) -> BoxFuture<'static, Status> {
     async move {
-        let Some(Closing(mut closing)) = closing else {
+        let Some(Closing(mut closing, _)) = closing else {
             return pending().await;
         };
         // A dropped sender means the same.

@@ -10,12 +10,13 @@ mod frames;
 mod responses;
 
 use super::LeaderWatch;
-use super::stream::{Answers, closed};
+use super::stream::{Answers, Closing, when_closing};
 use crate::access::{Gate, asks_for_retained, headers_require_leader};
 use crate::admission::{PIECE_BYTES, PlatformRequest};
 use crate::clients::StreamWatches;
 use crate::errors::{WatchRefusal, status_of};
 use crate::keyspace::{Keyspace, KeyspaceError, MemoryHold, ResponseMemory, WatchStream};
+use crate::open_connections::ConnectionControl;
 use crate::pb::etcdserverpb as pb;
 use crate::unary::grpc_response;
 use althing_kv::watch::{WatchId, WatchUpdate};
@@ -98,7 +99,10 @@ impl WatchService {
     }
 
     fn open(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Answers<WatchResponse>>, Status> {
-        let (end, leader) = (closed(&request), self.gate.leader_watch(&request));
+        let (closing, leader) = (
+            request.extensions().get::<Closing>().cloned(),
+            self.gate.leader_watch(&request),
+        );
         let of_client = StreamWatches::new(self.gate.counts_for(&request));
         let retained = asks_for_retained(&request);
         let platform = request.extensions().get::<PlatformRequest>().cloned();
@@ -112,7 +116,8 @@ impl WatchService {
         }
         let session = Session {
             leader,
-            farewell: Farewell::at(end),
+            connection: closing.as_ref().map(|closing| Arc::clone(&closing.1)),
+            farewell: Farewell::at(when_closing(closing)),
             memory: platform
                 .as_ref()
                 .map_or(keyspace.memory(), |platform| platform.0.memory())
@@ -182,6 +187,7 @@ async fn next_update(watches: &mut dyn WatchStream, keyspace: &dyn Keyspace) -> 
 struct Session {
     leader: LeaderWatch,
     farewell: Farewell,
+    connection: Option<Arc<ConnectionControl>>,
     /// Where `keys` count.
     memory: Option<Arc<dyn ResponseMemory>>,
     keys: BTreeMap<WatchId, MemoryHold>,
@@ -301,6 +307,9 @@ impl Session {
         };
         match self.responses.request(request, refusal, self.keyspace.header()) {
             Some(Action::Create(id, spec)) => {
+                if let Some(connection) = &self.connection {
+                    connection.note_stream(spec.progress_notify && self.leader.is_required());
+                }
                 self.keys.extend(hold.map(|hold| (id, hold)));
                 self.arrivals.add(Instant::now(), id, spec);
             }

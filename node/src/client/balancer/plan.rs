@@ -1,0 +1,162 @@
+//! Which connections a member closes in a round, so that its peers get their share. Pure.
+
+use crate::service::connection_report::ConnectionReport;
+use althing_raft::ids::MemberId;
+use std::collections::{BTreeMap, BinaryHeap};
+
+/// A peer may have so many fewer connections, or one part in so many. Of three members, each then has 30 %.
+pub(super) const GAP_MIN: usize = 8;
+const GAP_PARTS: usize = 8;
+/// A round closes one part in so many of the gap. Other members do the same, and together they must not overshoot.
+const STEP_PARTS: usize = 4;
+/// About 40 handshakes a second.
+const MOVES_MAX: usize = 200;
+/// Clients cannot reach a peer that gets less than one in so many of the closed connections: they name this member, or their Service
+/// prefers it.
+const MOVES_PER_ARRIVAL_MAX: usize = 16;
+/// Rounds until the next try: half a minute, for a peer that the Services do not have yet; doubled up to an hour.
+const PAUSE_ROUNDS_MIN: u32 = 6;
+const PAUSE_ROUNDS_MAX: u32 = 720;
+
+/// What was tried for a peer with too few connections.
+#[derive(Default)]
+struct PeerAttempt {
+    /// Its connections before the `moves`.
+    before: usize,
+    moves: usize,
+    pause_rounds: u32,
+    rounds_left: u32,
+}
+
+impl PeerAttempt {
+    fn is_due(&mut self, connections: usize) -> bool {
+        if self.moves >= MOVES_PER_ARRIVAL_MAX {
+            let is_futile = connections.saturating_sub(self.before) * MOVES_PER_ARRIVAL_MAX < self.moves;
+            self.pause_rounds = if is_futile {
+                (2 * self.pause_rounds).clamp(PAUSE_ROUNDS_MIN, PAUSE_ROUNDS_MAX)
+            } else {
+                0
+            };
+            (self.rounds_left, self.moves) = (self.pause_rounds, 0);
+        }
+        if self.moves == 0 {
+            self.before = connections;
+        }
+        self.rounds_left = self.rounds_left.saturating_sub(1);
+        self.rounds_left == 0
+    }
+}
+
+#[derive(Default)]
+pub(super) struct BalancePlanner(BTreeMap<MemberId, PeerAttempt>);
+
+impl BalancePlanner {
+    /// Returns a keyspace for each connection to close. `own` has the movable connections of each keyspace.
+    pub(super) fn round(
+        &mut self,
+        own: &BTreeMap<u32, usize>,
+        peers: &BTreeMap<MemberId, ConnectionReport>,
+    ) -> Vec<u32> {
+        let (mut earlier, mut neediest) = (std::mem::take(&mut self.0), None);
+        let here = |keyspace: &u32| own.get(keyspace).copied();
+        for (peer, report) in peers {
+            let shared = report
+                .movable
+                .iter()
+                .filter_map(|(keyspace, there)| Some((here(keyspace)?, *there)));
+            let (ours, theirs) = shared.fold((0, 0), |sums, (here, there)| (sums.0 + here, sums.1 + there));
+            let gap = usize::saturating_sub(ours, theirs).min(report.free);
+            if gap > GAP_MIN.max(ours / GAP_PARTS) {
+                let attempt = self.0.entry(*peer).or_insert(earlier.remove(peer).unwrap_or_default());
+                neediest = neediest.max(attempt.is_due(theirs).then_some((gap, *peer)));
+            }
+        }
+        let Some((gap, peer)) = neediest else { return Vec::new() };
+        let gaps = peers[&peer].movable.iter();
+        let mut gaps: BinaryHeap<(usize, u32)> = gaps
+            .filter_map(|(keyspace, there)| Some((here(keyspace)?.checked_sub(*there)?, *keyspace)))
+            .collect();
+        let widest = std::iter::from_fn(|| {
+            let mut widest = gaps.peek_mut()?;
+            widest.0 = widest.0.checked_sub(1)?;
+            Some(widest.1)
+        });
+        let moves: Vec<u32> = widest.take((gap / STEP_PARTS).min(MOVES_MAX)).collect();
+        self.0.entry(peer).or_default().moves += moves.len();
+        moves
+    }
+}
+
+/// Whether the peers lack slots for so many connections. If it `was` so, they need a tenth more, so that a status does not flap.
+pub(super) fn is_overcommitted(connections: usize, peers: &BTreeMap<MemberId, ConnectionReport>, was: bool) -> bool {
+    let needed = connections + if was { connections / 10 } else { 0 };
+    !peers.is_empty() && needed > peers.values().map(|report| report.free).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two members have 60 connections of each tenant. Returns what all three have in the end, and how many were closed.
+    fn play(tenants: u32, rounds: usize, service: impl Fn(usize, usize) -> usize) -> ([usize; 3], usize) {
+        let mut members = [60, 60, 0].map(|count| BTreeMap::from_iter((0..tenants).map(|tenant| (tenant, count))));
+        let (mut planners, mut closed) = (<[BalancePlanner; 3]>::default(), 0);
+        for _ in 0..rounds {
+            let seen = members.clone();
+            for (me, planner) in planners.iter_mut().enumerate() {
+                let report = |peer: usize| {
+                    (
+                        MemberId(peer as u64),
+                        ConnectionReport {
+                            free: 12_000,
+                            movable: seen[peer].clone(),
+                        },
+                    )
+                };
+                for tenant in planner.round(&seen[me], &(0..3).filter(|peer| *peer != me).map(report).collect()) {
+                    closed += 1;
+                    *members[me].get_mut(&tenant).unwrap() -= 1;
+                    *members[service(me, closed)].get_mut(&tenant).unwrap() += 1;
+                }
+            }
+        }
+        (members.map(|member| member.values().sum()), closed)
+    }
+
+    #[test]
+    fn a_returned_member_gets_its_share_within_three_minutes_and_then_nothing_moves() {
+        for tenants in [1, 100] {
+            let (counts, closed) = play(tenants, 36, |_, number| number % 3);
+            assert!((33..=40).contains(&(counts[2] / tenants as usize)), "{counts:?}");
+            assert_eq!(play(tenants, 100, |_, number| number % 3), (counts, closed));
+        }
+    }
+
+    #[test]
+    fn clients_that_come_back_to_the_same_member_are_asked_once_an_hour() {
+        let closed_in = |hours: usize| play(100, hours * 720, |me, _| me).1;
+        assert_eq!(closed_in(3) - closed_in(2), 2 * MOVES_MAX);
+    }
+
+    #[test]
+    fn a_peer_without_room_or_without_the_keyspace_gets_nothing() {
+        let moves = |free, keyspace| {
+            let peers = [(
+                MemberId(2),
+                ConnectionReport {
+                    free,
+                    movable: [(keyspace, 0)].into(),
+                },
+            )]
+            .into();
+            (
+                BalancePlanner::default().round(&[(7, 100)].into(), &peers).len(),
+                is_overcommitted(100, &peers, false),
+            )
+        };
+        assert_eq!(
+            [moves(100, 7), moves(5, 7), moves(100, 8)],
+            [(25, false), (0, true), (0, false)]
+        );
+    }
+}
