@@ -8,7 +8,7 @@ sections:
       Available: The cluster serves clients.
       QuorumHealthy: The meta group and every shard have a quorum.
       Spread: Losing one Kubernetes node would not cost the quorum.
-      EnoughSpace: No volume is forecast to fill within a day, and the quotas fit.
+      EnoughSpace: No volume is forecast to fill within a day, and the quotas and connections fit.
       CertificatesValid: No certificate is near expiry. Only with TLS.
       KeyspacesCovered: Every keyspace of the schedule's cluster has a backup.
   - title: Reasons of several kinds
