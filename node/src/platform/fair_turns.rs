@@ -105,6 +105,11 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
+    /// Whether more work of its keyspace waits.
+    pub(super) fn is_followed(&self) -> bool {
+        self.turns.queue().waiting.len_of(self.share.keyspace) > 0
+    }
+
     fn new(turns: &Arc<Turns>, share: Share, units: usize) -> Self {
         Self {
             turns: Arc::clone(turns),

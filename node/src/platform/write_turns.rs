@@ -3,16 +3,18 @@
 
 use super::fair_turns::Turns;
 use althing_routing::tenants::Share;
+use futures::FutureExt;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Smaller writes take no turn.
 pub(super) const UNIT_BYTES: usize = 32 << 10;
 /// What may be under way when another one begins: a MiB.
 const UNITS_MAX: usize = 32;
 /// A write that takes longer waits for something else, such as a quorum, and must not hold up other keyspaces.
-const TURN_MAX: Duration = Duration::from_millis(50);
+const TURN_MAX: Duration = Duration::from_millis(250);
 /// Less than the five seconds of etcdctl.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
@@ -29,8 +31,15 @@ impl WriteTurns {
     pub(super) async fn run<T>(&self, share: Share, bytes: usize, write: impl Future<Output = T>) -> Option<T> {
         let turn = Turns::begin(&self.0, share, bytes / UNIT_BYTES);
         let (turn, mut write) = (tokio::time::timeout(WAIT_MAX, turn).await.ok()?.ok()?, pin!(write));
+        let began = Instant::now();
         let in_turn = tokio::time::timeout(TURN_MAX, write.as_mut()).await;
-        drop(turn);
+        // A flood would keep CPUs and disk saturated. So while its next write waits, the turn lasts as long again.
+        if in_turn.is_ok() && turn.is_followed() {
+            let rest = tokio::time::sleep_until(began + TURN_MAX.min(2 * began.elapsed()));
+            tokio::spawn(rest.map(|()| drop(turn)));
+        } else {
+            drop(turn);
+        }
         Some(match in_turn {
             Ok(outcome) => outcome,
             Err(_) => write.await,
