@@ -22,6 +22,7 @@ use crate::lease_checks::LeaseChecks;
 use crate::logins::{LoginSettings, Logins};
 use crate::pb::metadata::RETAINED;
 use crate::services::{LeaderMonitor, LeaderWatch};
+use crate::unary::rare_header;
 use althing_auth::{AccessError, Identity, Request as Asked, leases_of};
 use althing_kv::ops::{Command, LeaseId, OpResult, Range, RangeResult, Txn};
 use async_trait::async_trait;
@@ -55,14 +56,14 @@ pub(crate) fn requires_leader<M>(request: &Request<M>) -> bool {
 }
 
 pub(crate) fn headers_require_leader(headers: &HeaderMap) -> bool {
-    let value = headers.get(&REQUIRE_LEADER);
+    let value = rare_header(headers, &REQUIRE_LEADER);
     value.is_some_and(|value| value.as_bytes() == b"true")
 }
 
 /// Whether a request asks for retained history too.
 pub(crate) fn asks_for_retained<M>(request: &Request<M>) -> bool {
     let headers: &HeaderMap = request.metadata().as_ref();
-    let value = headers.get(&HISTORY);
+    let value = rare_header(headers, &HISTORY);
     value.is_some_and(|value| value.as_bytes() == RETAINED.as_bytes())
 }
 
@@ -127,7 +128,7 @@ impl Gate {
     /// # Errors
     /// That of a client without permission, or `FailedPrecondition`.
     pub(crate) fn check_keyspace<B>(&self, request: &http::Request<B>) -> Result<(), tonic::Status> {
-        if let Some(meant) = request.headers().get(&MEANT)
+        if let Some(meant) = rare_header(request.headers(), &MEANT)
             && !meant.as_bytes().eq_ignore_ascii_case(self.logins.keyspace().as_bytes())
         {
             let meant = String::from_utf8_lossy(meant.as_bytes());

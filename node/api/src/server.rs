@@ -445,7 +445,7 @@ impl ClientServer {
         static HEADER: http::HeaderName = http::HeaderName::from_static(crate::pb::metadata::PLATFORM_TOKEN);
         self.0
             .admission
-            .for_platform(request.headers().get(&HEADER)?.as_bytes())
+            .for_platform(unary::rare_header(request.headers(), &HEADER)?.as_bytes())
     }
 
     /// Refuses a request before it has reached a keyspace.

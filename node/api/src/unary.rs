@@ -38,6 +38,12 @@ static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const MESSAGE: &str = "grpc-message";
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
 
+/// A header that most requests lack. They have few, so a look at each name costs less than its hash.
+#[inline]
+pub(crate) fn rare_header<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Option<&'h HeaderValue> {
+    headers.keys().find(|key| *key == name).and_then(|key| headers.get(key))
+}
+
 /// Whether the headers are those of a gRPC request.
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE);
@@ -47,7 +53,7 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 /// Whether this module can answer a request: gRPC, and not compressed.
 pub(crate) fn is_simple<B>(request: &Request<B>) -> bool {
     let headers = request.headers();
-    let plain = headers.get(&ENCODING).is_none_or(|encoding| encoding == "identity");
+    let plain = rare_header(headers, &ENCODING).is_none_or(|encoding| encoding == "identity");
     request.method() == http::Method::POST && is_grpc(headers) && plain
 }
 
@@ -308,7 +314,7 @@ pub(crate) async fn answer_soon<M: Message + 'static>(
     };
     let len = message.encoded_len();
     if len <= LARGE_BYTES {
-        return answer(&message, len, BytesMut::with_capacity(PREFIX_BYTES + len));
+        return answer(&message, len, Vec::with_capacity(PREFIX_BYTES + len));
     }
     if len > PIECEWISE_BYTES
         && let Ok(announced) = u32::try_from(len)
@@ -321,7 +327,7 @@ pub(crate) async fn answer_soon<M: Message + 'static>(
     }
     let copy = admission.memory().map(|memory| memory.charge(len));
     // On this thread, so that it reuses the last one's memory: an allocator keeps freed blocks for each thread.
-    let buffer = BytesMut::with_capacity(PREFIX_BYTES + len);
+    let buffer = Vec::with_capacity(PREFIX_BYTES + len);
     let made = tokio::task::spawn_blocking(move || answer(&message, len, buffer)).await;
     let mut response = made.unwrap_or_else(|_| refusal(&Status::unavailable("the server is going down")));
     if let Some(copy) = copy {
@@ -331,7 +337,7 @@ pub(crate) async fn answer_soon<M: Message + 'static>(
 }
 
 /// An answer with a message, which takes `len` bytes.
-fn answer<M: Message>(message: &M, len: usize, mut out: BytesMut) -> Response<Answer> {
+fn answer<M: Message>(message: &M, len: usize, mut out: Vec<u8>) -> Response<Answer> {
     let Ok(announced) = u32::try_from(len) else {
         return refusal(&Status::resource_exhausted(
             "grpc: trying to send message larger than max",
@@ -340,7 +346,7 @@ fn answer<M: Message>(message: &M, len: usize, mut out: BytesMut) -> Response<An
     out.put_u8(0);
     out.put_u32(announced);
     message.encode_raw(&mut out);
-    grpc_response(Answer::Message(Some(out.freeze()), true))
+    grpc_response(Answer::Message(Some(out.into()), true))
 }
 
 pub(crate) fn grpc_response<B>(body: B) -> Response<B> {

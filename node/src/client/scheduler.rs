@@ -12,7 +12,7 @@ use rounds::{COST_MIN, ClientRounds, EXCESS_MIN, TaskClaim};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -40,6 +40,8 @@ pub(super) struct ClientScheduler {
     /// [`ClientRounds::allowance`] at the last change, and what tasks have taken since, in nanoseconds. They spare most polls the lock.
     allowance: AtomicU64,
     unreported: AtomicU64,
+    /// Whether there are several keyspaces, which pay for their tasks.
+    is_shared: AtomicBool,
 }
 
 const fn nanos(time: Duration) -> u64 {
@@ -56,6 +58,7 @@ impl ClientScheduler {
             }),
             allowance: AtomicU64::new(0),
             unreported: AtomicU64::new(0),
+            is_shared: AtomicBool::new(true),
         });
         tokio::spawn(Arc::clone(&scheduler).dispatch(tenants));
         scheduler
@@ -68,24 +71,23 @@ impl ClientScheduler {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, SchedulerState> {
+    fn with_state<T>(&self, act: impl FnOnce(&mut SchedulerState) -> T) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state
             .rounds
             .spend(Duration::from_nanos(self.unreported.swap(0, Ordering::Relaxed)));
-        self.allowance.store(0, Ordering::Relaxed);
-        state
+        let outcome = act(&mut state);
+        self.allowance.store(nanos(state.rounds.allowance()), Ordering::Relaxed);
+        outcome
     }
 
     #[inline(never)]
     fn change(&self, change: impl FnOnce(&mut Rounds)) {
-        let mut state = self.state();
-        change(&mut state.rounds);
-        self.allowance.store(nanos(state.rounds.allowance()), Ordering::Relaxed);
-        if state.rounds.is_due()
-            && let Some(dispatcher) = state.dispatcher.take()
-        {
-            drop(state);
+        let dispatcher = self.with_state(|state| {
+            change(&mut state.rounds);
+            state.dispatcher.take_if(|_| state.rounds.is_due())
+        });
+        if let Some(dispatcher) = dispatcher {
             dispatcher.wake();
         }
     }
@@ -93,12 +95,15 @@ impl ClientScheduler {
     async fn dispatch(self: Arc<Self>, tenants: Arc<Tenants>) {
         loop {
             let round = poll_fn(|context| {
-                let mut state = self.state();
-                if state.rounds.is_due() {
-                    return Poll::Ready(state.rounds.begin(tenants.shares()));
-                }
-                state.dispatcher = Some(context.waker().clone());
-                Poll::Pending
+                self.with_state(|state| {
+                    if !state.rounds.is_due() {
+                        state.dispatcher = Some(context.waker().clone());
+                        return Poll::Pending;
+                    }
+                    let shares = tenants.shares();
+                    self.is_shared.store(!shares.are_one(), Ordering::Relaxed);
+                    Poll::Ready(state.rounds.begin(shares))
+                })
             });
             let (tasks, pieces) = round.await;
             for task in tasks {
@@ -168,7 +173,7 @@ impl TaskTurn {
             None => TaskClaim::Woken,
         };
         let connection = &self.connection;
-        if connection.scheduler.state().rounds.admits(claim) {
+        if connection.scheduler.with_state(|state| state.rounds.admits(claim)) {
             return true;
         }
         let task = DeferredTask {
@@ -191,7 +196,8 @@ impl TaskTurn {
         let (scheduler, expected) = (&self.connection.scheduler, self.expected_nanos);
         self.expected_nanos = nanos(took).max(nanos(COST_MIN));
         let unreported = scheduler.unreported.load(Ordering::Relaxed) + nanos(took);
-        if unreported < scheduler.allowance.load(Ordering::Relaxed) && nanos(took) < expected + nanos(EXCESS_MIN) {
+        let has_excess = scheduler.is_shared.load(Ordering::Relaxed) && nanos(took) >= expected + nanos(EXCESS_MIN);
+        if unreported < scheduler.allowance.load(Ordering::Relaxed) && !has_excess {
             scheduler.unreported.store(unreported, Ordering::Relaxed);
         } else {
             scheduler.change(|rounds| rounds.charge(self.connection.keyspace(), Duration::from_nanos(expected), took));
