@@ -34,7 +34,7 @@ impl ConnectionControl {
 
 /// Connections that have not begun to close. The server's owner bounds their number.
 ///
-/// One is *movable* if it has had watches, all of which require a leader and want progress notifications, and no other stream or lock.
+/// One is *movable* if it has had watches by gRPC, all of which require a leader and want progress notifications, and no other stream or lock.
 /// Those of kube-apiserver's watch caches are: they resume after their last notification.
 #[derive(Default)]
 pub struct OpenConnections(Mutex<ConnectionTable>);
@@ -76,10 +76,20 @@ impl OpenConnections {
     /// The number of movable ones of each keyspace that has any connection, by [`crate::keyspace::Keyspace::id`].
     #[must_use]
     pub fn movable(&self) -> BTreeMap<u32, usize> {
+        self.by_keyspace(ConnectionControl::is_movable)
+    }
+
+    /// How many the keyspace with most has.
+    #[must_use]
+    pub fn most_of_one_keyspace(&self) -> usize {
+        self.by_keyspace(|_| true).into_values().max().unwrap_or_default()
+    }
+
+    fn by_keyspace(&self, is_counted: fn(&ConnectionControl) -> bool) -> BTreeMap<u32, usize> {
         let mut counts = BTreeMap::new();
         for connection in self.table().open.values() {
             if let Some(keyspace) = connection.keyspace.id() {
-                *counts.entry(keyspace).or_default() += usize::from(connection.is_movable());
+                *counts.entry(keyspace).or_default() += usize::from(is_counted(connection));
             }
         }
         counts

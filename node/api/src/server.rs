@@ -270,6 +270,9 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
             request
                 .extensions_mut()
                 .insert(Closing(self.closing.clone(), self.port_service.control()));
+            if !unary::is_grpc(request.headers()) {
+                self.port_service.control().note_stream(false);
+            }
             if let Some(address) = self.port_service.address() {
                 request.extensions_mut().insert(address);
             }

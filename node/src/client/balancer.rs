@@ -10,6 +10,7 @@ use crate::platform::RequestLayer;
 use crate::service::connection_report::{ConnectionReport, holders};
 use crate::service::local_member::LocalMember;
 use althing_raft::ids::MemberId;
+use althing_routing::platform::Replicas as _;
 use futures::future::join_all;
 use plan::{BalancePlanner, GAP_MIN, is_overcommitted};
 use std::cmp::Reverse;
@@ -42,10 +43,12 @@ pub(crate) async fn run(member: Arc<LocalMember>, layer: Arc<RequestLayer>) {
             .collect();
         // A peer that restarts changes nothing.
         if reports.len() == peers.len() {
+            let largest = (!layer.platform.tenants().shares().are_one()).then(|| slots.open.most_of_one_keyspace());
             let was = slots.is_overcommitted.load(Ordering::Relaxed);
-            slots
-                .is_overcommitted
-                .store(is_overcommitted(slots.taken(), &reports, was), Ordering::Relaxed);
+            slots.is_overcommitted.store(
+                is_overcommitted(slots.taken(), largest, &reports, was),
+                Ordering::Relaxed,
+            );
         }
         // Otherwise the Services change, or clients are sent away in any case.
         let moves = if member.health.standing() == Standing::Ready {

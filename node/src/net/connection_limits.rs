@@ -180,7 +180,7 @@ impl ConnectionSlots {
     /// The operator writes it into the cluster's status, so it has no figure that changes.
     pub(crate) fn overcommitment(&self) -> Option<String> {
         let message = "if this member stops, the others lack room for the connections of its clients; give the members more memory or \
-                       file descriptors, or add members";
+                       file descriptors";
         self.is_overcommitted
             .load(Ordering::Relaxed)
             .then(|| message.to_owned())

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 pub(crate) struct ConnectionReport {
     /// Slots.
     pub(crate) free: usize,
+    /// Connections of the keyspace that has most.
+    pub(crate) largest: usize,
     /// See [`althing_api::OpenConnections`]. It has the keyspaces for which the member takes further clients.
     pub(crate) movable: BTreeMap<u32, usize>,
 }
@@ -30,6 +32,7 @@ impl ConnectionReport {
             holders(shard_map).filter(|(id, holder)| is_ready && *holder == member.node.me && health.serves(*id));
         Self {
             free: member.client_slots.free(),
+            largest: member.client_slots.open.most_of_one_keyspace(),
             movable: served
                 .map(|(id, _)| (id.0, counts.get(&id.0).copied().unwrap_or_default()))
                 .collect(),

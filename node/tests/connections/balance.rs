@@ -61,10 +61,21 @@ async fn sent_away(mut responses: Streaming<WatchResponse>) {
 async fn a_member_with_all_connections_sends_away_only_watches_that_can_resume() {
     let nodes = with_tenant(three().await).await;
     let plain = join_all((0..5).map(|_| watch(&nodes[0], false))).await;
+    let json = althing_admin::http::direct()
+        .build()
+        .unwrap()
+        .post(format!("{}v3/watch", nodes[0].endpoint_at(PORT).uri()));
+    let json = json
+        .header("grpc-metadata-hasleader", "true")
+        .body(r#"{"create_request": {"key": "aw==", "progress_notify": true}}"#);
+    let mut json = json.send().await.unwrap();
+    let mut line = async || String::from_utf8(json.chunk().await.unwrap().unwrap().into()).unwrap();
+    assert!(line().await.contains("created"));
     let caches = join_all((0..60).map(|_| watch(&nodes[0], true))).await;
     let moved = FuturesUnordered::from_iter(caches.into_iter().map(sent_away));
     assert_eq!(moved.take(10).count().await, 10);
     put(&channel(&nodes[0], PORT, "blue").await, "k", "v").await;
+    assert!(line().await.contains("events"));
     for mut responses in plain {
         assert_eq!(next(&mut responses).await.events.len(), 1);
     }
@@ -117,6 +128,6 @@ async fn a_member_says_while_its_connections_would_not_fit_the_others() {
                 .ok_or(reason)
         })
         .await;
-        clients.truncate(100);
+        clients.truncate(80);
     }
 }

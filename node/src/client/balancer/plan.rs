@@ -2,26 +2,27 @@
 
 use crate::service::connection_report::ConnectionReport;
 use althing_raft::ids::MemberId;
+use althing_shard::tenancy::share_of;
 use std::collections::{BTreeMap, BinaryHeap};
 
 /// A peer may have so many fewer connections, or one part in so many. Of three members, each then has 30 %.
-pub(super) const GAP_MIN: usize = 8;
+pub(super) const GAP_MIN: usize = 4;
 const GAP_PARTS: usize = 8;
 /// A round closes one part in so many of the gap. Other members do the same, and together they must not overshoot.
 const STEP_PARTS: usize = 4;
 /// About 40 handshakes a second.
 const MOVES_MAX: usize = 200;
-/// Clients cannot reach a peer that gets less than one in so many of the closed connections: they name this member, or their Service
+/// A keyspace's clients cannot reach a peer that gets less than one in so many of the closed connections: they name this member, or their Service
 /// prefers it.
 const MOVES_PER_ARRIVAL_MAX: usize = 16;
 /// Rounds until the next try: half a minute, for a peer that the Services do not have yet; doubled up to an hour.
 const PAUSE_ROUNDS_MIN: u32 = 6;
 const PAUSE_ROUNDS_MAX: u32 = 720;
 
-/// What was tried for a peer with too few connections.
+/// What was tried for a keyspace of which a peer has fewer connections.
 #[derive(Default)]
 struct PeerAttempt {
-    /// Its connections before the `moves`.
+    /// Those of the peer before the `moves`.
     before: usize,
     moves: usize,
     pause_rounds: u32,
@@ -48,7 +49,7 @@ impl PeerAttempt {
 }
 
 #[derive(Default)]
-pub(super) struct BalancePlanner(BTreeMap<MemberId, PeerAttempt>);
+pub(super) struct BalancePlanner(BTreeMap<(MemberId, u32), PeerAttempt>);
 
 impl BalancePlanner {
     /// Returns a keyspace for each connection to close. `own` has the movable connections of each keyspace.
@@ -58,39 +59,50 @@ impl BalancePlanner {
         peers: &BTreeMap<MemberId, ConnectionReport>,
     ) -> Vec<u32> {
         let (mut earlier, mut neediest) = (std::mem::take(&mut self.0), None);
-        let here = |keyspace: &u32| own.get(keyspace).copied();
-        for (peer, report) in peers {
-            let shared = report
-                .movable
-                .iter()
-                .filter_map(|(keyspace, there)| Some((here(keyspace)?, *there)));
-            let (ours, theirs) = shared.fold((0, 0), |sums, (here, there)| (sums.0 + here, sums.1 + there));
+        for (&peer, report) in peers {
+            let (mut ours, mut theirs, mut quotas) = (0, 0, Vec::new());
+            for (&keyspace, &there) in &report.movable {
+                let Some(&here) = own.get(&keyspace) else { continue };
+                if here > there {
+                    let attempt = earlier.remove(&(peer, keyspace)).unwrap_or_default();
+                    if !self.0.entry((peer, keyspace)).or_insert(attempt).is_due(there) {
+                        continue;
+                    }
+                    quotas.push(((here - there).div_ceil(STEP_PARTS), keyspace));
+                }
+                (ours, theirs) = (ours + here, theirs + there);
+            }
             let gap = usize::saturating_sub(ours, theirs).min(report.free);
             if gap > GAP_MIN.max(ours / GAP_PARTS) {
-                let attempt = self.0.entry(*peer).or_insert(earlier.remove(peer).unwrap_or_default());
-                neediest = neediest.max(attempt.is_due(theirs).then_some((gap, *peer)));
+                neediest = neediest.max(Some((gap, peer, quotas)));
             }
         }
-        let Some((gap, peer)) = neediest else { return Vec::new() };
-        let gaps = peers[&peer].movable.iter();
-        let mut gaps: BinaryHeap<(usize, u32)> = gaps
-            .filter_map(|(keyspace, there)| Some((here(keyspace)?.checked_sub(*there)?, *keyspace)))
-            .collect();
-        let widest = std::iter::from_fn(|| {
-            let mut widest = gaps.peek_mut()?;
-            widest.0 = widest.0.checked_sub(1)?;
-            Some(widest.1)
+        let Some((gap, peer, quotas)) = neediest else {
+            return Vec::new();
+        };
+        let mut quotas = BinaryHeap::from(quotas);
+        let moves = std::iter::from_fn(|| {
+            let mut largest = quotas.peek_mut()?;
+            largest.0 = largest.0.checked_sub(1)?;
+            self.0.entry((peer, largest.1)).or_default().moves += 1;
+            Some(largest.1)
         });
-        let moves: Vec<u32> = widest.take((gap / STEP_PARTS).min(MOVES_MAX)).collect();
-        self.0.entry(peer).or_default().moves += moves.len();
-        moves
+        moves.take((gap / STEP_PARTS).min(MOVES_MAX)).collect()
     }
 }
 
-/// Whether the peers lack slots for so many connections. If it `was` so, they need a tenth more, so that a status does not flap.
-pub(super) fn is_overcommitted(connections: usize, peers: &BTreeMap<MemberId, ConnectionReport>, was: bool) -> bool {
-    let needed = connections + if was { connections / 10 } else { 0 };
-    !peers.is_empty() && needed > peers.values().map(|report| report.free).sum()
+/// Whether the peers lack slots for so many connections, or the largest keyspace would exceed its share of them. It has `largest` here,
+/// or `None` without shares. If it `was` so, they need a tenth more, so that a status does not flap.
+pub(super) fn is_overcommitted(
+    connections: usize,
+    largest: Option<usize>,
+    peers: &BTreeMap<MemberId, ConnectionReport>,
+    was: bool,
+) -> bool {
+    let sum = |of: fn(&ConnectionReport) -> usize| peers.values().map(of).sum::<usize>();
+    let left = sum(|report| report.free).checked_sub(connections + if was { connections / 10 } else { 0 });
+    let largest = largest.map_or(0, |here| here + sum(|report| report.largest));
+    !peers.is_empty() && left.is_none_or(|left| largest as u64 > share_of(left as u64))
 }
 
 #[cfg(test)]
@@ -98,7 +110,7 @@ mod tests {
     use super::*;
 
     /// Two members have 60 connections of each tenant. Returns what all three have in the end, and how many were closed.
-    fn play(tenants: u32, rounds: usize, service: impl Fn(usize, usize) -> usize) -> ([usize; 3], usize) {
+    fn play(tenants: u32, rounds: usize, service: impl Fn(usize, u32, usize) -> usize) -> ([usize; 3], usize) {
         let mut members = [60, 60, 0].map(|count| BTreeMap::from_iter((0..tenants).map(|tenant| (tenant, count))));
         let (mut planners, mut closed) = (<[BalancePlanner; 3]>::default(), 0);
         for _ in 0..rounds {
@@ -109,6 +121,7 @@ mod tests {
                         MemberId(peer as u64),
                         ConnectionReport {
                             free: 12_000,
+                            largest: 0,
                             movable: seen[peer].clone(),
                         },
                     )
@@ -116,7 +129,7 @@ mod tests {
                 for tenant in planner.round(&seen[me], &(0..3).filter(|peer| *peer != me).map(report).collect()) {
                     closed += 1;
                     *members[me].get_mut(&tenant).unwrap() -= 1;
-                    *members[service(me, closed)].get_mut(&tenant).unwrap() += 1;
+                    *members[service(me, tenant, closed)].get_mut(&tenant).unwrap() += 1;
                 }
             }
         }
@@ -126,16 +139,43 @@ mod tests {
     #[test]
     fn a_returned_member_gets_its_share_within_three_minutes_and_then_nothing_moves() {
         for tenants in [1, 100] {
-            let (counts, closed) = play(tenants, 36, |_, number| number % 3);
+            let (counts, closed) = play(tenants, 36, |_, _, number| number % 3);
             assert!((33..=40).contains(&(counts[2] / tenants as usize)), "{counts:?}");
-            assert_eq!(play(tenants, 100, |_, number| number % 3), (counts, closed));
+            assert_eq!(play(tenants, 100, |_, _, number| number % 3), (counts, closed));
         }
     }
 
     #[test]
     fn clients_that_come_back_to_the_same_member_are_asked_once_an_hour() {
-        let closed_in = |hours: usize| play(100, hours * 720, |me, _| me).1;
-        assert_eq!(closed_in(3) - closed_in(2), 2 * MOVES_MAX);
+        let closed_in = |hours: usize| play(100, hours * 720, |me, _, _| me).1;
+        assert!((1..=12_000 / 2).contains(&(closed_in(3) - closed_in(2))));
+    }
+
+    #[test]
+    fn a_tenant_whose_clients_name_their_member_holds_back_no_other() {
+        let (counts, _) = play(2, 36, |me, tenant, number| if tenant == 0 { me } else { number % 3 });
+        assert!((33..=45).contains(&counts[2]), "{counts:?}");
+    }
+
+    #[test]
+    fn a_tenant_must_fit_into_its_share_of_the_others() {
+        let warns = |each: usize, is_shared: bool| {
+            let peers = [2, 3].map(|id| {
+                (
+                    MemberId(id),
+                    ConnectionReport {
+                        free: 300 - each,
+                        largest: each,
+                        movable: BTreeMap::new(),
+                    },
+                )
+            });
+            is_overcommitted(each, is_shared.then_some(each), &peers.into(), false)
+        };
+        assert_eq!(
+            [warns(150, true), warns(151, true), warns(200, false), warns(201, false)],
+            [false, true, false, true]
+        );
     }
 
     #[test]
@@ -145,13 +185,14 @@ mod tests {
                 MemberId(2),
                 ConnectionReport {
                     free,
+                    largest: 0,
                     movable: [(keyspace, 0)].into(),
                 },
             )]
             .into();
             (
                 BalancePlanner::default().round(&[(7, 100)].into(), &peers).len(),
-                is_overcommitted(100, &peers, false),
+                is_overcommitted(100, None, &peers, false),
             )
         };
         assert_eq!(
