@@ -1,7 +1,10 @@
 //! Writes backups: all keys, and then what changes.
 
 mod merge;
+mod turns;
 mod unreadable;
+
+pub use turns::FullBackupTurns;
 
 use super::restore::REVISION_JUMP;
 use super::{BEHIND_MAX, Leases, Progress, Report, newer};
@@ -247,10 +250,25 @@ impl Backups<'_> {
         warn: &(dyn Fn(&str) + Sync),
         tell: &(dyn Fn(Mark) + Sync),
     ) -> Result<(), BackupError> {
+        self.follow_in_turns(&FullBackupTurns::default(), rhythm, warn, tell)
+            .await
+    }
+
+    /// As [`Backups::follow_with`], beside other followers that have the same `turns`.
+    ///
+    /// # Errors
+    /// As [`Backups::full`].
+    pub async fn follow_in_turns(
+        &self,
+        turns: &FullBackupTurns,
+        rhythm: Rhythm,
+        warn: &(dyn Fn(&str) + Sync),
+        tell: &(dyn Fn(Mark) + Sync),
+    ) -> Result<(), BackupError> {
         loop {
-            match self.follow_changes(rhythm, warn, tell).await {
+            match self.follow_changes(turns, rhythm, warn, tell).await {
                 // All keys are written again, and what was before them cannot be restored to each revision.
-                Err(BackupError::Compacted { .. }) => drop(self.full(&mut self.stored().await?).await?),
+                Err(BackupError::Compacted { .. }) => drop(turns.run(self.full(&mut self.stored().await?)).await?),
                 ended => return ended,
             }
         }
@@ -258,6 +276,7 @@ impl Backups<'_> {
 
     async fn follow_changes(
         &self,
+        turns: &FullBackupTurns,
         rhythm: Rhythm,
         warn: &(dyn Fn(&str) + Sync),
         tell: &(dyn Fn(Mark) + Sync),
@@ -267,7 +286,7 @@ impl Backups<'_> {
         let head = self.source.head().await?;
         let mut after = match self.end(&stored, &head) {
             Some(after) => after,
-            None => self.full(&mut stored).await?.content.through(),
+            None => turns.run(self.full(&mut stored)).await?.content.through(),
         };
         let mut stream = self.source.changes(after).await?;
         let mut last_full = last_full(&stored.own);
@@ -280,9 +299,14 @@ impl Backups<'_> {
         // Segments may be behind the last backup with all keys. A restore that begins with it takes no users from before.
         let mut all_through = after;
         loop {
-            if is_due(last_full, rhythm.full_seconds, (self.now)()) {
-                let mut stored = self.stored().await?;
-                all_through = self.full(&mut stored).await?.content.through();
+            // Until it has a turn, it goes on with the changes.
+            if is_due(last_full, rhythm.full_seconds, (self.now)()) && turns.has_room() {
+                let full = async {
+                    let mut stored = self.stored().await?;
+                    all_through = self.full(&mut stored).await?.content.through();
+                    Ok::<_, BackupError>(stored)
+                };
+                let stored = turns.run(full).await?;
                 saved = self.saved_users(&stored.own).await?;
                 last_full = (self.now)();
                 if let Some(retention) = rhythm.retention

@@ -16,7 +16,7 @@ use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::snapshot::Snapshot;
 use althing_backup::storage::Storage;
 use althing_backup::target::Nowhere;
-use althing_backup::work::backup::{Backups, Rhythm};
+use althing_backup::work::backup::{Backups, FullBackupTurns, Rhythm};
 use althing_backup::work::restore::{Restore, RestoreOptions};
 use althing_backup::work::{Clients, Report};
 use althing_backup::writers::BackupWriter;
@@ -98,6 +98,7 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Failure> 
         super::warn_of_left_out(&reach.keyspace, reach.keyspaces().await);
     }
     let run = BackupRun {
+        turns: FullBackupTurns::default(),
         args: &args,
         storage: &storage,
         key: key.as_ref(),
@@ -185,6 +186,7 @@ struct Connected {
 
 /// What the keyspaces of one command have in common.
 pub(super) struct BackupRun<'a> {
+    turns: FullBackupTurns,
     pub(super) args: &'a Backup,
     pub(super) storage: &'a Storage,
     key: Option<&'a Key>,
@@ -289,7 +291,7 @@ impl BackupRun<'_> {
         };
         let backups = self.backups(&source, &folder, &report);
         let ended = tokio::select! {
-            ended = backups.follow_with(rhythm, &warn, &saved) => ended,
+            ended = backups.follow_in_turns(&self.turns, rhythm, &warn, &saved) => ended,
             never = watch_oldest => never,
         };
         let present = async { reach.source().await.ok()?.head().await.ok() };
