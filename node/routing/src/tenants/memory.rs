@@ -22,6 +22,8 @@ pub const UNCOUNTED_BYTES: u64 = 4 << 10;
 const SMALL_BYTES: u64 = 64 << 10;
 /// What small reads may take beyond the capacity.
 const HEADROOM_BYTES: u64 = 16 << 20;
+/// With more lines that hold bytes, no single keyspace is looked for as the cause.
+const SEARCHED_LINES_MAX: usize = 256;
 /// The least capacity: the largest value and a copy of it.
 const CAPACITY_MIN: u64 = 24 << 20;
 /// The capacity of a member without a limit. Sums of it do not overflow.
@@ -123,8 +125,27 @@ impl Ledger {
         }
     }
 
-    /// A line gets more than half of the capacity only for a single request, so no keyspace shuts the others out.
     fn fits(&self, line: LineId, bytes: u64) -> bool {
+        self.fits_capacity(line, bytes) || self.fits_beside_flood(line.account.0, bytes)
+    }
+
+    /// One keyspace can fill the budget with bytes that could not wait. All others together keep the headroom then.
+    fn fits_beside_flood(&self, keyspace: KeyspaceId, bytes: u64) -> bool {
+        if self.held.len() > SEARCHED_LINES_MAX {
+            return false;
+        }
+        let held = || self.held.iter().map(|(line, held)| (*held, line.account.0));
+        held().max().is_some_and(|(_, flooding)| {
+            let of_others: u64 = held()
+                .filter(|(_, holder)| *holder != flooding)
+                .map(|(held, _)| held)
+                .sum();
+            flooding != keyspace && of_others + bytes <= HEADROOM_BYTES
+        })
+    }
+
+    /// A line gets more than half of the capacity only for a single request, so no keyspace shuts the others out.
+    fn fits_capacity(&self, line: LineId, bytes: u64) -> bool {
         let (capacity, held) = (self.capacity(), self.held.get(&line).copied().unwrap_or_default());
         if !line.is_large && line.account.1 != MemoryUse::Watch {
             return self.used + bytes <= capacity + HEADROOM_BYTES;

@@ -97,3 +97,11 @@ fn a_response_that_exists_passes_those_who_wait_and_leaves_room_for_other_keyspa
     assert!(budget.is_heavy(ONE) && !budget.is_heavy(OTHER));
     assert!(budget.try_reserve(OTHER, 38 * MIB).is_some());
 }
+
+#[test]
+fn however_far_one_keyspace_overdraws_the_others_keep_the_headroom() {
+    let budget = budget();
+    let _unsent = budget.charge(ONE, 150 * MIB);
+    let _other = budget.try_reserve(OTHER, HEADROOM_BYTES - MIB).unwrap();
+    assert!(budget.try_reserve(OTHER, 2 * MIB).is_none() && budget.try_reserve(ONE, MIB).is_none());
+}
