@@ -318,7 +318,7 @@ async fn long_72_tenants_are_served_with_each_sickness_at_each_role() {
 #[ignore = "needs root, to mount small file systems, and takes minutes"]
 async fn long_a_thousand_tenants_are_served_beside_a_hung_disk() {
     crate::connections::raise_own_limit();
-    MatrixCluster::start(1_000, false)
+    MatrixCluster::start(althing_shard::meta::KEYSPACES_MAX - 1, false)
         .await
         .cell(Fault::HungDisk, 1, 1)
         .await;
