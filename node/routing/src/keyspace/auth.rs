@@ -46,6 +46,8 @@ const MEMBER_TIMEOUT: Duration = Duration::from_millis(200);
 const SPREAD_INTERVAL: Duration = Duration::from_millis(10);
 /// How often a change is made again because another one came first. People and scripts make them one by one.
 const RACES_MAX: usize = 20;
+/// Longest wait of a change for those ahead of it at this member.
+const TURN_WAIT: Duration = Duration::from_secs(3);
 
 /// The users as this member has read them.
 #[derive(Clone, Default)]
@@ -60,6 +62,8 @@ struct Known {
 /// What a member keeps of a keyspace's users.
 #[derive(Default)]
 pub(super) struct AuthCache {
+    /// Changes that raced here would each be proposed to the meta group again and again.
+    changes: FairLock,
     known: RwLock<Known>,
     /// When this member last asked for a confirmation that it got.
     confirmed: Mutex<Option<Now>>,
@@ -214,6 +218,8 @@ impl<P: Platform> KeyspaceRouter<P> {
         by: Option<&Identity>,
         command: &AuthCommand,
     ) -> Result<Result<(), AuthError>, KeyspaceError> {
+        let turn = within(self.auth.changes.lock(), self.platform.sleep(TURN_WAIT)).await;
+        let turn = turn.ok_or(KeyspaceError::TooManyRequests)?;
         let mut retry = self.retry_state();
         for _ in 0..RACES_MAX {
             self.confirm_auth(&mut retry).await?;
@@ -227,6 +233,8 @@ impl<P: Platform> KeyspaceRouter<P> {
             let next = match present.state.after(command) {
                 Ok(Some(next)) => next,
                 unchanged => {
+                    drop(turn);
+
                     // The client may repeat a change that was never answered, because a member did not have it yet.
                     self.commit_in_shard(present.written_at).await?;
                     self.spread(present.written_at, SPREAD_WAIT).await;
@@ -249,6 +257,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                 }
             };
             if let OpResult::Txn { succeeded: true, .. } = answer.result? {
+                drop(turn);
                 let switched_on = next.enabled() && !present.state.enabled();
                 let wait = if switched_on { ENABLE_WAIT } else { SPREAD_WAIT };
                 let written_down = within(self.write_down(&route, &retry), self.platform.sleep(wait));
