@@ -14,6 +14,14 @@ const RELAY: u8 = 1;
 const ANSWERED: u8 = 1;
 const NOT_SENT: u8 = 2;
 
+/// The member through which a peer is reached, if its link is cut.
+pub(crate) fn relay_to(platform: &impl Platform, peer: MemberId) -> Option<MemberId> {
+    match platform.health()?.findings()?.links.get(&peer)?.route {
+        PeerRoute::Relayed { via, .. } => Some(via),
+        PeerRoute::Direct | PeerRoute::Unreachable => None,
+    }
+}
+
 /// As [`crate::platform::Rpc::call`], by the route that is known to work. A failure has that route probed.
 pub(crate) async fn call<P: Platform>(
     platform: &P,
@@ -21,10 +29,7 @@ pub(crate) async fn call<P: Platform>(
     request: &ShardRequest,
     timeout: Duration,
 ) -> Result<ShardResponse, CallError> {
-    let route = platform
-        .health()
-        .and_then(|health| Some(health.findings()?.links.get(&member)?.route));
-    if let Some(PeerRoute::Relayed { via, .. }) = route {
+    if let Some(via) = relay_to(platform, member) {
         return Box::pin(call_via(platform, via, member, request, timeout)).await;
     }
     let response = platform.call(member, request.clone(), timeout).await;

@@ -3,6 +3,7 @@
 //! A subscription is one call, which lasts some seconds. It never changes: the next one replaces it, and goes on from the feed's
 //! position. Whatever is out of the ordinary ends it, and the feed polls for a while, which deals with every case.
 
+use crate::health::relay::relay_to;
 use crate::platform::Platform;
 use crate::queue::within;
 use crate::watch::Watches;
@@ -104,6 +105,14 @@ impl<P: Platform> Watches<P> {
         let polls = pace.polls_until.is_some_and(|until| now < until);
         // Rounds gather more changes in a message than pushes do.
         if polls || feed.is_leaderless() || self.round_length(feed.group).is_some() {
+            return None;
+        }
+        // Pushes are not relayed.
+        if self
+            .replicas(feed.group)
+            .into_iter()
+            .any(|source| relay_to(&self.platform, source).is_some())
+        {
             return None;
         }
         let mut request = feed.request(Some(Revision(0)), false, NEWS_WAIT);

@@ -203,6 +203,11 @@ fn a_watch_goes_on_when_its_member_begins_to_serve_one_of_its_shards() {
 }
 
 #[test]
+fn a_watch_behind_a_cut_link_waits_for_no_pushes() {
+    run(270_199);
+}
+
+#[test]
 fn a_replica_returns_although_reads_take_longer_than_an_election_timeout() {
     let report = crate::run(Run::of(Profile::Shards, 0x651c_b663_becc_1665));
     assert!(report.violations.is_empty(), "{report}");
