@@ -56,7 +56,7 @@ fn read_and_replace(mut input: &[u8]) -> Option<()> {
             let pointer = Pointer::new(extent, value.unwrap_or_default());
             let log = ValueLog::open(Path::new(""), Some(Arc::new(ReadOnlyFile(file)))).ok()?;
             let read = log.read(pointer, Wait::Yes);
-            let added = pages.allocate(&[300]);
+            let added = pages.allocate(&[super::pages::Placement::Dense(300)]);
             let page = (added[0].offset / PAGE_BYTES) as usize;
             assert!(counts.get(page).is_none_or(|count| *count == 0));
             let unused = pages.count(&added, &[extent])?.unused;

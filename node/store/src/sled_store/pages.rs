@@ -2,6 +2,9 @@
 //!
 //! The values of one batch lie next to each other, and may share a page. A page is written again only after all of its
 //! values are gone. So a torn write damages no value in use, and the kernel never reads a page in order to change it.
+//!
+//! A value that shares its first and last page leaves a gap that is too small for its next version. So it gets pages of its own if it
+//! fills most of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,6 +13,35 @@ use std::ops::Range;
 pub(super) const PAGE_BYTES: u64 = 4 << 10;
 /// Pages whose counts are stored in one row. A batch of scattered removals writes a row for each, so a row must be small.
 const REGION_PAGES: usize = 128;
+
+/// The unused rest of a value's own pages is at most so much of its length.
+const PADDING_PERCENT_MAX: u64 = 40;
+/// Values that need fewer pages together fill the shortest gaps. More of them take long runs, and so few system calls.
+const BULK_PAGES_MIN: usize = 32;
+
+/// What a value of so many bytes asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Placement {
+    /// A place directly behind another value.
+    Dense(u32),
+    /// Pages of its own.
+    Aligned(u32),
+}
+
+impl Placement {
+    /// For a value that may be removed long before its neighbours.
+    pub(super) fn of_replaceable(len: u32) -> Self {
+        let is_cheap = 100 * Self::Aligned(len).bytes() <= (100 + PADDING_PERCENT_MAX) * u64::from(len);
+        if is_cheap { Self::Aligned(len) } else { Self::Dense(len) }
+    }
+
+    fn bytes(self) -> u64 {
+        match self {
+            Self::Dense(len) => len.into(),
+            Self::Aligned(len) => u64::from(len).next_multiple_of(PAGE_BYTES),
+        }
+    }
+}
 
 /// The bytes of one value in the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,24 +105,37 @@ impl Pages {
         Some(pages)
     }
 
-    /// Reserves room for values of these lengths, in few runs of pages. The file grows only if no free run takes the next value.
-    pub(super) fn allocate(&mut self, lens: &[u32]) -> Vec<Extent> {
-        let mut extents = Vec::with_capacity(lens.len());
-        let mut left: u64 = lens.iter().copied().map(u64::from).sum();
-        while let Some(&next) = lens.get(extents.len()) {
-            let run = self.take_run(page_count(next.into()), page_count(left));
+    /// Reserves room for the values of a batch. The file grows only if no free run takes the next value.
+    pub(super) fn allocate(&mut self, values: &[Placement]) -> Vec<Extent> {
+        let unplaced = |&(Placement::Dense(len) | Placement::Aligned(len)): &Placement| Extent { offset: 0, len };
+        let mut extents: Vec<Extent> = values.iter().map(unplaced).collect();
+        let all = values.iter().copied().zip(&mut extents);
+        let (mut aligned, mut dense): (Vec<_>, Vec<_>) =
+            all.partition(|(value, _)| matches!(value, Placement::Aligned(_)));
+        let pages = page_count(aligned.iter().map(|(value, _)| value.bytes()).sum());
+        if pages >= BULK_PAGES_MIN && self.shortest_run(pages).is_some() {
+            self.place(&mut aligned);
+        } else {
+            aligned.chunks_mut(1).for_each(|one| self.place(one));
+        }
+        self.place(&mut dense);
+        extents
+    }
+
+    /// Lays values behind each other, run by run.
+    fn place(&mut self, values: &mut [(Placement, &mut Extent)]) {
+        let mut left: u64 = values.iter().map(|(value, _)| value.bytes()).sum();
+        let is_bulk = page_count(left) >= BULK_PAGES_MIN;
+        let mut values = values.iter_mut().peekable();
+        while let Some((next, _)) = values.peek() {
+            let run = self.take_run(page_count(next.bytes()), page_count(left), is_bulk);
             let mut offset = run.start as u64 * PAGE_BYTES;
-            for &len in &lens[extents.len()..] {
-                let extent = Extent { offset, len };
-                if extent.pages().end > run.end {
-                    break;
-                }
-                extents.push(extent);
-                (offset, left) = (extent.end(), left - u64::from(len));
+            while let Some((value, extent)) = values.next_if(|(next, _)| page_count(offset + next.bytes()) <= run.end) {
+                extent.offset = offset;
+                (offset, left) = (offset + value.bytes(), left - value.bytes());
             }
             self.add_run(page_count(offset)..run.end);
         }
-        extents
     }
 
     /// Undoes an `allocate` whose values were never counted.
@@ -99,10 +144,15 @@ impl Pages {
         self.free(&Vec::from_iter(pages));
     }
 
-    /// Takes the shortest free run of `wanted` pages, or else the longest one if it has `needed`, or else new pages.
-    fn take_run(&mut self, needed: usize, wanted: usize) -> Range<usize> {
+    /// The length and the first page of the shortest free run that has so many pages.
+    fn shortest_run(&self, pages: usize) -> Option<&(usize, usize)> {
+        self.by_length.range((pages, 0)..).next()
+    }
+
+    /// Takes a free run of at least `needed` pages, or else `wanted` new ones. Bulk gets the run that is nearest to `wanted`.
+    fn take_run(&mut self, needed: usize, wanted: usize, is_bulk: bool) -> Range<usize> {
         let longest = self.by_length.last().filter(|(length, _)| *length >= needed);
-        if let Some(&(length, first)) = self.by_length.range((wanted, 0)..).next().or(longest) {
+        if let Some(&(length, first)) = self.shortest_run(if is_bulk { wanted } else { needed }).or(longest) {
             self.remove_run(first, length);
             return first..first + length;
         }
@@ -196,7 +246,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn add(pages: &mut Pages, lens: &[u32]) -> Vec<Extent> {
-        let extents = pages.allocate(lens);
+        let extents = pages.allocate(&Vec::from_iter(lens.iter().copied().map(Placement::Dense)));
         pages.count(&extents, &[]).unwrap();
         extents
     }
@@ -225,7 +275,7 @@ mod tests {
     #[test]
     fn a_batch_that_could_not_be_written_leaves_its_pages_to_the_next_one() {
         let mut pages = Pages::default();
-        let failed = pages.allocate(&[3_000, 3_000]);
+        let failed = pages.allocate(&[Placement::Dense(3_000); 2]);
         pages.give_back(&failed);
         assert_eq!(add(&mut pages, &[3_000, 3_000]), failed);
     }
@@ -240,6 +290,32 @@ mod tests {
         assert_eq!(Pages::load(PAGE_BYTES, []).unwrap().count(&[], &unknown), None);
     }
 
+    #[test]
+    fn the_file_stays_level_while_scattered_objects_are_replaced_a_few_at_a_time() {
+        const OBJECTS: usize = 4_000;
+        let write = |pages: &mut Pages, objects: &[usize]| {
+            let len = |object: &usize| [9_100, 6_100, 8_100, 3_500][object % 4];
+            let extents = pages.allocate(&Vec::from_iter(objects.iter().map(len).map(Placement::of_replaceable)));
+            pages.count(&extents, &[]).unwrap();
+            extents
+        };
+        let mut pages = Pages::default();
+        let mut live = write(&mut pages, &Vec::from_iter(0..OBJECTS));
+        let first = pages.counts.len();
+        for objects in Vec::from_iter((0..5 * OBJECTS).map(|turn| turn * 1_237 % OBJECTS)).chunks(10) {
+            for (object, extent) in objects.iter().zip(write(&mut pages, objects)) {
+                let old = std::mem::replace(&mut live[*object], extent);
+                let unused = pages.count(&[], &[old]).unwrap().unused;
+                pages.free(&unused);
+            }
+        }
+        assert!(
+            pages.counts.len() <= first + first / 50,
+            "{first} pages became {}",
+            pages.counts.len()
+        );
+    }
+
     proptest! {
         #[test]
         fn no_batch_gets_a_page_in_use_and_the_stored_counts_give_the_same_pages(
@@ -249,7 +325,7 @@ mod tests {
             let (mut pages, mut live, mut stored) = (Pages::default(), Vec::<Extent>::new(), BTreeMap::new());
             for (lens, mut dice) in batches {
                 let in_use: BTreeSet<usize> = live.iter().flat_map(|extent| extent.pages()).collect();
-                let mut added = pages.allocate(&lens);
+                let mut added = pages.allocate(&Vec::from_iter(lens.iter().copied().map(Placement::of_replaceable)));
                 prop_assert_eq!(added.iter().map(|extent| extent.len).collect::<Vec<_>>(), lens);
                 prop_assert!(added.iter().flat_map(|extent| extent.pages()).all(|page| !in_use.contains(&page)));
                 added.sort_by_key(|extent| extent.offset);

@@ -105,14 +105,17 @@ impl ValueLog {
         read.map_or_else(|_| Bytes::new(), |()| value.into())
     }
 
-    /// Writes values into whole pages. Those that lie next to each other take one system call.
+    /// Writes values, which are ordered by offset, into whole pages. Adjacent pages take one system call.
     pub(super) fn write(&self, values: &[(Extent, &Bytes)]) -> Result<(), StoreError> {
-        for run in values.chunk_by(|(one, _), (next, _)| one.end() == next.offset) {
+        for run in values.chunk_by(|(one, _), (next, _)| next.offset <= one.end().next_multiple_of(PAGE_BYTES)) {
             let start = run[0].0.offset;
-            let bytes = run[run.len() - 1].0.end().next_multiple_of(PAGE_BYTES) - start;
-            let bytes = usize::try_from(bytes).expect("invariant: a batch fits in memory");
+            let position = |offset: u64| usize::try_from(offset - start).expect("invariant: a batch fits in memory");
+            let bytes = position(run[run.len() - 1].0.end().next_multiple_of(PAGE_BYTES));
             let mut pages = Vec::with_capacity(bytes);
-            run.iter().for_each(|(_, value)| pages.extend_from_slice(value));
+            for (extent, value) in run {
+                pages.resize(position(extent.offset), 0);
+                pages.extend_from_slice(value);
+            }
             pages.resize(bytes, 0);
             let written = self.file.write_all_at(&pages, start);
             written.map_err(io_error("write", &self.path))?;

@@ -8,9 +8,9 @@ use super::FLUSH_BYTES;
 use super::backlog::{self, Backlog};
 use super::database::Database;
 use super::ledger::{LEDGER_KEY, RowLedger};
-use super::pages::{Extent, Pages};
+use super::pages::{Extent, Pages, Placement};
 use super::removal::SLED_PARTS;
-use super::rows::{Changes, Content, Stored, chunk_key, region_key};
+use super::rows::{Changes, Content, Kind, Stored, chunk_key, region_key};
 use super::value_log::Pointer;
 use crate::error::StoreError;
 use std::collections::VecDeque;
@@ -195,13 +195,22 @@ impl Database {
         role: Role,
         rows: &mut Rows,
     ) -> Result<Vec<Extent>, StoreError> {
-        let len = |content: &Content| u32::try_from(content.bytes.len()).expect("invariant: values are below 4 GiB");
-        let extents = pages.allocate(&logged.iter().map(|(_, content)| len(content)).collect::<Vec<_>>());
+        let placement = |content: &Content| {
+            let len = u32::try_from(content.bytes.len()).expect("invariant: values are below 4 GiB");
+            // Packs mostly go in the order in which they came, and a copy may be short of room.
+            if content.kind == Kind::Value && role == Role::InUse {
+                Placement::of_replaceable(len)
+            } else {
+                Placement::Dense(len)
+            }
+        };
+        let extents = pages.allocate(&logged.iter().map(|(_, content)| placement(content)).collect::<Vec<_>>());
         let mut values = Vec::with_capacity(logged.len());
         for (&extent, (at, content)) in extents.iter().zip(logged) {
             rows.set(at, Some(content.logged_row(Pointer::new(extent, &content.bytes))));
             values.push((extent, &content.bytes));
         }
+        values.sort_unstable_by_key(|(extent, _)| extent.offset);
         let syncs = role == Role::InUse && !values.is_empty();
         let written = self
             .values
@@ -258,14 +267,14 @@ mod tests {
     #[test]
     fn a_page_stays_reserved_until_the_removal_of_its_value_is_durable() {
         let mut writer = Writer::new(Pages::default());
-        let value = writer.pages.allocate(&[4_096]);
+        let value = writer.pages.allocate(&[Placement::Dense(4_096)]);
         let pages = writer.pages.count(&value, &value).unwrap().unused;
         let (end, readers) = (100, Arc::default());
         writer.retired.push_back(Retired { pages, end, readers });
         writer.free_retired(end - 1);
-        assert_ne!(writer.pages.allocate(&[4_096]), value);
+        assert_ne!(writer.pages.allocate(&[Placement::Dense(4_096)]), value);
         writer.free_retired(end);
-        assert_eq!(writer.pages.allocate(&[4_096]), value);
+        assert_eq!(writer.pages.allocate(&[Placement::Dense(4_096)]), value);
     }
 
     #[test]
