@@ -8,8 +8,9 @@ use crate::record::{BATCH_END_BYTES, Record, SEGMENT_HEADER_BYTES};
 use crate::segment::{Filling, io_error};
 use std::path::PathBuf;
 
-/// Bytes of the next segment that one call of `prepare` fills: about a millisecond, so that no batch waits long for it.
+/// Bytes of the next segment that one call of `prepare` fills at least: about a millisecond, so that no batch waits long for it.
 const PREPARE_BYTES: u64 = 1 << 20;
+const PREPARE_BYTES_MAX: u64 = 8 << 20;
 /// Bytes at the end of a segment that only compactions may use; enough for more than a hundred. On a full volume, a
 /// compaction may free the segment that the next write needs. If it needed a new segment itself, the log would be
 /// stuck.
@@ -48,7 +49,11 @@ impl Wal {
             self.out_of_space = false;
             return Ok(());
         }
-        let result = self.fill(PREPARE_BYTES);
+        // It keeps pace with large batches, or the one that fills the active segment would wait for all that is left.
+        let behind = self
+            .next_bytes()
+            .saturating_sub(2 * self.active_bytes().saturating_sub(self.offset));
+        let result = self.fill(behind.clamp(PREPARE_BYTES, PREPARE_BYTES_MAX));
         if matches!(result, Err(WalError::NoSpace { .. })) && self.make_room()? {
             return Ok(());
         }

@@ -346,3 +346,15 @@ fn more_groups_than_a_segment_can_begin_with_are_refused() {
     let (_, recovered) = open(&disk);
     assert_eq!(recovered.groups.len(), 9);
 }
+
+#[test]
+fn the_next_segment_is_nearly_ready_when_large_batches_have_filled_the_active_one() {
+    let mut options = OPTIONS;
+    options.segment_bytes = 16 << 20;
+    let (mut wal, _) = Wal::open(Arc::new(SimDisk::new(1)), Path::new(DIR), options).unwrap();
+    for index in 1..=15 {
+        commit(&mut wal, vec![entry(1, index, &"v".repeat(1 << 20))]);
+        wal.prepare().unwrap();
+    }
+    assert!(wal.next_bytes() <= 2 << 20, "{} bytes are left", wal.next_bytes());
+}
