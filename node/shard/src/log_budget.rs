@@ -8,6 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// However much the others have, a group may have one part in so many of the largest backlog.
 const BACKLOG_RESERVED_PARTS: usize = 256;
 
+/// With more groups, the logs of the quiet ones would fill the budget with entries that are many minutes old.
+const FEW_GROUPS_MAX: usize = 8;
+/// Each then keeps what it writes in so many checkpoints, and these bytes in any case.
+const RECENT_CHECKPOINTS: usize = 8;
+const RECENT_BYTES_MIN: usize = 1 << 20;
+
 /// Bytes that the logs of all groups keep in memory beyond a checkpoint. A group may keep what the others leave, and an equal
 /// share in any case; groups above their share give way at their next checkpoint. Clones share the budget.
 #[derive(Clone, Debug)]
@@ -83,12 +89,21 @@ impl LogBudget {
         self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Most bytes that a group may keep now.
-    pub(crate) fn allowance(&self, group: GroupId) -> usize {
+    /// Most bytes that a group may keep at a checkpoint, when it has `bytes`.
+    pub(crate) fn allowance(&self, group: GroupId, bytes: usize) -> usize {
         let mut usage = self.usage();
         let own = *usage.by_group.entry(group).or_default();
         let left = self.bytes_max.saturating_sub(usage.sum - own);
-        left.max(self.bytes_max / usage.by_group.len())
+        let share = left.max(self.bytes_max / usage.by_group.len());
+        if usage.by_group.len() <= FEW_GROUPS_MAX {
+            return share;
+        }
+        share.min(
+            bytes
+                .saturating_sub(own)
+                .saturating_mul(RECENT_CHECKPOINTS)
+                .max(RECENT_BYTES_MIN),
+        )
     }
 
     pub(crate) fn record(&self, group: GroupId, bytes: usize) {
@@ -112,12 +127,22 @@ mod tests {
     /// One checkpoint of all groups. A log above its allowance is dropped.
     fn checkpoint(budget: &LogBudget, logs: &mut [usize]) -> usize {
         for (group, bytes) in (0..).map(GroupId).zip(logs.iter_mut()) {
-            if *bytes > budget.allowance(group) {
+            if *bytes > budget.allowance(group, *bytes) {
                 *bytes = 0;
             }
             budget.record(group, *bytes);
         }
         logs.iter().sum()
+    }
+
+    #[test]
+    fn among_many_groups_only_a_busy_one_keeps_a_long_log() {
+        let (budget, group) = (LogBudget::new(64 << 20), GroupId(1));
+        budget.record(group, 5 << 20);
+        assert_eq!(budget.allowance(group, 5 << 20), 64 << 20);
+        (2..=12).for_each(|other| budget.record(GroupId(other), 0));
+        assert_eq!(budget.allowance(group, 5 << 20), RECENT_BYTES_MIN);
+        assert_eq!(budget.allowance(group, 21 << 20), 64 << 20);
     }
 
     #[test]
@@ -173,8 +198,8 @@ mod tests {
     fn a_group_that_has_left_frees_its_part() {
         let budget = LogBudget::new(BUDGET);
         budget.record(GroupId(1), BUDGET);
-        assert_eq!(budget.allowance(GroupId(2)), BUDGET / 2);
+        assert_eq!(budget.allowance(GroupId(2), 0), BUDGET / 2);
         budget.forget(GroupId(1));
-        assert_eq!(budget.allowance(GroupId(2)), BUDGET);
+        assert_eq!(budget.allowance(GroupId(2), 0), BUDGET);
     }
 }

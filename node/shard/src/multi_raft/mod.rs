@@ -539,8 +539,9 @@ impl MultiRaft {
 
     fn checkpointed(&mut self, now: Now, id: GroupId, position: LogPosition) {
         let Some(group) = self.groups.get(&id) else { return };
+        let allowance = self.log_budget.allowance(id, group.raft.view().log_bytes);
         let policy = TruncationPolicy {
-            log_bytes_max: self.config.cut.log_bytes_max.min(self.log_budget.allowance(id)),
+            log_bytes_max: self.config.cut.log_bytes_max.min(allowance),
             ..self.config.cut
         };
         let cut = group.cut(now, policy, position);
