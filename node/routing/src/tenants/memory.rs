@@ -22,8 +22,6 @@ pub const UNCOUNTED_BYTES: u64 = 4 << 10;
 const SMALL_BYTES: u64 = 64 << 10;
 /// What small reads may take beyond the capacity.
 const HEADROOM_BYTES: u64 = 16 << 20;
-/// With more lines that hold bytes, no single keyspace is looked for as the cause.
-const SEARCHED_LINES_MAX: usize = 256;
 /// The least capacity: the largest value and a copy of it.
 const CAPACITY_MIN: u64 = 24 << 20;
 /// The capacity of a member without a limit. Sums of it do not overflow.
@@ -105,6 +103,8 @@ struct Ledger {
     background: u64,
     refusals: u64,
     held: BTreeMap<LineId, u64>,
+    /// Any keyspace that has more than the headroom, and its bytes.
+    heavy: Option<(KeyspaceId, u64)>,
     /// In the order of their arrival. No line is empty.
     waiting: BTreeMap<LineId, BTreeMap<u64, MemoryWaiter>>,
     arrivals: u64,
@@ -131,17 +131,17 @@ impl Ledger {
 
     /// One keyspace can fill the budget with bytes that could not wait. All others together keep the headroom then.
     fn fits_beside_flood(&self, keyspace: KeyspaceId, bytes: u64) -> bool {
-        if self.held.len() > SEARCHED_LINES_MAX {
-            return false;
-        }
-        let held = || self.held.iter().map(|(line, held)| (*held, line.account.0));
-        held().max().is_some_and(|(_, flooding)| {
-            let of_others: u64 = held()
-                .filter(|(_, holder)| *holder != flooding)
-                .map(|(held, _)| held)
-                .sum();
-            flooding != keyspace && of_others + bytes <= HEADROOM_BYTES
-        })
+        self.heavy
+            .is_some_and(|(flooding, held)| flooding != keyspace && self.used - held + bytes <= HEADROOM_BYTES)
+    }
+
+    fn held_by(&self, keyspace: KeyspaceId) -> u64 {
+        let accounts =
+            [MemoryUse::Response, MemoryUse::Watch, MemoryUse::Copy].map(|purpose| MemoryAccount(keyspace, purpose));
+        let lines = accounts
+            .iter()
+            .flat_map(|account| [account.line(0), account.line(u64::MAX)]);
+        lines.filter_map(|line| self.held.get(&line)).sum()
     }
 
     /// A line gets more than half of the capacity only for a single request, so no keyspace shuts the others out.
@@ -168,6 +168,19 @@ impl Ledger {
         if *held == 0 {
             self.held.remove(&line);
         }
+        self.note_holder(line.account.0);
+    }
+
+    fn note_holder(&mut self, keyspace: KeyspaceId) {
+        let is_heavy = |(_, held): &(KeyspaceId, u64)| *held > HEADROOM_BYTES;
+        let holder = |keyspace| Some((keyspace, self.held_by(keyspace))).filter(is_heavy);
+        self.heavy = match self.heavy {
+            Some((heavy, _)) if heavy == keyspace => {
+                holder(keyspace).or_else(|| self.held.keys().find_map(|line| holder(line.account.0)))
+            }
+            None if self.used > HEADROOM_BYTES => holder(keyspace),
+            unchanged => unchanged,
+        };
     }
 
     fn leave(&mut self, line: LineId, arrival: u64) -> Option<MemoryWaiter> {

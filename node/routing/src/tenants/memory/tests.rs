@@ -105,3 +105,13 @@ fn however_far_one_keyspace_overdraws_the_others_keep_the_headroom() {
     let _other = budget.try_reserve(OTHER, HEADROOM_BYTES - MIB).unwrap();
     assert!(budget.try_reserve(OTHER, 2 * MIB).is_none() && budget.try_reserve(ONE, MIB).is_none());
 }
+
+#[test]
+fn a_thousand_keyspaces_share_the_headroom_once_only_one_floods() {
+    let budget = budget();
+    let (earlier, _unsent) = (budget.charge(OTHER, 200 * MIB), budget.charge(ONE, 150 * MIB));
+    let reserve = |keyspace| budget.try_reserve(MemoryAccount(KeyspaceId(keyspace), MemoryUse::Range), 8 << 10);
+    assert!(reserve(3).is_none());
+    drop(earlier);
+    assert_eq!(Vec::from_iter((3..1_003).filter_map(reserve)).len(), 1_000);
+}
