@@ -5,8 +5,9 @@ use althing_api::pb::authpb::Permission;
 use althing_api::pb::authpb::permission::Type;
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::{
-    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthUserAddRequest,
-    AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthenticateRequest, PutRequest, RangeRequest,
+    AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
+    AuthUserAddRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest, AuthenticateRequest, PutRequest,
+    RangeRequest,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
@@ -157,4 +158,37 @@ async fn a_member_that_starts_before_the_others_knows_that_there_are_users() {
     }
     // The third one may have been behind.
     assert!(certain >= 2, "{certain} of three");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_changes_of_users_all_take_effect_and_name_a_missing_leader() {
+    let mut nodes = three().await;
+    let add_roles = async |node: &Node, numbers: std::ops::Range<u32>| {
+        let add = async |number| {
+            auth(node)
+                .role_add(AuthRoleAddRequest {
+                    name: format!("role-{number}"),
+                })
+                .await
+        };
+        let results = futures::future::join_all(numbers.map(&add)).await;
+        Vec::from_iter(
+            results
+                .into_iter()
+                .filter_map(|result| Some(result.err()?.message().to_owned())),
+        )
+    };
+    // More than a change may lose races.
+    assert_eq!(add_roles(&nodes[0], 0..25).await, [""; 0]);
+    let listed = auth(&nodes[1]).role_list(AuthRoleListRequest {}).await.unwrap();
+    assert_eq!(listed.into_inner().roles.len(), 25);
+
+    nodes[1..].iter_mut().for_each(Node::kill);
+    eventually("each change names the cause", || async {
+        let errors = add_roles(&nodes[0], 25..28).await;
+        (errors == ["etcdserver: no leader"; 3])
+            .then_some(())
+            .ok_or(format!("{errors:?}"))
+    })
+    .await;
 }

@@ -219,7 +219,18 @@ impl<P: Platform> KeyspaceRouter<P> {
         command: &AuthCommand,
     ) -> Result<Result<(), AuthError>, KeyspaceError> {
         let turn = within(self.auth.changes.lock(), self.platform.sleep(TURN_WAIT)).await;
-        let turn = turn.ok_or(KeyspaceError::TooManyRequests)?;
+        let is_led = || {
+            self.platform
+                .soft(GroupId::META)
+                .is_some_and(|soft| soft.leader.is_some())
+        };
+        let turn = turn.ok_or_else(|| {
+            if is_led() {
+                KeyspaceError::TooManyRequests
+            } else {
+                KeyspaceError::NoLeader
+            }
+        })?;
         let mut retry = self.retry_state();
         for _ in 0..RACES_MAX {
             self.confirm_auth(&mut retry).await?;
