@@ -597,6 +597,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             }
             Plan::Snapshot(_) => unreachable!("invariant: what writes is no read"),
             Plan::TwoPhase(parts) => {
+                let order = contention::order_of(retry.order(), bytes.len());
                 // Each shard weighs its part itself. Those that are here refuse before any lock is taken.
                 let (mut bytes, tenants) = (0, self.platform.tenants());
                 for (group, part) in parts.each() {
@@ -606,9 +607,7 @@ impl<P: Platform> KeyspaceRouter<P> {
                 }
                 let account = MemoryAccount(self.id, MemoryUse::Response);
                 let memory = tenants.memory().reserve(&self.platform, account, bytes).await?;
-                let write = self
-                    .contended
-                    .write(Arc::clone(table), parts, retry.order(), retry.end());
+                let write = self.contended.write(Arc::clone(table), parts, order, retry.end());
                 let (revision, mut result) = Box::pin(write).await?;
                 memory.attach_to_result(&mut result);
                 Ok((revision, result))

@@ -31,6 +31,18 @@ const CONTENDED_KEYS_MAX: usize = 16;
 /// The queue that all other contended transactions share. No client can write this key.
 static OTHER_KEYS: Bytes = Bytes::new();
 
+/// A larger transaction queues before it has met a lock. In a burst, the attempts that only find one would use up the time of all.
+const OPTIMISTIC_BYTES_MAX: usize = 32 << 10;
+
+/// How a transaction of so many bytes asks its shards.
+pub(super) fn order_of(after_attempts: Order, bytes: usize) -> Order {
+    if bytes > OPTIMISTIC_BYTES_MAX {
+        Order::InTurn
+    } else {
+        after_attempts
+    }
+}
+
 struct WaitingTxn {
     table: Arc<RouteTable>,
     parts: Parts,
