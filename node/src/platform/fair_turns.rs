@@ -20,18 +20,19 @@ pub(super) struct Turns(Mutex<TurnQueue>);
 struct TurnQueue {
     running_max: usize,
     running: BTreeMap<KeyspaceId, usize>,
+    running_sum: usize,
     waiting: FairQueue<(Share, usize, oneshot::Sender<Turn>)>,
 }
 
-/// Whether more work of a keyspace may begin. One keyspace leaves a quarter of the units.
-fn may_begin(running: &BTreeMap<KeyspaceId, usize>, max: usize, keyspace: KeyspaceId) -> bool {
-    let of_one = running.get(&keyspace).copied().unwrap_or_default();
-    of_one < max - max / 4 && running.values().sum::<usize>() < max
+/// One keyspace leaves a quarter of the units.
+fn is_below_share(running: &BTreeMap<KeyspaceId, usize>, max: usize, keyspace: KeyspaceId) -> bool {
+    running.get(&keyspace).copied().unwrap_or_default() < max - max / 4
 }
 
 impl TurnQueue {
     fn begin(&mut self, share: Share, units: usize) {
         *self.running.entry(share.keyspace).or_default() += units;
+        self.running_sum += units;
         self.waiting
             .charge(share.keyspace, share.weight, units as u64 * BEGIN_COST);
     }
@@ -40,6 +41,7 @@ impl TurnQueue {
         if let Some(running) = self.running.get_mut(&share.keyspace) {
             *running -= units;
         }
+        self.running_sum -= units;
         self.running.retain(|_, running| *running > 0);
         let micros = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.waiting.charge(
@@ -51,17 +53,18 @@ impl TurnQueue {
 
     /// The next work that can begin now.
     fn next(&mut self) -> Option<(Share, usize, oneshot::Sender<Turn>)> {
-        loop {
+        while self.running_sum < self.running_max {
             let running = &self.running;
             let (_, (share, units, tell)) = self
                 .waiting
-                .pop(|keyspace| may_begin(running, self.running_max, keyspace))?;
+                .pop(|keyspace| is_below_share(running, self.running_max, keyspace))?;
             // Its client may have gone.
             if !tell.is_closed() {
                 self.begin(share, units);
                 return Some((share, units, tell));
             }
         }
+        None
     }
 }
 
@@ -80,7 +83,9 @@ impl Turns {
     pub(super) async fn begin(turns: &Arc<Self>, share: Share, units: usize) -> Result<Turn, KeyspaceError> {
         let turn = {
             let mut queue = turns.queue();
-            if may_begin(&queue.running, queue.running_max, share.keyspace) {
+            if queue.running_sum < queue.running_max
+                && is_below_share(&queue.running, queue.running_max, share.keyspace)
+            {
                 queue.begin(share, units);
                 return Ok(Turn::new(turns, share, units));
             }

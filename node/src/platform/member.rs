@@ -428,9 +428,10 @@ impl Replicas for Member {
             {
                 let bytes = command.len();
                 let write = async { self.0.replicas.propose(group, command, announce).await };
-                let in_turn = Box::pin(self.0.write_turns.run(share, bytes, write)).await;
+                let in_turn = Box::pin(self.0.write_turns.run(group, share, bytes, write)).await;
                 in_turn.unwrap_or(Ok(Answer::Host(Err(Refusal::TooManyRequests))))
             } else {
+                self.0.write_turns.note_small_write(group);
                 self.0.replicas.propose(group, command, announce).await
             }
         };
