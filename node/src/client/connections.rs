@@ -60,7 +60,11 @@ pub(crate) async fn accept(
         };
         let accepted = (socket, port_service.clone().with_address(client.ip()));
         while greetings.try_join_next().is_some() {}
-        let slot = client_slots.take().await;
+        let slot = tokio::select! {
+            biased;
+            slot = client_slots.take() => slot,
+            _ = is_accepting.wait_for(|is_accepting| !is_accepting) => break,
+        };
         if acceptor.tls().is_some() {
             let greeting = client_slots.greet();
             greetings.spawn(Arc::clone(&dealer).greet(accepted, slot, greeting));

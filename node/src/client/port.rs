@@ -35,6 +35,7 @@ const THINNING_STEPS_MAX: usize = 400;
 pub(crate) struct ClientPort {
     /// The health service of the default keyspace.
     pub(crate) health: HealthSwitch,
+    /// Their handshakes go on after the ports have closed, until these are aborted.
     accepting: Vec<AbortHandle>,
     client_slots: Arc<ConnectionSlots>,
     /// Tells the port to finish, on each thread.

@@ -169,8 +169,10 @@ impl SendQueue {
                 taken.1 += 1;
                 let room = Arc::new(room);
                 match parcel {
-                    // Only the first can be one: nothing is begun while something waits.
-                    Queued::Rest(rest) => (frames, rooms) = (rest, vec![room]),
+                    Queued::Rest(rest) => {
+                        assert_eq!(taken.1, 1, "invariant: no write is begun while something waits");
+                        (frames, rooms) = (rest, vec![room]);
+                    }
                     Queued::Turn(messages) => {
                         for message in messages {
                             lines.push(shares.of(message.group).keyspace, (message, Arc::clone(&room)));

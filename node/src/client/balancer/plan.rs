@@ -148,7 +148,9 @@ mod tests {
     #[test]
     fn clients_that_come_back_to_the_same_member_are_asked_once_an_hour() {
         let closed_in = |hours: usize| play(100, hours * 720, |me, _, _| me).1;
-        assert!((1..=12_000 / 2).contains(&(closed_in(3) - closed_in(2))));
+        // Two members try each tenant once, and stop in the round in which they have closed enough to tell.
+        let enough = 2 * 100 * MOVES_PER_ARRIVAL_MAX;
+        assert!((enough..2 * enough).contains(&(closed_in(3) - closed_in(2))));
     }
 
     #[test]
