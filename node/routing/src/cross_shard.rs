@@ -35,6 +35,8 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(7);
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a part that is asked for later. A large one, or one that waits for memory, would never end otherwise.
 const LATE_PART_TIMEOUT: Duration = Duration::from_millis(4_500);
+/// A part of more ranges, as nested transactions have, gets that time at once: a second attempt would wait for the memory of the first.
+const QUICK_RANGES_MAX: usize = 128;
 /// How often what dead members left is looked for. What is there twice in a row is no transaction in its usual course.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// How long locks are being freed before the leader of their shard begins anew.
@@ -355,12 +357,12 @@ impl<P: Platform> CrossShard<P> {
                         table,
                         group,
                         attempt,
-                        ranges,
-                        timeout: if self.platform.now() < late {
+                        timeout: if self.platform.now() < late && ranges.len() <= QUICK_RANGES_MAX {
                             ASK_TIMEOUT
                         } else {
                             LATE_PART_TIMEOUT
                         },
+                        ranges,
                         inputs,
                         refusal: refusal.clone(),
                     })),
