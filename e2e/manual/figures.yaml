@@ -1,5 +1,6 @@
 # The tables of each result file in docs/bench. `rows` points to the records (default: the whole file).
 # A column is `heading = template`; src/figures/cell.rs explains templates.
+# `only` chooses records by what the template `by` gives for them.
 etcd:
   - rows: /lines
     columns: |
@@ -40,6 +41,42 @@ tenants:
       others' p50, ms = {p50Ms}
       others' p99, ms = {p99Ms}
       p99 ratio = {p99Ratio}
+tenants-12:
+  - rows: /lines
+    by: "{phase}: {figure}"
+    only: |
+      steady: cores
+      steady: anonymous memory, MiB
+      steady: p99, ms
+      list-flood: p99, ms
+      list-flood: bulk requests
+      value-flood: p99, ms
+      value-flood: bulk requests
+    columns: |
+      12 tenants = {phase}: {figure}
+      Althing = {althing/rounds}
+      an etcd each = {etcd/rounds}
+tenants-100:
+  - rows: /lines
+    by: "{phase}: {figure}"
+    only: |
+      steady: cores
+      steady: anonymous memory, MiB
+      steady: p99, ms
+      connections: CPU, all against few
+      connections: p99, all against few
+      connections: memory of a connection, KiB
+      storm: seconds
+      storm: p99, % of the duration
+      storm: elections
+      storm: ended watches
+      storm: failed small requests
+      return: seconds since the return
+      return: ended watches
+      return: failed small requests
+    columns: |
+      100 tenants = {phase}: {figure}
+      Althing = {althing/rounds}
 watchers:
   - rows: /lines
     columns: |

@@ -38,8 +38,22 @@ fn render(layout: &Value, result: &Value) -> Result<String> {
     let columns = layout["columns"].as_str().context("a layout lacks columns")?.lines();
     let columns = columns.map(|line| line.split_once(" = ").with_context(|| format!("`{line}` lacks ` = `")));
     let (header, templates): (Vec<&str>, Vec<&str>) = columns.collect::<Result<_>>()?;
+    let name = |record: &Value| cell::fill(layout["by"].as_str().unwrap_or_default(), record).unwrap_or_default();
+    let find = |wanted: &str| {
+        records
+            .iter()
+            .find(|record| name(record) == wanted)
+            .with_context(|| format!("the result lacks {wanted}"))
+    };
+    let records: Vec<&Value> = match layout["only"].as_str() {
+        Some(names) => names.lines().map(find).collect::<Result<_>>()?,
+        None => records.iter().collect(),
+    };
     let row = |record| templates.iter().map(|template| cell::fill(template, record)).collect();
-    Ok(table(&header, &records.iter().map(row).collect::<Result<Vec<_>>>()?))
+    Ok(table(
+        &header,
+        &records.into_iter().map(row).collect::<Result<Vec<_>>>()?,
+    ))
 }
 
 /// What a file says about its run.
@@ -104,32 +118,35 @@ pub(crate) fn headline() -> Result<String> {
 
 /// The README's cost of a tenant, against an etcd cluster of its own.
 pub(crate) fn tenant_cost() -> Result<String> {
-    let (tenants, rate) = (read("tenants")?, read("scale-rate")?);
-    let number = |value: &Value| {
-        value
-            .as_f64()
-            .context("a result file lacks a figure that the README shows")
-    };
-    let count = number(&tenants["setting"]["tenants"])?;
     let mut rows = Vec::new();
-    for hosted in tenants["hosted"].as_array().into_iter().flatten() {
-        let busy = line(&rate, |line| line["system"] == hosted["system"] && line["members"] == 3)?;
+    for (title, side, count) in [
+        ("etcd", "etcd", 12),
+        ("Althing", "althing", 12),
+        ("Althing", "althing", 100),
+    ] {
+        let result = read(&format!("tenants-{count}"))?;
+        let each = |figure: &str| -> Result<f64> {
+            let line = line(&result, |line| line["phase"] == "steady" && line["figure"] == figure)?;
+            Ok(cell::median(&cell::numbers(&line[side]["rounds"])?) / f64::from(count))
+        };
         rows.push(vec![
-            cell::fill("{system}", hosted)?,
-            format!("{:.0}", number(&hosted["memoryMib"])? / count),
-            format!("{:.2}", number(&hosted["cpuPercent"])? / count),
-            format!("{:.0}", number(&hosted["diskMib"])? / count),
-            format!("{:.1}", number(&busy["cpuUs"])? / 1e3),
+            format!("{title}, one of {count}"),
+            format!("{:.0}", each("anonymous memory, MiB")?),
+            format!("{:.1}", 100.0 * each("cores")?),
+            format!("{:.0}", each("disk, MiB")?),
+            format!("{:.1}", each("small requests")? / each("seconds")? / f64::from(count)),
         ]);
     }
-    let header = [
-        &format!("one of {count} tenants"),
-        "memory, MiB",
-        "idle CPU, % of a core",
-        "disk, MiB",
-        "CPU per request of kube-apiserver, ms",
-    ];
-    Ok(table(&header, &rows))
+    Ok(table(
+        &[
+            "a tenant on three members",
+            "memory, MiB",
+            "CPU, % of a core",
+            "disk, MiB",
+            "at requests/s",
+        ],
+        &rows,
+    ))
 }
 
 fn memory(file: &str, phase: &str, load: &str) -> Result<String> {
