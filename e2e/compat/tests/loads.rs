@@ -359,6 +359,10 @@ async fn a_restore_keeps_the_users_of_its_target_and_a_rollback_takes_those_of_i
     let client = cluster.client(0, "blue");
     client.write_users().await;
     client.enable_auth().await;
+    cli.is_refused(
+        "restore all --name=default --keyspace=blue --prefix=typo",
+        "check the prefix",
+    );
     let users = client.login(ROOT).await.users().await;
     cli.succeeds("restore all --name=default --keyspace=blue");
     client.put("anonymous", "").await.unwrap_err();

@@ -39,7 +39,7 @@ impl Althing<'_> {
 }
 
 /// A running `althing import --follow`.
-struct Import {
+pub(super) struct Import {
     process: Running,
     keyboard: ChildStdin,
     result: ChildStdout,
@@ -50,7 +50,10 @@ impl Import {
     /// Waits until all keys are there and changes follow.
     fn begin(althing: &Althing<'_>, from: &Member, to: &Member) -> Self {
         let (etcd, clients, admin) = (from.endpoint(), to.endpoint(), to.admin_url());
-        let mut command = althing.command(&["import", &etcd, "--follow", "--endpoint", &clients, "--admin", &admin]);
+        Self::of(althing.command(&["import", &etcd, "--follow", "--endpoint", &clients, "--admin", &admin]))
+    }
+
+    pub(super) fn of(mut command: Command) -> Self {
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -82,15 +85,21 @@ impl Import {
         }
     }
 
+    /// Returns whether it asks again.
+    pub(super) fn press_enter(&mut self) -> bool {
+        self.keyboard.write_all(b"\n").unwrap();
+        self.may_switch()
+    }
+
+    /// Waits until it fails by itself, and returns what it has said.
+    pub(super) fn failure(self) -> String {
+        std::iter::from_fn(|| self.lines.recv_timeout(LIMIT).ok()).collect()
+    }
+
     /// Switches, once nothing writes to the etcd any more. Returns the result.
-    fn switch(mut self) -> Value {
-        loop {
-            self.keyboard.write_all(b"\n").unwrap();
-            // The etcd may still have been busy with a write when its clients had ended.
-            if !self.may_switch() {
-                break;
-            }
-        }
+    pub(super) fn switch(mut self) -> Value {
+        // The etcd may still have been busy with a write when its clients had ended.
+        while self.press_enter() {}
         let mut result = String::new();
         self.result.read_to_string(&mut result).unwrap();
         assert!(self.process.0.wait().unwrap().success());

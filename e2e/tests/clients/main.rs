@@ -5,6 +5,7 @@ mod control_plane;
 mod differential;
 mod etcdctl;
 mod rollback;
+mod shared_etcd;
 mod snapshot;
 mod sql;
 mod tutorial;

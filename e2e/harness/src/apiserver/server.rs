@@ -31,7 +31,7 @@ const STORE_ANSWERS: [&str; 2] = [
 pub struct Files {
     program: PathBuf,
     folder: PathBuf,
-    flags: Vec<String>,
+    pub(crate) flags: Vec<String>,
 }
 
 impl Files {
@@ -61,7 +61,14 @@ impl Files {
 
     /// The flags of a server at this port, with its state in `store`.
     fn flags(&self, port: u16, store: &[String]) -> Vec<String> {
-        let store: Vec<String> = store.iter().map(|address| format!("http://{address}")).collect();
+        let url = |address: &String| {
+            if address.contains("://") {
+                address.clone()
+            } else {
+                format!("http://{address}")
+            }
+        };
+        let store: Vec<String> = store.iter().map(url).collect();
         let file = |flag: &str, file: &str| format!("--{flag}={}", self.path(file).display());
         let mut flags = vec![
             format!("--etcd-servers={}", store.join(",")),

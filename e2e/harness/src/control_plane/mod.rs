@@ -13,6 +13,7 @@ mod writer;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
@@ -94,10 +95,16 @@ impl ControlPlane {
     /// # Errors
     /// The apiserver does not become ready; the error quotes its log.
     pub fn start(program: PathBuf, folder: &Path, store: &Member) -> Result<Self> {
+        Self::start_at(program, folder, store.url(), Vec::new())
+    }
+
+    /// As [`Self::start`], with the URL of the store, and more flags.
+    pub fn start_at(program: PathBuf, folder: &Path, store: String, flags: Vec<String>) -> Result<Self> {
         let runtime = Runtime::new().map_err(Error::io("start", "a runtime"))?;
-        let files = Files::create(folder, program)?;
+        let mut files = Files::create(folder, program)?;
+        files.flags.extend(flags);
         let [address, ..] = free_addresses(Ipv4Addr::LOCALHOST)?;
-        let server = Server::start_at(address, &files, &[store.endpoint()], &runtime)?;
+        let server = Server::start_at(address, &files, &[store], &runtime)?;
         let client = server.client.clone();
         let made = runtime.block_on(client.create_namespace(NAMESPACE));
         made.map_err(|why| server.blame(&why))?;
@@ -132,6 +139,11 @@ impl ControlPlane {
         let server = Server::start_at(self.address, &self.files, &[store.endpoint()], &self.runtime)?;
         self.server = Some(server);
         Ok(())
+    }
+
+    /// How often a write had to be repeated.
+    pub fn failed_writes(&self) -> usize {
+        self.writer.failures.load(Ordering::Relaxed)
     }
 
     fn blame(&self, what: &str) -> Error {

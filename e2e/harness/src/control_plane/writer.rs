@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -37,6 +38,7 @@ pub(super) struct Writer {
     client: Client,
     /// Held while an object is written: with the lock, nothing is under way.
     pub(super) written: Mutex<Written>,
+    pub(super) failures: AtomicUsize,
 }
 
 fn name(number: usize) -> String {
@@ -48,6 +50,7 @@ impl Writer {
         Self {
             client,
             written: Mutex::default(),
+            failures: AtomicUsize::default(),
         }
     }
 
@@ -117,6 +120,7 @@ impl Writer {
                 Err(why) if Instant::now() >= deadline => return Err(why),
                 Err(_) => sleep(PAUSE).await,
             }
+            self.failures.fetch_add(1, Ordering::Relaxed);
             is_first = false;
         }
     }

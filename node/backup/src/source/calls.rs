@@ -1,6 +1,7 @@
 //! Calls of etcd's API that go on when a member restarts or a leader changes.
 
 use super::ENDED_TTL;
+use super::prefix::KeyPrefix;
 use crate::target::members::Members;
 use crate::{BackupError, LeaseId, LeaseRow, Revision};
 use althing_proto::etcdserverpb::auth_client::AuthClient;
@@ -38,6 +39,7 @@ pub(super) struct Calls {
     pub(super) keyspace: Option<AsciiMetadataValue>,
     /// Marked as sensitive, so that `Debug` hides it.
     pub(super) platform_token: Option<AsciiMetadataValue>,
+    pub(super) prefix: KeyPrefix,
 }
 
 /// What a token is given for.
@@ -201,6 +203,8 @@ impl Calls {
     pub(super) fn failed(&self, status: &Status) -> BackupError {
         let next = if status.code() == Code::Unauthenticated || status.message().contains("user name is empty") {
             "; name a user with the role root (--user)"
+        } else if status.code() == Code::PermissionDenied && !self.prefix.0.is_empty() {
+            "; check the prefix, and whether the login may read all of it"
         } else if status.code() == Code::PermissionDenied {
             "; a user with the role root may read everything"
         } else if status.code() == Code::ResourceExhausted {
@@ -256,6 +260,7 @@ mod tests {
             login: None,
             keyspace: None,
             platform_token: None,
+            prefix: KeyPrefix::default(),
         };
         let at = Revision(7);
         let compacted = Status::out_of_range("etcdserver: mvcc: required revision has been compacted");
@@ -285,6 +290,7 @@ mod tests {
             }))),
             keyspace: None,
             platform_token: None,
+            prefix: KeyPrefix::default(),
         };
         assert!(calls.is_logged_out(&Status::unauthenticated("etcdserver: invalid auth token")));
         let changed = Status::invalid_argument("etcdserver: revision of auth store is old");

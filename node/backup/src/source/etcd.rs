@@ -1,6 +1,7 @@
 //! Reads a keyspace of Althing or a real etcd, by etcd's API.
 
 use super::calls::{Calls, Credentials, Login, despite_limits, refusal};
+use super::prefix::KeyPrefix;
 use super::watch::Watching;
 use super::{ChangeStream, Head, Page, Source};
 use crate::target::members::Members;
@@ -39,7 +40,7 @@ pub(super) const LEASES_AT_ONCE: usize = 64;
 /// A keyspace behind etcd's API.
 #[derive(Clone, Debug)]
 pub struct EtcdSource {
-    calls: Calls,
+    pub(super) calls: Calls,
     /// Whether the server has shown that it knows no streams of keys.
     lacks_streams: Arc<AtomicBool>,
     /// Whether the server has shown that it sends no parts of snapshots.
@@ -61,6 +62,7 @@ impl EtcdSource {
                 login: None,
                 keyspace: None,
                 platform_token: None,
+                prefix: KeyPrefix::default(),
             },
             lacks_streams: Arc::default(),
             lacks_parts: Arc::default(),
@@ -76,6 +78,13 @@ impl EtcdSource {
             lost_keys: Some(Arc::default()),
             ..self
         }
+    }
+
+    /// Reads only the keys with this prefix and their leases, and no users. The login needs no other permission.
+    #[must_use]
+    pub fn with_prefix(mut self, prefix: Bytes) -> Self {
+        self.calls.prefix = KeyPrefix(prefix);
+        self
     }
 
     /// Reads this keyspace of Althing or none: without it, an address that means no keyspace by name means the default one.
@@ -259,8 +268,8 @@ impl EtcdSource {
         let ids = self.calls.patiently(|| self.ids()).await;
         let (keyspace_id, tenant) = ids.map_err(|status| self.calls.failed(&status))?;
         let request = RangeRequest {
-            key: ZERO,
-            range_end: ZERO,
+            key: self.calls.prefix.start(),
+            range_end: self.calls.prefix.end(),
             limit: 1,
             keys_only: true,
             ..RangeRequest::default()
@@ -281,6 +290,40 @@ impl EtcdSource {
             },
             tenant,
         ))
+    }
+
+    async fn all_leases(&self) -> Result<Vec<LeaseId>, BackupError> {
+        let call = || async {
+            let mut client = LeaseClient::new(self.calls.channel.clone()).max_decoding_message_size(usize::MAX);
+            let mut request = self.calls.request(LeaseLeasesRequest {});
+            // A member that is cut off would list its own copy.
+            request
+                .metadata_mut()
+                .insert("hasleader", AsciiMetadataValue::from_static("true"));
+            let answer = client.lease_leases(request).await?;
+            Ok::<_, Status>(answer.into_inner().leases)
+        };
+        let listed = self.calls.patiently(call).await;
+        let listed = listed.map_err(|status| self.calls.failed(&status))?;
+        Ok(listed.into_iter().map(|lease| LeaseId(lease.id)).collect())
+    }
+
+    /// Reads all keys: nothing else tells whose a lease is.
+    async fn leases_of_keys(&self) -> Result<Vec<LeaseId>, BackupError> {
+        let (mut leases, mut last) = (BTreeSet::new(), None);
+        loop {
+            let mut page = self.page(Revision(0), last.as_ref()).await?;
+            leases.extend(
+                page.rows
+                    .iter()
+                    .filter(|row| row.lease != 0)
+                    .map(|row| LeaseId(row.lease)),
+            );
+            if !page.more {
+                return Ok(leases.into_iter().collect());
+            }
+            last = page.rows.pop().map(|row| row.key).or(last);
+        }
     }
 
     /// Whether an etcd has users.
@@ -344,23 +387,20 @@ impl Source for EtcdSource {
         Ok(head)
     }
 
+    fn is_shared(&self) -> bool {
+        !self.calls.prefix.0.is_empty()
+    }
+
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError> {
-        let call = || async {
-            let mut client = LeaseClient::new(self.calls.channel.clone()).max_decoding_message_size(usize::MAX);
-            let mut request = self.calls.request(LeaseLeasesRequest {});
-            // A member that is cut off would list its own copy.
-            request
-                .metadata_mut()
-                .insert("hasleader", AsciiMetadataValue::from_static("true"));
-            let answer = client.lease_leases(request).await?;
-            Ok::<_, Status>(answer.into_inner().leases)
+        let listed = if self.is_shared() {
+            self.leases_of_keys().await?
+        } else {
+            self.all_leases().await?
         };
-        let listed = self.calls.patiently(call).await;
-        let listed = listed.map_err(|status| self.calls.failed(&status))?;
         let calls = self.calls.clone();
         let asked = stream::iter(listed).map(move |lease| {
             let calls = calls.clone();
-            async move { calls.time_to_live(LeaseId(lease.id)).await }
+            async move { calls.time_to_live(lease).await }
         });
         let found: Result<Vec<Option<LeaseRow>>, Status> = asked.buffered(LEASES_AT_ONCE).try_collect().await;
         let found = found.map_err(|status| self.calls.failed(&status))?;
@@ -370,8 +410,8 @@ impl Source for EtcdSource {
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError> {
         let next = |key: &Bytes| Bytes::from([&key[..], b"\0"].concat());
         let mut request = RangeRequest {
-            key: after.map_or(ZERO, next),
-            range_end: ZERO,
+            key: after.map_or_else(|| self.calls.prefix.start(), next),
+            range_end: self.calls.prefix.end(),
             revision: at.0,
             ..RangeRequest::default()
         };
@@ -385,7 +425,7 @@ impl Source for EtcdSource {
             };
             match (page, lost.take(), &self.lost_keys) {
                 (Ok(page), Some(key), Some(keys)) if page.rows.is_empty() => {
-                    (request.key, request.range_end) = (next(&key), ZERO);
+                    (request.key, request.range_end) = (next(&key), self.calls.prefix.end());
                     keys.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
                 }
                 (Ok(page), key, _) => {
@@ -419,6 +459,9 @@ impl Source for EtcdSource {
     }
 
     async fn users(&self) -> Result<Option<Users>, BackupError> {
+        if self.is_shared() {
+            return Ok(None);
+        }
         let read = async {
             if !self.lacks_parts.load(Ordering::Relaxed) {
                 let given = self.given_users().await?;

@@ -2,6 +2,9 @@
 
 mod calls;
 pub mod etcd;
+pub mod fence;
+mod prefix;
+mod preflight;
 pub mod snapshot;
 mod watch;
 
@@ -29,6 +32,11 @@ pub trait Source: Send + Sync {
     /// The next keys at a revision, in their order: those after a key, or the first ones. A page has about
     /// [`BATCH_BYTES`](crate::BATCH_BYTES).
     async fn page(&self, at: Revision, after: Option<&Bytes>) -> Result<Page, BackupError>;
+
+    /// Whether it is one prefix of a server, whose revision also rises with the writes of others.
+    fn is_shared(&self) -> bool {
+        false
+    }
 
     /// The keys that pages have left out, because their values are lost.
     fn lost_keys(&self) -> Vec<Bytes> {

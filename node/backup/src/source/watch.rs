@@ -1,7 +1,7 @@
-//! The changes of a keyspace, by one watch of all keys.
+//! The changes of a keyspace, by one watch of all its keys.
 
 use super::calls::{Calls, PAUSE, TRIES_MAX, passes};
-use super::etcd::{LEASES_AT_ONCE, ZERO, row};
+use super::etcd::{LEASES_AT_ONCE, row};
 use super::{ChangeStream, Changes, ENDED_TTL};
 use crate::{BackupError, Change, LeaseId, LeaseRow, LoadBatch, Revision};
 use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -17,7 +17,7 @@ use futures::future::try_join_all;
 use std::collections::BTreeSet;
 use std::mem;
 use std::time::Duration;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 /// How long a watch may be silent before the import asks the server for its progress. Ending an import takes as long.
 const QUIET: Duration = Duration::from_millis(500);
@@ -92,8 +92,8 @@ impl Watching {
 
     async fn open(&self) -> Result<Open, Status> {
         let create = WatchCreateRequest {
-            key: ZERO,
-            range_end: ZERO,
+            key: self.calls.prefix.start(),
+            range_end: self.calls.prefix.end(),
             start_revision: self.through.0 + 1,
             progress_notify: true,
             fragment: true,
@@ -118,11 +118,13 @@ impl Watching {
         })
     }
 
-    async fn tells_progress(&self) -> Result<bool, Status> {
+    pub(super) async fn tells_progress(&self) -> Result<bool, Status> {
         let mut client = MaintenanceClient::new(self.calls.channel.clone());
         match client.status(self.calls.request(StatusRequest {})).await {
             Ok(status) => Ok(answers_in_order(&status.into_inner().version)),
             Err(status) if passes(&status) => Err(status),
+            // Only releases that answer in order tell their status to root alone.
+            Err(status) if status.code() == Code::PermissionDenied => Ok(true),
             // A server that does not tell its version may have any.
             Err(_) => Ok(false),
         }
@@ -275,6 +277,7 @@ impl ChangeStream for Watching {
 
 #[cfg(test)]
 mod tests {
+    use super::super::prefix::KeyPrefix;
     use super::*;
     use althing_proto::etcdserverpb::ResponseHeader;
     use althing_proto::mvccpb::{Event, KeyValue};
@@ -286,6 +289,7 @@ mod tests {
             login: None,
             keyspace: None,
             platform_token: None,
+            prefix: KeyPrefix::default(),
         };
         Watching::new(calls, Revision(5))
     }

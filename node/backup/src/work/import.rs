@@ -13,9 +13,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::io::{Read, Seek};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 /// How often in a row a page is asked for whose revision has just been compacted.
 const TRIES_MAX: u32 = 3;
+
+/// For how long one prefix of a shared source must have had no change to count as unused. Its revision never stands still.
+const SHARED_QUIET: Duration = Duration::from_millis(250);
 
 /// Is told where an import could go on.
 pub type Note<'a> = &'a (dyn Fn(&Place) + Send + Sync);
@@ -126,7 +130,9 @@ impl<'a> Import<'a> {
                 // Keys of this revision have leases that were there before it.
                 let head = source.head().await?;
                 self.place.read_at = self.place.read_at.max(head.revision.0);
-                self.load_leases().await?;
+                if !source.is_shared() {
+                    self.load_leases().await?;
+                }
                 is_old = false;
             }
             let after = self.place.last.clone();
@@ -176,12 +182,29 @@ impl<'a> Import<'a> {
     /// # Errors
     /// As [`Import::keys`].
     pub async fn catch_up(&mut self) -> Result<bool, BackupError> {
+        self.reach_head().await?;
+        if self.source.is_shared() {
+            let before = self.progress.changes;
+            self.follow(tokio::time::sleep(SHARED_QUIET)).await?;
+            self.reach_head().await?;
+            return Ok(self.progress.changes == before);
+        }
+        Ok(self.source.head().await?.revision.0 <= self.place.through)
+    }
+
+    async fn reach_head(&mut self) -> Result<(), BackupError> {
         let head = self.source.head().await?.revision;
         while self.place.through < head.0.max(self.place.read_at) {
             let changes = newer(&mut *self.changes, Revision(self.place.through), BEHIND_MAX).await?;
             self.take(changes).await?;
         }
-        Ok(self.source.head().await?.revision.0 <= self.place.through)
+        Ok(())
+    }
+
+    /// The revision up to which it has all changes.
+    #[must_use]
+    pub fn through(&self) -> Revision {
+        Revision(self.place.through)
     }
 
     /// Lets the keyspace serve, after [`Import::catch_up`].

@@ -209,7 +209,7 @@ pub(crate) struct Import {
     /// Private key of that certificate
     #[arg(long, value_name = "FILE")]
     pub(crate) from_key: Option<PathBuf>,
-    /// A user of the etcd with the role root, if it has users. The variable keeps the password out of the list of processes
+    /// A user of the etcd who may read the keys, if it has users. The variable keeps the password out of the list of processes
     #[arg(
         long,
         value_name = "NAME:PASSWORD",
@@ -222,6 +222,15 @@ pub(crate) struct Import {
     /// Follow the etcd, and switch when you press Enter
     #[arg(long)]
     pub(crate) follow: bool,
+    /// Take only the keys with this prefix, and their leases, from an etcd that others use too
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) prefix: Option<String>,
+    /// Make these keys read-only in the etcd before the switch, for good. It needs the role root there
+    #[arg(long)]
+    pub(crate) fence: bool,
+    /// After the switch, wait for Enter before looking for writes that have stayed behind in the etcd
+    #[arg(long)]
+    pub(crate) watch_source: bool,
     /// Do not compare the keys afterwards
     #[arg(long)]
     pub(crate) no_check: bool,

@@ -1,9 +1,13 @@
 //! `import`: loads a keyspace that never had a key from a running etcd, or from a snapshot file.
 
+mod cutover;
+mod source_identity;
+
 use std::fs::{File, Metadata};
 use std::path::Path;
 
 use althing_admin::tenants::TenantList;
+use althing_backup::source::fence::EtcdFence;
 use althing_backup::source::snapshot::Snapshot;
 use althing_backup::work::Clients;
 use althing_backup::work::compare::{compare, compare_stage};
@@ -22,6 +26,8 @@ use super::reach::{Here, Purpose, Reach};
 use super::stages::Stages;
 use super::tell;
 use crate::error::Error;
+use cutover::{FenceGuard, report_later_writes};
+use source_identity::SourceIdentity;
 
 /// Ends when a person presses Enter, and never if standard input is closed.
 async fn enter() {
@@ -38,15 +44,67 @@ async fn enter() {
     }
 }
 
-pub(super) async fn import(args: Import, here: Here<'_>, stages: &Stages) -> Result<(), Failure> {
+pub(super) async fn run(args: Import, here: Here<'_>, stages: &Stages) -> Result<(), Failure> {
+    let fence = FenceGuard::default();
+    let mut outcome = stages.guard(Box::pin(import(args, here, stages, &fence))).await;
+    if let Err(failure) = &mut outcome
+        && !matches!(*failure.error, Error::Print(_))
+        && let Some(line) = fence.end().await
+    {
+        failure.add_line(&line);
+    }
+    outcome
+}
+
+/// Follows the etcd until the switch, and loads its last changes.
+async fn catch_up(
+    args: &Import,
+    work: &mut Work<'_>,
+    identity: &SourceIdentity<'_>,
+    fence: &FenceGuard,
+    meter: &Meter,
+) -> Result<(), Failure> {
+    let failed = |error| begin_again(error, identity.advice);
+    loop {
+        if args.follow {
+            meter.say("all keys are here, and changes follow\n  stop the clients of the etcd, then press Enter");
+            tokio::select! {
+                followed = work.follow(enter()) => followed.map_err(failed)?,
+                failure = identity.until_lost() => return Err(failure),
+            }
+        }
+        identity.check().await?;
+        if args.fence {
+            fence.raise(identity.source, meter).await?;
+        }
+        // Behind the fence of a prefix, leases still expire.
+        if work.catch_up().await.map_err(failed)? || args.fence || !args.follow {
+            return Ok(());
+        }
+        meter.say("the etcd is still written to, so nothing was switched");
+    }
+}
+
+async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuard) -> Result<(), Failure> {
     let mut reach = Reach::of(&args.members, here, Purpose::Load).await?;
     let list = destination::tenants_for_one(&reach).await?;
     if Path::new(&args.from).is_file() {
         return import_file(&args, &reach, &list, stages).await;
     }
-    let source = Reach::etcd(&args)?.source().await?;
+    let source = Reach::etcd(&args)?
+        .source()
+        .await?
+        .with_prefix(args.prefix.clone().unwrap_or_default().into());
+    let cluster = source.preflight().await?.cluster;
+    if args.fence {
+        EtcdFence::plan(&source).await?;
+    }
+    let under = args
+        .prefix
+        .as_ref()
+        .map_or_else(String::new, |prefix| format!(" under {prefix:?}"));
     let origin = Origin {
-        description: format!("the etcd cluster {}", source.head().await?.cluster),
+        description: format!("the etcd cluster {cluster}{under}"),
         uid: None,
         is_resumable: true,
     };
@@ -59,17 +117,18 @@ pub(super) async fn import(args: Import, here: Here<'_>, stages: &Stages) -> Res
         ),
     };
     let meter = Meter::new("loading");
+    let identity = |through| SourceIdentity {
+        source: &source,
+        cluster: cluster.clone(),
+        witness: notes.witness(),
+        through,
+        advice: &advice,
+    };
     if let Some(place) = &place {
-        if let Some(witness) = notes.witness()
-            && witness.contradicts(&source, place.through).await?
-        {
-            return Err(Failure::new(format!(
-                "the interrupted import has read another etcd with the same cluster id\n  check the address, or {advice}"
-            )));
-        }
+        identity(place.through).check().await?;
         meter.say("goes on with the interrupted import");
     }
-    if source.users().await?.is_none() {
+    if !source.is_shared() && source.users().await?.is_none() {
         meter.say(
             "the users of the etcd do not come along: while it runs, it does not give their passwords\n  \
              import a snapshot file instead, which has them, or add them again before clients use the keyspace",
@@ -82,16 +141,9 @@ pub(super) async fn import(args: Import, here: Here<'_>, stages: &Stages) -> Res
     let mut work = work.map_err(failed)?;
     work.keep_witness(&notes.witness);
     work.keys().await.map_err(failed)?;
-    loop {
-        if args.follow {
-            meter.say("all keys are here, and changes follow\n  stop the clients of the etcd, then press Enter");
-            work.follow(enter()).await.map_err(failed)?;
-        }
-        if work.catch_up().await.map_err(failed)? || !args.follow {
-            break;
-        }
-        meter.say("the etcd is still written to, so nothing was switched");
-    }
+    let identity = identity(work.through().0);
+    catch_up(&args, &mut work, &identity, fence, &meter).await?;
+    fence.begin_switch(&destination);
     let work::Imported {
         revision,
         progress,
@@ -110,7 +162,13 @@ pub(super) async fn import(args: Import, here: Here<'_>, stages: &Stages) -> Res
     } else {
         Some(check(&source, &reach, &destination, revision).await?)
     };
+    let imported = revision;
     let (revision, clients) = destination.serve(&reach.keyspace, revision, clients).await?;
+    if args.watch_source {
+        eprintln!("{} serves\n  start its clients, then press Enter", reach.keyspace);
+        enter().await;
+    }
+    let later_writes = report_later_writes(&source, imported).await;
     let checked = match compared {
         Some(Some(same)) => format!("; {} keys are the same in both", HumanCount(same)),
         Some(None) => "; the etcd has compacted this revision, so the keys were not compared".to_owned(),
@@ -120,13 +178,14 @@ pub(super) async fn import(args: Import, here: Here<'_>, stages: &Stages) -> Res
         None => String::new(),
     };
     let sentence = format!(
-        "{} has all keys of the etcd, and goes on from its revision {revision}{checked}{}",
+        "{} has all keys of the etcd{under}, and goes on from its revision {revision}{checked}{}",
         reach.keyspace,
         about(clients)
     );
     let fields = json!({
         "keyspace": reach.keyspace, "revision": revision.0, "changes": progress.changes, "bytes": progress.bytes,
         "compared": compared.flatten(), "usersMissing": clients == Clients::Unchecked,
+        "fenced": args.fence, "laterWrites": later_writes,
     });
     Ok(tell(args.output, &sentence, &fields)?)
 }
@@ -164,7 +223,7 @@ async fn check(
     }
     let examples = compared.examples.iter().map(|key| key.escape_ascii().to_string());
     Err(Error::Data(format!(
-        "{} keys of {} are not as in the etcd, such as {}\n  do not use it, and report this",
+        "{} keys of {} are not as in the etcd, such as {}\n  do not use it; unless another etcd has taken the address meanwhile, report this",
         compared.different,
         reach.keyspace,
         examples.collect::<Vec<_>>().join(", ")
@@ -183,6 +242,12 @@ async fn import_file(args: &Import, reach: &Reach, list: &TenantList, stages: &S
     if args.follow {
         return Err(Failure::refusal(format!(
             "{} is a file, and has no changes to follow\n  leave out --follow, or name a member of the etcd",
+            args.from
+        )));
+    }
+    if args.prefix.is_some() || args.fence || args.watch_source {
+        return Err(Failure::refusal(format!(
+            "{} is a file, and --prefix, --fence and --watch-source are for a running etcd\n  name one of its members",
             args.from
         )));
     }

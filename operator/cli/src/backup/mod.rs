@@ -48,7 +48,7 @@ pub(crate) async fn run(data: Data, place: &common::Place, plugin: bool) -> Resu
     let ended = match data {
         Data::Backup(args) => save::backup(args, here).await,
         Data::Restore(args) => stages.guard(Box::pin(load::restore(args, here, &stages))).await,
-        Data::Import(args) => stages.guard(Box::pin(import::import(args, here, &stages))).await,
+        Data::Import(args) => import::run(args, here, &stages).await,
         Data::Export(args) => save::export(args, here).await.map_err(Into::into),
     };
     ended.map_err(failure::Failure::report)
