@@ -4626,6 +4626,13 @@ spec:
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                       type: string
+                    platform:
+                      description: A platform for hosted control planes.
+                      enum:
+                      - HyperShift
+                      - Kamaji
+                      nullable: true
+                      type: string
                     secretName:
                       description: "Its name. It must exist, with the annotation `althing.dev/accept-from: NAMESPACE/LAYOUT`."
                       maxLength: 253

@@ -20,6 +20,19 @@ pub struct SecretDelivery {
     /// Its name. It must exist, with the annotation `althing.dev/accept-from: NAMESPACE/LAYOUT`.
     #[schemars(length(max = 253), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub secret_name: String,
+    /// Adds the entries that this platform needs. Kamaji gets the key of the keyspace's own client CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub platform: Option<HostingPlatform>,
+}
+
+/// A platform for hosted control planes.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum HostingPlatform {
+    /// `etcd-client.crt`, `etcd-client.key` and `etcd-client-ca.crt`.
+    HyperShift,
+    /// `datastore-ca.crt` and `datastore-ca.key`.
+    Kamaji,
 }
 
 /// The users and roles of a keyspace. Others are deleted, but for root.

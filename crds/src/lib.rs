@@ -39,7 +39,9 @@ pub use backup_storage::{
 };
 pub use cron_schedule::CronSchedule;
 pub use job_pod_template::JobPodTemplate;
-pub use keyspace_access::{KeyAccess, KeyspaceAuth, KeyspaceRole, KeyspaceUser, PrefixPermission, SecretDelivery};
+pub use keyspace_access::{
+    HostingPlatform, KeyAccess, KeyspaceAuth, KeyspaceRole, KeyspaceUser, PrefixPermission, SecretDelivery,
+};
 pub use object_templates::{
     CertificateSubject, CertificateTemplate, ExtraMetadata, IpFamilyPolicy, KeyType, ServiceTemplate, ServiceType,
 };

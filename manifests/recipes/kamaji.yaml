@@ -1,4 +1,4 @@
-# A cluster as Kamaji's data store. Enable authentication before the first tenant: docs/concepts/tenants.md.
+# A cluster as Kamaji's data store. Enable authentication before the first tenant: docs/operate/platforms.md.
 apiVersion: althing.dev/v1alpha1
 kind: RaftCluster
 metadata:

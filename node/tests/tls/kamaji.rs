@@ -2,7 +2,8 @@
 //! and each control plane one of its own user.
 
 use super::alone;
-use super::pki::{Authority, Client};
+use super::pki::{Authority, Client, write};
+use super::tenants::{declare, opens};
 use althing_api::pb::authpb::permission::Type;
 use althing_api::pb::authpb::{Permission, UserAddOptions};
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
@@ -70,7 +71,36 @@ async fn kamaji_makes_a_place_for_a_control_plane_and_takes_it_away_again() {
         let own = ours.client_named(user);
         Client::new(&[&ours], Some(&own)).channel(&member.host).await.unwrap()
     };
-    let (kamaji, tenant) = (connect("root").await, connect(NAME).await);
+    replay(connect("root").await, connect(NAME).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_a_datastore_for_each_keyspace_kamajis_ca_opens_no_other() {
+    let (ours, signer) = (Authority::new("ours"), Authority::new("blue clients"));
+    let member = alone(&ours).await;
+    let operator = Client::new(&[&ours], Some(&ours.member(&member.host)));
+    let blue = serde_json::json!({"shards": 1, "port": 2479, "clientAuthorities": signer.pem()});
+    declare(&member, &operator, "blue", &blue.to_string()).await;
+    declare(&member, &operator, "green", r#"{"shards":1,"port":2579}"#).await;
+    let client = |user: &str| Client::new(&[&signer, &ours], Some(&signer.client_named(user)));
+    opens(&member, &client(NAME), 2479).await;
+    opens(&member, &operator, 2579).await;
+    for (user, port) in [
+        ("root", 2379),
+        ("root@green", 2379),
+        ("root", 2579),
+        ("root@green", 2579),
+    ] {
+        let written = async { write(&client(user).channel_at(&member.host, port).await?).await };
+        assert!(written.await.is_err(), "{user} at {port}");
+    }
+    let impostor = Client::new(&[&ours], Some(&signer.member(&member.host)));
+    assert_eq!(impostor.ask_admin(&member.host, "GET", "/v1/status").await, "");
+    let connect = async |user| client(user).channel_at(&member.host, 2479).await.unwrap();
+    replay(connect("root@blue").await, connect(NAME).await).await;
+}
+
+async fn replay(kamaji: Channel, tenant: Channel) {
     let (mut auth, mut tenant) = (AuthClient::new(kamaji.clone()), KvClient::new(tenant));
     add_user(&mut auth, "root").await;
     grant_role(&mut auth, "root").await;

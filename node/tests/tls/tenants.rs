@@ -33,13 +33,13 @@ async fn call(member: &Member, operator: &Client, method: &str, path: &str, body
 }
 
 /// Makes a keyspace, as the operator does.
-async fn declare(member: &Member, operator: &Client, name: &str, wanted: &str) {
+pub(super) async fn declare(member: &Member, operator: &Client, name: &str, wanted: &str) {
     call(member, operator, "PUT", &format!("/v1/keyspaces/{name}"), wanted).await;
 }
 
 /// Waits until a client writes there. A port opens a moment after its keyspace was made, and may count a connection a moment
 /// after its end.
-async fn opens(member: &Member, client: &Client, port: u16) {
+pub(super) async fn opens(member: &Member, client: &Client, port: u16) {
     eventually(&format!("a client writes at port {port}"), || async {
         let channel = client.channel_at(&member.host, port).await?;
         write(&channel).await

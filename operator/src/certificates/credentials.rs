@@ -1,12 +1,12 @@
 //! The Secret of a layout with `spec.service`. Its certificate has a CA of its own, which only the keyspace's port trusts, so it can
-//! be revoked alone. The key of that CA is discarded: a renewal makes another CA, and the former one is trusted until it ends.
+//! be revoked alone. The key of that CA is kept only for Kamaji. A renewal makes another CA, and the former one is trusted until it ends.
 //! A rotation of the cluster's own CA renews it, and revokes the former ones with that CA.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use althing_admin::KeyspaceStatus;
-use althing_crds::{CertificateSource, ValidatedCluster, names};
+use althing_crds::{CertificateSource, HostingPlatform, ValidatedCluster, names};
 use althing_plan::layout::ownership::LayoutClaim;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
@@ -26,6 +26,8 @@ use crate::tenant_mark::{Heritage, TenantMark};
 
 /// The entry with the CAs of the certificates that were issued since the last revocation.
 const ENTRY_ISSUERS: &str = "issuers.crt";
+/// The entries with the present one of those CAs, for a platform that signs certificates itself.
+const SIGNER: [&str; 2] = ["issuer.crt", "issuer.key"];
 /// The annotation with the `spec.tls.revokedAt` that was followed last.
 const ANNOTATION_REVOKED_AT: &str = "althing.dev/revoked-at";
 /// The annotation of a Secret that has two CAs of the cluster, and a certificate that is newer than both.
@@ -35,11 +37,42 @@ const ANNOTATION_FOLLOWS_ROTATIONS: &str = "althing.dev/renewed-for-rotation";
 #[derive(Clone)]
 pub(crate) struct KeyspaceCredentials {
     /// What clients need.
-    pub(crate) entries: BTreeMap<String, ByteString>,
+    entries: BTreeMap<String, ByteString>,
+    signer: Option<Pair>,
     /// The CAs that members are to trust, in PEM; `None` without TLS.
     pub(crate) issuers: Option<String>,
     /// Changes with the entries.
     pub(crate) version: String,
+}
+
+impl KeyspaceCredentials {
+    /// What a Secret of `spec.deliverTo` gets; `None` if its platform needs TLS.
+    pub(crate) fn entries_for(&self, platform: Option<HostingPlatform>) -> Option<BTreeMap<String, ByteString>> {
+        let own = |name: &str| Some(self.entries.get(name)?.0.clone());
+        let added = match platform {
+            Some(HostingPlatform::HyperShift) => vec![
+                ("etcd-client.crt", own(names::ENTRY_CERTIFICATE)?),
+                ("etcd-client.key", own(names::ENTRY_KEY)?),
+                ("etcd-client-ca.crt", own(names::ENTRY_AUTHORITIES)?),
+            ],
+            Some(HostingPlatform::Kamaji) => {
+                let Pair { certificate, key } = self.signer.clone()?;
+                // It signs with the first certificate, and verifies members by all.
+                vec![
+                    (
+                        "datastore-ca.crt",
+                        [certificate, own(names::ENTRY_AUTHORITIES)?].concat(),
+                    ),
+                    ("datastore-ca.key", key),
+                ]
+            }
+            _ => Vec::new(),
+        };
+        let added = added
+            .into_iter()
+            .map(|(name, bytes)| (name.to_owned(), ByteString(bytes)));
+        Some(self.entries.clone().into_iter().chain(added).collect())
+    }
 }
 
 /// How the cluster's CAs have changed since a Secret was written.
@@ -61,14 +94,15 @@ impl Rotation {
     }
 }
 
-/// The certificate to use from now on, and the CAs to trust. Pure, but for new keys.
+/// The certificate to use from now on, its CA if it `keeps_signer`, and the CAs to trust. Pure, but for new keys.
 fn renewed(
     cluster: &ValidatedCluster,
     keyspace: &str,
     present: Option<&Secret>,
     rotation: Rotation,
+    keeps_signer: bool,
     now: Duration,
-) -> Result<(Pair, Bundle), rcgen::Error> {
+) -> Result<(Pair, Option<Pair>, Bundle), rcgen::Error> {
     let mut issuers = bundle(
         &present
             .and_then(|secret| entry(secret, ENTRY_ISSUERS))
@@ -82,13 +116,16 @@ fn renewed(
         let own = kept.as_ref().and_then(|pair| signed(&pair.chain(), &issuers));
         issuers.retain(|id, _| own.as_ref().is_some_and(|own| own.by == *id));
     }
-    if let Some(pair) = kept {
-        return Ok((pair, issuers));
+    let signer = present
+        .and_then(|secret| pair(secret, SIGNER))
+        .filter(|signer| keeps_signer && signer.fits());
+    if let Some(pair) = kept.filter(|_| signer.is_some() == keeps_signer) {
+        return Ok((pair, signer, issuers));
     }
     issuers.retain(|_, issuer| validity(&issuer.certificate).is_some_and(|valid| valid.ends > now));
     let (pair, issuer) = issue::revocable_certificate(cluster, keyspace, now)?;
-    issuers.extend(bundle(&issuer));
-    Ok((pair, issuers))
+    issuers.extend(bundle(&issuer.certificate));
+    Ok((pair, keeps_signer.then_some(issuer), issuers))
 }
 
 /// Short names for the CAs of a bundle in PEM.
@@ -109,6 +146,8 @@ pub(crate) struct Grantee<'a> {
     pub(crate) mark: TenantMark,
     pub(crate) keyspace: &'a KeyspaceStatus,
     pub(crate) revoked_at: Option<&'a String>,
+    /// Whether a platform signs the certificates of its clients.
+    pub(crate) needs_signer: bool,
 }
 
 impl Grantee<'_> {
@@ -160,7 +199,7 @@ pub(crate) async fn keep_credentials(
     let revoked_at = grantee.revoked_at.or(recorded);
     let present = found.as_ref().filter(|_| is_inherited && revoked_at == recorded);
     let mut entries = BTreeMap::from([(names::ENTRY_ENDPOINT.to_owned(), ByteString(url.into_bytes()))]);
-    let (mut issuers, mut is_rotating) = (None, false);
+    let (mut issuers, mut signer, mut is_rotating) = (None, None, false);
     if let Some(trusted) = trusted {
         let mut rotation = Rotation::default();
         // The bundles of other modes change for other reasons too.
@@ -173,18 +212,33 @@ pub(crate) async fn keep_credentials(
             is_rotating = authorities.len() > 1;
             rotation = present.map_or(rotation, |secret| Rotation::since(secret, &authorities));
         }
-        let made = renewed(cluster, &layout.keyspace, present, rotation, now());
-        let (pair, bundle) = made.map_err(|error| Error::Certificate(error.to_string()))?;
+        let made = renewed(
+            cluster,
+            &layout.keyspace,
+            present,
+            rotation,
+            grantee.needs_signer,
+            now(),
+        );
+        let (pair, own_ca, bundle) = made.map_err(|error| Error::Certificate(error.to_string()))?;
         let files = [
             (names::ENTRY_AUTHORITIES, trusted.into_bytes()),
             (names::ENTRY_CERTIFICATE, pair.certificate),
             (names::ENTRY_KEY, pair.key),
         ];
         entries.extend(files.map(|(name, bytes)| (name.to_owned(), ByteString(bytes))));
-        issuers = Some(to_pem(&bundle));
+        (issuers, signer) = (Some(to_pem(&bundle)), own_ca);
     }
     let mut data = entries.clone();
     data.extend(issuers.clone().map(|pem| (ENTRY_ISSUERS.to_owned(), ByteString(pem))));
+    if let Some(Pair { certificate, key }) = signer.clone() {
+        data.extend(
+            SIGNER
+                .map(str::to_owned)
+                .into_iter()
+                .zip([certificate, key].map(ByteString)),
+        );
+    }
     // The type of a Secret cannot change, and this one has to be usable with TLS and without.
     for file in OWN {
         data.entry(file.to_owned()).or_default();
@@ -224,6 +278,7 @@ pub(crate) async fn keep_credentials(
     };
     Ok(Some(KeyspaceCredentials {
         entries,
+        signer,
         issuers: issuers.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
         version: version.unwrap_or_default(),
     }))
@@ -240,7 +295,8 @@ mod tests {
         let (mut pairs, mut before) = (0, None::<Pair>);
         for month in 0..60 {
             let now = Duration::from_secs(1_800_000_000 + month * 30 * 86400);
-            let (pair, issuers) = renewed(&cluster, "blue", secret.as_ref(), Rotation::default(), now).unwrap();
+            let (pair, _, issuers) =
+                renewed(&cluster, "blue", secret.as_ref(), Rotation::default(), false, now).unwrap();
             assert!(issuers.len() <= 2);
             assert!(
                 before

@@ -92,17 +92,17 @@ pub(super) fn issuer_name(keyspace: &str) -> String {
     format!("{keyspace} clients")
 }
 
-/// A certificate for the clients of a keyspace, and that of a CA which has signed nothing else, in PEM.
+/// A certificate for the clients of a keyspace, and a CA which has signed nothing else.
 pub(super) fn revocable_certificate(
     cluster: &ValidatedCluster,
     keyspace: &str,
     now: Duration,
-) -> Result<(Pair, Vec<u8>), rcgen::Error> {
+) -> Result<(Pair, Pair), rcgen::Error> {
     let (issuer_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
     let mut issuer = authority_params(cluster);
     issuer.distinguished_name = name(cluster, &issuer_name(keyspace));
     set_validity(&mut issuer, now.saturating_sub(AUTHORITY_CLOCK_ERROR), now + LIFE);
-    let authority = issuer.self_signed(&issuer_key)?;
+    let authority = pair(&issuer.self_signed(&issuer_key)?, &issuer_key);
     let mut params = CertificateParams::default();
     params.distinguished_name = name(cluster, &format!("{CLIENT}@{keyspace}"));
     params.use_authority_key_identifier_extension = true;
@@ -110,7 +110,7 @@ pub(super) fn revocable_certificate(
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     set_validity(&mut params, now.saturating_sub(CLOCK_ERROR), now + LIFE);
     let certificate = params.signed_by(&key, &Issuer::new(issuer, issuer_key))?;
-    Ok((pair(&certificate, &key), authority.pem().into_bytes()))
+    Ok((pair(&certificate, &key), authority))
 }
 
 fn sign(

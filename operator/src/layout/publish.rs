@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use althing_admin::KeyspaceState;
-use althing_crds::{CertificateSource, KeyspaceAuth, names};
+use althing_crds::{CertificateSource, HostingPlatform, KeyspaceAuth, names};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
 
@@ -49,6 +49,12 @@ impl LayoutTurn<'_> {
             mark: self.mark(),
             keyspace,
             revoked_at: self.raw.spec.tls.as_ref().and_then(|tls| tls.revoked_at.as_ref()),
+            needs_signer: self
+                .raw
+                .spec
+                .deliver_to
+                .iter()
+                .any(|target| target.platform == Some(HostingPlatform::Kamaji)),
         };
         let pending = || Error::Stale("the cluster has no valid spec or no certificates yet".to_owned());
         let cluster = self.snapshot.valid.as_ref().ok_or_else(pending)?;
@@ -65,7 +71,12 @@ impl LayoutTurn<'_> {
         let url = format!("{scheme}://{}", endpoint(&self.raw, keyspace).unwrap_or_default());
         let inputs = digest(&format!(
             "{:?} {trusted:?} {:?} {:?}",
-            (&self.raw.metadata.uid, &cluster.uid, &grantee.mark),
+            (
+                &self.raw.metadata.uid,
+                &cluster.uid,
+                &grantee.mark,
+                grantee.needs_signer
+            ),
             self.raw.spec.tls,
             cluster.inherited_metadata
         ));
@@ -226,8 +237,13 @@ impl LayoutTurn<'_> {
         }
         let (from, mut first) = (format!("{}/{}", namespace_of(&self.raw), self.layout.name), None);
         for target in targets {
-            let outcome =
-                delivery::deliver(self.context, &from, self.binding().uid(), target, &credentials.entries).await;
+            let outcome = match credentials.entries_for(target.platform) {
+                Some(entries) => delivery::deliver(self.context, &from, self.binding().uid(), target, &entries).await,
+                None => Ok(Err(format!(
+                    "a platform in spec.deliverTo needs TLS, and spec.tls.mode of RaftCluster {} is Disabled",
+                    self.layout.cluster
+                ))),
+            };
             first = first.or(obstacle(Reason::DeliveryRefused, outcome));
         }
         record.delivered = first.is_none().then(|| Checked::new(inputs, ()));

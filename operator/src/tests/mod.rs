@@ -20,6 +20,7 @@ mod layouts;
 mod members;
 mod object_templates;
 mod ownership;
+mod platforms;
 mod recoveries;
 mod refusals;
 mod releases;
