@@ -277,6 +277,40 @@ fn kept_an_etcd_that_is_swapped_midway_ends_the_import_and_the_keyspace_takes_th
 }
 
 #[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn a_busy_namespace_behind_a_proxy_is_not_fenced() {
+    let bed = Bed::start("etcd");
+    let [proxy, ..] = free_addresses(Ipv4Addr::LOCALHOST).unwrap();
+    let flags = format!(
+        "grpc-proxy start --endpoints={} --listen-addr={proxy} --namespace=/a/ --cacert=ca.crt --cert=root.crt --key=root.key",
+        bed.url()
+    );
+    let mut command = bound();
+    command
+        .arg(&bed.program)
+        .args(flags.split(' '))
+        .current_dir(&bed.folder);
+    let _proxy = Background::start(&mut command, &bed.folder.path().join("proxy.log")).unwrap();
+    wait_until("the proxy serves", LIMIT, || {
+        etcdctl(bed.folder.path(), &format!("--endpoints={proxy} put key v"))
+    })
+    .unwrap();
+    let mut import = Command::new(&bed.cli);
+    import.args([
+        "import",
+        &proxy.to_string(),
+        "--fence",
+        "--admin",
+        &bed.althing.admin_url(),
+    ]);
+    let refusal = run(import.env("XDG_STATE_HOME", bed.folder.path()))
+        .unwrap_err()
+        .to_string();
+    assert!(refusal.contains("namespace in --prefix"), "{refusal}");
+    bed.old("b", "put /b/key v").unwrap();
+}
+
+#[test]
 #[ignore = "needs etcd and kube-apiserver: cargo xtask setup"]
 fn one_of_two_kube_apiservers_moves_with_its_encrypted_secrets_and_the_other_sees_no_error() {
     const OBJECTS: usize = 30;

@@ -72,10 +72,12 @@ fn role_steps(prefix: &KeyPrefix, permissions: Vec<(String, Permission)>) -> Res
         .ok_or_else(|| "no role is confined to the prefix, and users with the role root cannot be stopped".to_owned())
 }
 
-/// A word for bash.
+/// A word for any shell, or for bash if it is no text.
 fn quoted(bytes: &[u8]) -> String {
-    let escaped = bytes.escape_ascii().to_string();
-    format!("{}'{escaped}'", if escaped.len() == bytes.len() { "" } else { "$" })
+    match std::str::from_utf8(bytes) {
+        Ok(text) if !text.contains(char::is_control) => format!("'{}'", text.replace('\'', r"'\''")),
+        _ => format!("$'{}'", bytes.escape_ascii()),
+    }
 }
 
 impl EtcdFence {
@@ -84,6 +86,8 @@ impl EtcdFence {
     /// # Errors
     /// If no fence would hold, or only one that stops other tenants too.
     pub async fn plan(source: &EtcdSource) -> Result<Self, FenceError> {
+        let head = source.head().await?;
+        source.check_progress(&head).await?;
         let mut fence = Self {
             calls: source.calls.clone(),
             steps: Vec::new(),
@@ -91,13 +95,15 @@ impl EtcdFence {
         let permissions = fence.calls.patiently(|| fence.permissions()).await;
         let permissions = permissions.map_err(|status| fence.failed(&status))?;
         let unfit = |why: &str| FenceError::Unfit(why.to_owned());
-        if source.head().await?.keyspace_id.is_some() {
+        if head.keyspace_id.is_some() {
             return Err(unfit("it is a keyspace of Althing; stop its clients instead"));
         }
         if source.is_shared() {
             let permissions =
                 permissions.ok_or_else(|| unfit("its authentication is off, so only all its keys can be"))?;
             fence.steps = role_steps(&fence.calls.prefix, permissions).map_err(FenceError::Unfit)?;
+        } else if head.revision.0 <= 1 {
+            return Err(unfit("it never had a key; check the address"));
         } else {
             let alarms = fence.calls.patiently(|| fence.alarm(AlarmAction::Get)).await;
             let alarms = alarms.map_err(|status| fence.failed(&status))?;

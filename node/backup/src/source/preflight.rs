@@ -1,5 +1,6 @@
 //! Finds out within seconds whether a server can be imported, before anything is loaded.
 
+use super::calls::Calls;
 use super::etcd::EtcdSource;
 use super::watch::Watching;
 use super::{ChangeStream, Head, Source};
@@ -12,6 +13,22 @@ use tonic::Code;
 
 /// Longer than an election.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
+const UNUSED_SUFFIX: &[u8] = b"\0althing-probe\0";
+
+async fn probe_watch(calls: Calls, head: &Head) -> Result<(), BackupError> {
+    let from = calls.address.clone();
+    let mut watch = Watching::new(calls, Revision(head.revision.0.saturating_sub(1)));
+    watch.hurry();
+    match timeout(PROBE_TIMEOUT, watch.next()).await {
+        Ok(Ok(_) | Err(BackupError::Compacted { .. })) => Ok(()),
+        Ok(Err(error)) => Err(error),
+        Err(_) => Err(BackupError::Read {
+            from,
+            why: "its watches report no progress. If it is a proxy, name a member of the etcd, and the proxy's namespace in --prefix. \
+                  An etcd before 3.4.25 or 3.5.8 is imported only whole and without a fence, after a write of any key".to_owned(),
+        }),
+    }
+}
 
 impl EtcdSource {
     /// As [`Source::head`], for the start of an import.
@@ -31,7 +48,6 @@ impl EtcdSource {
             );
         }
         let head = self.head().await?;
-        let mut watch = Watching::new(self.calls.clone(), Revision(head.revision.0.saturating_sub(1)));
         if self.is_shared() {
             if self.page(Revision(0), None).await?.rows.is_empty() {
                 return refusal(&format!(
@@ -39,19 +55,18 @@ impl EtcdSource {
                     self.calls.prefix.0.escape_ascii()
                 ));
             }
-            if matches!(watch.tells_progress().await, Ok(false)) {
-                return refusal("one prefix can be followed only from etcd 3.4.25 and 3.5.8 on; upgrade it first");
-            }
+            self.check_progress(&head).await?;
+        } else {
+            probe_watch(self.calls.clone(), &head).await?;
         }
-        watch.hurry();
-        match timeout(PROBE_TIMEOUT, watch.next()).await {
-            Ok(Ok(_) | Err(BackupError::Compacted { .. })) => Ok(head),
-            Ok(Err(error)) => Err(error),
-            Err(_) => refusal(
-                "its watches do not say how far they are; name a member of the etcd instead of a proxy. If it is an etcd before \
-                 3.4.25 or 3.5.8, write any key there, and try again",
-            ),
-        }
+        Ok(head)
+    }
+
+    /// Fails unless a watch without events reports its progress. etcd's proxy does not, and may hide other tenants.
+    pub(super) async fn check_progress(&self, head: &Head) -> Result<(), BackupError> {
+        let mut calls = self.calls.clone();
+        calls.prefix.0 = [&calls.prefix.0[..], UNUSED_SUFFIX].concat().into();
+        probe_watch(calls, head).await
     }
 
     /// Other failures are left to the calls that follow, which are repeated.

@@ -118,7 +118,7 @@ impl Watching {
         })
     }
 
-    pub(super) async fn tells_progress(&self) -> Result<bool, Status> {
+    async fn tells_progress(&self) -> Result<bool, Status> {
         let mut client = MaintenanceClient::new(self.calls.channel.clone());
         match client.status(self.calls.request(StatusRequest {})).await {
             Ok(status) => Ok(answers_in_order(&status.into_inner().version)),

@@ -62,6 +62,7 @@ async fn catch_up(
     work: &mut Work<'_>,
     identity: &SourceIdentity<'_>,
     fence: &FenceGuard,
+    reach: &Reach,
     meter: &Meter,
 ) -> Result<(), Failure> {
     let failed = |error| begin_again(error, identity.advice);
@@ -75,7 +76,7 @@ async fn catch_up(
         }
         identity.check().await?;
         if args.fence {
-            fence.raise(identity.source, meter).await?;
+            fence.raise(identity.source, reach.target()?, meter).await?;
         }
         // Behind the fence of a prefix, leases still expire.
         if work.catch_up().await.map_err(failed)? || args.fence || !args.follow {
@@ -142,7 +143,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     work.keep_witness(&notes.witness);
     work.keys().await.map_err(failed)?;
     let identity = identity(work.through().0);
-    catch_up(&args, &mut work, &identity, fence, &meter).await?;
+    catch_up(&args, &mut work, &identity, fence, &reach, &meter).await?;
     fence.begin_switch(&destination);
     let work::Imported {
         revision,
@@ -164,11 +165,17 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     };
     let imported = revision;
     let (revision, clients) = destination.serve(&reach.keyspace, revision, clients).await?;
-    if args.watch_source {
-        eprintln!("{} serves\n  start its clients, then press Enter", reach.keyspace);
-        enter().await;
+    if args.fence {
+        // An earlier import may have lifted it when it failed.
+        EtcdFence::plan(&source).await?.raise().await?;
     }
-    let later_writes = report_later_writes(&source, imported).await;
+    let clients_started = async {
+        if args.watch_source {
+            eprintln!("{} serves\n  start its clients, then press Enter", reach.keyspace);
+            enter().await;
+        }
+    };
+    let later_writes = report_later_writes(&source, imported, clients_started).await;
     let checked = match compared {
         Some(Some(same)) => format!("; {} keys are the same in both", HumanCount(same)),
         Some(None) => "; the etcd has compacted this revision, so the keys were not compared".to_owned(),

@@ -7,8 +7,10 @@ use std::time::Duration;
 use althing_admin::staging::LoadPhase;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceError};
+use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::stage::Stage;
 use althing_backup::{BackupError, Change, Revision, Source};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::super::destination::Destination;
@@ -17,6 +19,7 @@ use super::super::meter::Meter;
 
 /// With the cancellation of the load, shorter than a pod's grace period.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
+const TARGET_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl From<FenceError> for Failure {
     fn from(error: FenceError) -> Self {
@@ -32,8 +35,15 @@ impl From<FenceError> for Failure {
 #[derive(Default)]
 pub(super) struct FenceGuard {
     fence: OnceCell<EtcdFence>,
+    /// The keyspace, and its [`target_state`] when the fence was raised.
+    target: OnceCell<(AdminTarget, Option<(u32, bool)>)>,
     is_switching: Cell<bool>,
     stage: OnceCell<Rc<Stage>>,
+}
+
+/// Changes when any load into the keyspace begins to serve.
+async fn target_state(target: &AdminTarget) -> Result<Option<(u32, bool)>, BackupError> {
+    Ok(target.status().await?.map(|status| (status.id, status.loading)))
 }
 
 fn undo_lines(fence: &EtcdFence) -> String {
@@ -41,7 +51,9 @@ fn undo_lines(fence: &EtcdFence) -> String {
 }
 
 impl FenceGuard {
-    pub(super) async fn raise(&self, source: &EtcdSource, meter: &Meter) -> Result<(), Failure> {
+    pub(super) async fn raise(&self, source: &EtcdSource, target: AdminTarget, meter: &Meter) -> Result<(), Failure> {
+        let state = target_state(&target).await?;
+        self.target.get_or_init(|| (target, state));
         let fence = EtcdFence::plan(source).await?;
         let fence = self.fence.get_or_init(|| fence);
         if fence.undo_commands().is_empty() {
@@ -50,7 +62,7 @@ impl FenceGuard {
         }
         // Before the first change: a command that is killed leaves nothing else.
         meter.say(&format!(
-            "fences the etcd; to undo that, run\n    {}",
+            "fences the etcd; to undo that, run this with its endpoint and login:\n    {}",
             undo_lines(fence)
         ));
         fence.raise().await?;
@@ -74,9 +86,14 @@ impl FenceGuard {
     pub(super) async fn end(&self) -> Option<String> {
         let fence = self.fence.get()?;
         let phase = self.stage.get().and_then(|stage| Some(stage.status()?.phase));
+        let (target, before) = self.target.get()?;
+        // Another import may have relied on this fence.
+        let has_switched =
+            matches!(timeout(TARGET_TIMEOUT, target_state(target)).await, Ok(Ok(state)) if state != *before);
+        let is_in_doubt = self.is_switching.get() && !matches!(phase, Some(LoadPhase::Filling | LoadPhase::Cancelled));
         Some(if fence.undo_commands().is_empty() {
             "the etcd was fenced before this command, and stays so".to_owned()
-        } else if self.is_switching.get() && !matches!(phase, Some(LoadPhase::Filling | LoadPhase::Cancelled)) {
+        } else if has_switched || is_in_doubt {
             format!(
                 "the etcd stays fenced, because the keyspace may serve; only if it does not, run\n    {}",
                 undo_lines(fence)
@@ -89,22 +106,33 @@ impl FenceGuard {
     }
 }
 
-/// Warns of changes at the source after the imported revision, and returns their number; `None` if that is unknown.
-pub(super) async fn report_later_writes(source: &EtcdSource, imported: Revision) -> Option<u64> {
-    let (mut count, mut first) = (0, None::<Change>);
-    let read = async {
-        let (head, mut through) = (source.head().await?.revision, imported);
-        let mut changes = source.changes(imported).await?;
-        changes.hurry();
-        while through < head {
-            let next = changes.next().await?;
-            through = next.through;
+/// Warns of changes at the source between the imported revision and the end of `until`. Returns their number; `None` if that is
+/// unknown. It watches meanwhile, because others may compact the source.
+pub(super) async fn report_later_writes(
+    source: &EtcdSource,
+    imported: Revision,
+    until: impl Future<Output = ()>,
+) -> Option<u64> {
+    let (mut count, mut first, (report, mut through)) = (0, None::<Change>, watch::channel(imported));
+    let follow = async {
+        let mut changes = source.changes(imported).await.ok()?;
+        loop {
+            let next = changes.next().await.ok()?;
             count += next.batch.changes.len() as u64;
             first = first.take().or(next.batch.changes.into_iter().next());
+            report.send_replace(next.through);
         }
-        Ok::<_, BackupError>(())
     };
-    let is_whole = matches!(timeout(SOURCE_TIMEOUT, read).await, Ok(Ok(())));
+    let reach_head = async {
+        let head = source.head().await.ok()?.revision;
+        through.wait_for(|through| *through >= head).await.ok().map(drop)
+    };
+    let end = async {
+        until.await;
+        timeout(SOURCE_TIMEOUT, reach_head).await.ok().flatten()
+    };
+    let ended: Option<()> = tokio::select! { failed = follow => failed, reached = end => reached };
+    let is_whole = ended.is_some();
     if let Some(first) = &first {
         eprintln!(
             "warning: changes that stay behind in the etcd after revision {imported}: {count}; the first is of the key {}\n  \
@@ -112,7 +140,10 @@ pub(super) async fn report_later_writes(source: &EtcdSource, imported: Revision)
             first.key().escape_ascii()
         );
     } else if !is_whole {
-        eprintln!("warning: the etcd does not tell whether it was written to after revision {imported}");
+        eprintln!(
+            "warning: there may be changes that stay behind in the etcd after revision {imported}: it does not answer, or has compacted them\n  \
+             look there for keys with a later mod_revision"
+        );
     }
     (is_whole || first.is_some()).then_some(count)
 }
