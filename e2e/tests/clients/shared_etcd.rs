@@ -13,6 +13,7 @@ use althing_harness::command::{run, wait_until};
 use althing_harness::control_plane::ControlPlane;
 use althing_harness::ports::free_addresses;
 use althing_harness::single::Member;
+use althing_harness::system::System;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -281,9 +282,11 @@ fn kept_an_etcd_that_is_swapped_midway_ends_the_import_and_the_keyspace_takes_th
 fn a_busy_namespace_behind_a_proxy_is_not_fenced() {
     let bed = Bed::start("etcd");
     let [proxy, ..] = free_addresses(Ipv4Addr::LOCALHOST).unwrap();
+    // The proxy takes no certificate that names a user.
+    let etcd = Member::start(System::Etcd, &bed.program).unwrap();
     let flags = format!(
-        "grpc-proxy start --endpoints={} --listen-addr={proxy} --namespace=/a/ --cacert=ca.crt --cert=root.crt --key=root.key",
-        bed.url()
+        "grpc-proxy start --endpoints={} --listen-addr={proxy} --namespace=/a/",
+        etcd.endpoint()
     );
     let mut command = bound();
     command
@@ -307,7 +310,11 @@ fn a_busy_namespace_behind_a_proxy_is_not_fenced() {
         .unwrap_err()
         .to_string();
     assert!(refusal.contains("namespace in --prefix"), "{refusal}");
-    bed.old("b", "put /b/key v").unwrap();
+    etcdctl(
+        bed.folder.path(),
+        &format!("--endpoints={} put /b/key v", etcd.endpoint()),
+    )
+    .unwrap();
 }
 
 #[test]
