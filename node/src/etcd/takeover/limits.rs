@@ -23,8 +23,8 @@ const COMMAND_OVERHEAD_BYTES: u64 = 64;
 const USER_INDEX_BYTES: u64 = 128;
 /// The key index keeps one part in so many free, so that the member takes writes afterwards.
 const INDEX_SPARE_SHARE: u64 = 16;
-/// The store takes one part in so many more than its rows, for half-filled files, and this much for each row in sled and the saved index.
-const STORE_SPARE_SHARE: u64 = 4;
+/// The store takes so much more than its rows, for half-filled pages, and this much for each row in sled and the saved index.
+const STORE_SPARE_PERCENT: u64 = 40;
 const STORE_ROW_BYTES: u64 = 128;
 /// What an empty store takes.
 const STORE_BYTES_MIN: u64 = 4 * MIB;
@@ -171,8 +171,10 @@ impl TakeoverLimits {
 
     /// Bytes of the log, and those that the data directory needs beside them.
     fn disk_for(&self, needs: &TakeoverNeeds) -> (u64, u64) {
-        let store =
-            STORE_BYTES_MIN + needs.row_bytes + needs.row_bytes / STORE_SPARE_SHARE + needs.rows * STORE_ROW_BYTES;
+        let store = STORE_BYTES_MIN
+            + needs.row_bytes
+            + needs.row_bytes / 100 * STORE_SPARE_PERCENT
+            + needs.rows * STORE_ROW_BYTES;
         let kept_free = self.disk_space.kept_free();
         // The ballast and the next segment are made only if `free_again` bytes stay free.
         if self.reserve_bytes + store <= self.disk_space.free_again() && store < self.segment_bytes / 2 {
