@@ -188,17 +188,24 @@ fn a_prefix_moves(family: &str) {
 
     let import = Import::of(bed.import("a", "--prefix=/a/ --from-user=a:secret --follow"));
     let late = bed.put_with_lease("a", "/a/late");
+    let detached = bed.put_with_lease("a", "/a/detached");
+    bed.old("a", "del /a/detached").unwrap();
     bed.old("b", "put /b/last v").unwrap();
     let result = import.switch();
     assert_eq!(
         (&result["compared"], &result["laterWrites"], &result["revision"]),
-        (&json!(2), &json!(0), &json!(5))
+        (&json!(2), &json!(0), &json!(7))
     );
     assert_eq!(
         keys(&bed.imported("get --prefix / -wjson")),
         keys(&bed.old("a", "get --prefix /a/ -wjson").unwrap())
     );
-    for (lease, expected) in [(early, "TTL(600s)"), (late, "TTL(600s)"), (foreign, "already expired")] {
+    for (lease, expected) in [
+        (early, "TTL(600s)"),
+        (late, "TTL(600s)"),
+        (detached, "TTL(600s)"),
+        (foreign, "already expired"),
+    ] {
         let found = bed.imported(&format!("lease timetolive {lease}"));
         assert!(found.contains(expected), "{found}");
     }
@@ -207,6 +214,7 @@ fn a_prefix_moves(family: &str) {
     assert!(import.press_enter());
     bed.old("a", "put /a/behind v").unwrap();
     bed.old("b", "put /b/last v").unwrap();
+    bed.old("root", "compact 9").unwrap();
     assert_eq!(import.switch()["laterWrites"], 1);
 }
 

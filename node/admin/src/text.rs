@@ -13,6 +13,24 @@ pub struct KeyTextError {
     pub at: usize,
 }
 
+/// Quotes a word for a shell, so that printed commands can be pasted. One that is no text needs bash.
+#[must_use]
+pub fn shell_word(word: impl AsRef<[u8]>) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
+    match std::str::from_utf8(word.as_ref()) {
+        Ok(text) if !text.is_empty() && text.chars().all(is_plain) => text.to_owned(),
+        Ok(text) if !text.contains('\0') => format!("'{}'", text.replace('\'', r"'\''")),
+        _ => format!("$'{}'", word.as_ref().escape_ascii()),
+    }
+}
+
+/// The `range_end` of etcd's API for all keys with a prefix.
+#[must_use]
+pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
+    last.map_or(vec![0], |last| [&prefix[..last], &[prefix[last] + 1]].concat())
+}
+
 /// Writes a key: printable ASCII as it is, a backslash as `\\`, any other byte as `\xNN`.
 #[must_use]
 pub fn write_key(key: &[u8]) -> String {

@@ -10,12 +10,7 @@ use crate::view::paint::{Paint, Tone};
 
 /// Quotes a word for a shell, so that printed commands can be pasted.
 pub(crate) fn quoted(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
+    althing_admin::text::shell_word(word)
 }
 
 /// The output of `up`, shared by all workers.

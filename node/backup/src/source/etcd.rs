@@ -45,6 +45,8 @@ pub struct EtcdSource {
     lacks_streams: Arc<AtomicBool>,
     /// Whether the server has shown that it sends no parts of snapshots.
     lacks_parts: Arc<AtomicBool>,
+    /// Whether the server has shown that watches without events report their progress.
+    pub(super) reports_progress: Arc<AtomicBool>,
     /// The keys that were left out; `None`: a lost value fails the read.
     lost_keys: Option<Arc<Mutex<BTreeSet<Bytes>>>>,
     /// The only tenant that may answer.
@@ -66,6 +68,7 @@ impl EtcdSource {
             },
             lacks_streams: Arc::default(),
             lacks_parts: Arc::default(),
+            reports_progress: Arc::default(),
             lost_keys: None,
             tenant: None,
         }
@@ -309,10 +312,10 @@ impl EtcdSource {
     }
 
     /// Reads all keys: nothing else tells whose a lease is.
-    async fn leases_of_keys(&self) -> Result<Vec<LeaseId>, BackupError> {
+    async fn leases_of_keys(&self, at: Revision) -> Result<BTreeSet<LeaseId>, BackupError> {
         let (mut leases, mut last) = (BTreeSet::new(), None);
         loop {
-            let mut page = self.page(Revision(0), last.as_ref()).await?;
+            let mut page = self.page(at, last.as_ref()).await?;
             leases.extend(
                 page.rows
                     .iter()
@@ -320,7 +323,7 @@ impl EtcdSource {
                     .map(|row| LeaseId(row.lease)),
             );
             if !page.more {
-                return Ok(leases.into_iter().collect());
+                return Ok(leases);
             }
             last = page.rows.pop().map(|row| row.key).or(last);
         }
@@ -392,8 +395,16 @@ impl Source for EtcdSource {
     }
 
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError> {
+        self.leases_of_copy(Revision(0), &BTreeSet::new()).await
+    }
+
+    async fn leases_of_copy(&self, at: Revision, known: &BTreeSet<LeaseId>) -> Result<Vec<LeaseRow>, BackupError> {
         let listed = if self.is_shared() {
-            self.leases_of_keys().await?
+            let of_keys = match self.leases_of_keys(at).await {
+                Err(BackupError::Compacted { .. }) => self.leases_of_keys(Revision(0)).await?,
+                of_keys => of_keys?,
+            };
+            of_keys.union(known).copied().collect()
         } else {
             self.all_leases().await?
         };

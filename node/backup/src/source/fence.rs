@@ -8,6 +8,7 @@ use super::calls::Calls;
 use super::etcd::EtcdSource;
 use super::prefix::{KeyPrefix, RangeOverlap};
 use crate::BackupError;
+use althing_admin::text::shell_word;
 use althing_proto::authpb::Permission;
 use althing_proto::authpb::permission::Type;
 use althing_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -17,12 +18,14 @@ use althing_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
     AuthRoleRevokePermissionRequest, AuthStatusRequest,
 };
+use futures::{StreamExt, TryStreamExt, stream};
 use tonic::{Code, Status};
 
 /// The alarm names no real member, so that lifting it never ends one that etcd has raised.
 const ALARM_MEMBER: u64 = u64::from_be_bytes(*b"\0althing");
 /// etcd does not look at the permissions of this role.
 const ROOT_ROLE: &str = "root";
+const ROLES_AT_ONCE: usize = 32;
 
 /// Why an etcd is not fenced, or stays fenced.
 #[derive(Debug, thiserror::Error)]
@@ -72,14 +75,6 @@ fn role_steps(prefix: &KeyPrefix, permissions: Vec<(String, Permission)>) -> Res
         .ok_or_else(|| "no role is confined to the prefix, and users with the role root cannot be stopped".to_owned())
 }
 
-/// A word for any shell, or for bash if it is no text.
-fn quoted(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) if !text.contains(char::is_control) => format!("'{}'", text.replace('\'', r"'\''")),
-        _ => format!("$'{}'", bytes.escape_ascii()),
-    }
-}
-
 impl EtcdFence {
     /// Finds out what the keys of this source need, and changes nothing. Its login must have the role root.
     ///
@@ -87,7 +82,7 @@ impl EtcdFence {
     /// If no fence would hold, or only one that stops other tenants too.
     pub async fn plan(source: &EtcdSource) -> Result<Self, FenceError> {
         let head = source.head().await?;
-        source.check_progress(&head).await?;
+        source.check_progress().await?;
         let mut fence = Self {
             calls: source.calls.clone(),
             steps: Vec::new(),
@@ -117,11 +112,38 @@ impl EtcdFence {
         Ok(fence)
     }
 
+    /// Whether the etcd was fenced before, so that this changes nothing.
+    #[must_use]
+    pub fn is_redundant(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// Whether the roles that it has changed still cannot write.
+    ///
+    /// # Errors
+    /// If the etcd refuses.
+    pub async fn holds(&self) -> Result<bool, FenceError> {
+        let roles = Vec::from_iter(self.steps.iter().filter_map(|step| match step {
+            FenceStep::Alarm => None,
+            FenceStep::ReadOnly(role, _) => Some(role.clone()),
+        }));
+        let permissions = self.calls.patiently(|| self.permissions_of(roles.clone())).await;
+        Ok(permissions
+            .map_err(|status| self.failed(&status))?
+            .iter()
+            .all(|(_, permission)| {
+                permission.perm_type() == Type::Read
+                    || self.calls.prefix.overlap(&permission.key, &permission.range_end) == RangeOverlap::Outside
+            }))
+    }
+
     /// The commands by which a person lifts it. None if the etcd was fenced before.
     #[must_use]
     pub fn undo_commands(&self) -> Vec<String> {
         let command = |step: &FenceStep| match step {
-            FenceStep::Alarm => "etcdctl alarm disarm".to_owned(),
+            FenceStep::Alarm => format!(
+                "etcdctl alarm disarm  # it ends all alarms, so first look into any that is not of member {ALARM_MEMBER}"
+            ),
             FenceStep::ReadOnly(role, permission) => {
                 let access = permission.perm_type().as_str_name().to_lowercase();
                 let words = [
@@ -130,7 +152,7 @@ impl EtcdFence {
                     &permission.key,
                     &permission.range_end,
                 ];
-                let words = Vec::from_iter(words.into_iter().filter(|word| !word.is_empty()).map(quoted));
+                let words = Vec::from_iter(words.into_iter().filter(|word| !word.is_empty()).map(shell_word));
                 format!("etcdctl role grant-permission {}", words.join(" "))
             }
         };
@@ -209,7 +231,7 @@ impl EtcdFence {
 
     /// Those of all roles; `None` if authentication is off.
     async fn permissions(&self) -> Result<Option<Vec<(String, Permission)>>, Status> {
-        let (mut client, mut all) = (AuthClient::new(self.calls.channel.clone()), Vec::new());
+        let mut client = AuthClient::new(self.calls.channel.clone());
         if !client
             .auth_status(self.calls.request(AuthStatusRequest {}))
             .await?
@@ -223,19 +245,24 @@ impl EtcdFence {
             .await?
             .into_inner()
             .roles;
-        for role in roles.into_iter().filter(|role| role != ROOT_ROLE) {
-            let found = client
-                .role_get(self.calls.request(AuthRoleGetRequest { role: role.clone() }))
-                .await?;
-            all.extend(
-                found
-                    .into_inner()
-                    .perm
-                    .into_iter()
-                    .map(|permission| (role.clone(), permission)),
-            );
-        }
-        Ok(Some(all))
+        self.permissions_of(roles).await.map(Some)
+    }
+
+    async fn permissions_of(&self, mut roles: Vec<String>) -> Result<Vec<(String, Permission)>, Status> {
+        roles.retain(|role| role != ROOT_ROLE);
+        let of_role = |role: String| async move {
+            let request = self.calls.request(AuthRoleGetRequest { role: role.clone() });
+            match AuthClient::new(self.calls.channel.clone()).role_get(request).await {
+                // It was deleted meanwhile.
+                Err(status) if status.code() == Code::FailedPrecondition => Ok(Vec::new()),
+                found => Ok(Vec::from_iter(std::iter::repeat(role).zip(found?.into_inner().perm))),
+            }
+        };
+        stream::iter(roles)
+            .map(of_role)
+            .buffered(ROLES_AT_ONCE)
+            .try_concat()
+            .await
     }
 
     fn failed(&self, status: &Status) -> FenceError {

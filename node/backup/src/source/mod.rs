@@ -8,9 +8,10 @@ mod preflight;
 pub mod snapshot;
 mod watch;
 
-use crate::{BackupError, LeaseRow, LoadBatch, Revision, Row, Users};
+use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, Revision, Row, Users};
 use async_trait::async_trait;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 
 /// Seconds to live of a lease that has ended while its keys were read. Their deletion follows.
 pub const ENDED_TTL: i64 = 1;
@@ -28,6 +29,11 @@ pub trait Source: Send + Sync {
 
     /// Its leases, with the time that each was granted.
     async fn leases(&self) -> Result<Vec<LeaseRow>, BackupError>;
+
+    /// As [`Source::leases`], for a copy at this revision, whose keys have had at least the `known` ones.
+    async fn leases_of_copy(&self, _at: Revision, _known: &BTreeSet<LeaseId>) -> Result<Vec<LeaseRow>, BackupError> {
+        self.leases().await
+    }
 
     /// The next keys at a revision, in their order: those after a key, or the first ones. A page has about
     /// [`BATCH_BYTES`](crate::BATCH_BYTES).

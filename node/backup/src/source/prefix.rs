@@ -22,8 +22,7 @@ impl KeyPrefix {
 
     /// As etcd's `range_end`.
     pub(super) fn end(&self) -> Bytes {
-        let last = self.0.iter().rposition(|byte| *byte < u8::MAX);
-        last.map_or(ZERO, |last| [&self.0[..last], &[self.0[last] + 1]].concat().into())
+        althing_admin::text::prefix_end(&self.0).into()
     }
 
     pub(super) fn overlap(&self, key: &[u8], range_end: &[u8]) -> RangeOverlap {

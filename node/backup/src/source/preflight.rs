@@ -7,6 +7,7 @@ use super::{ChangeStream, Head, Source};
 use crate::{BackupError, Revision};
 use althing_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Code;
@@ -15,13 +16,22 @@ use tonic::Code;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 const UNUSED_SUFFIX: &[u8] = b"\0althing-probe\0";
 
-async fn probe_watch(calls: Calls, head: &Head) -> Result<(), BackupError> {
+async fn probe_watch(source: &EtcdSource, calls: Calls) -> Result<(), BackupError> {
     let from = calls.address.clone();
-    let mut watch = Watching::new(calls, Revision(head.revision.0.saturating_sub(1)));
-    watch.hurry();
-    match timeout(PROBE_TIMEOUT, watch.next()).await {
-        Ok(Ok(_) | Err(BackupError::Compacted { .. })) => Ok(()),
-        Ok(Err(error)) => Err(error),
+    let probe = async {
+        // From the last change, unless that is compacted: an old etcd reports progress only after an event.
+        let mut back = 1;
+        loop {
+            let mut watch = Watching::new(calls.clone(), Revision(source.head().await?.revision.0 - back));
+            watch.hurry();
+            match watch.next().await {
+                Err(BackupError::Compacted { .. }) => back = 0,
+                outcome => return outcome.map(drop),
+            }
+        }
+    };
+    match timeout(PROBE_TIMEOUT, probe).await {
+        Ok(outcome) => outcome,
         Err(_) => Err(BackupError::Read {
             from,
             why: "its watches report no progress. If it is a proxy, name a member of the etcd, and the proxy's namespace in --prefix. \
@@ -55,18 +65,23 @@ impl EtcdSource {
                     self.calls.prefix.0.escape_ascii()
                 ));
             }
-            self.check_progress(&head).await?;
+            self.check_progress().await?;
         } else {
-            probe_watch(self.calls.clone(), &head).await?;
+            probe_watch(self, self.calls.clone()).await?;
         }
         Ok(head)
     }
 
     /// Fails unless a watch without events reports its progress. etcd's proxy does not, and may hide other tenants.
-    pub(super) async fn check_progress(&self, head: &Head) -> Result<(), BackupError> {
+    pub(super) async fn check_progress(&self) -> Result<(), BackupError> {
+        if self.reports_progress.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let mut calls = self.calls.clone();
         calls.prefix.0 = [&calls.prefix.0[..], UNUSED_SUFFIX].concat().into();
-        probe_watch(calls, head).await
+        probe_watch(self, calls).await?;
+        self.reports_progress.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Other failures are left to the calls that follow, which are repeated.

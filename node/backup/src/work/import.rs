@@ -213,7 +213,7 @@ impl<'a> Import<'a> {
     /// If the target refuses.
     pub async fn finish(mut self) -> Result<Imported, BackupError> {
         // Also those that were granted since then and have no keys: clients renew them.
-        let leases = self.source.leases().await?;
+        let leases = self.source.leases_of_copy(self.through(), &self.leases.0).await?;
         let mut ended = self.leases.0;
         for row in &leases {
             ended.remove(&row.lease);

@@ -174,14 +174,8 @@ fn range_of(keys: &Keys) -> (Vec<u8>, Vec<u8>) {
     if !keys.prefix {
         return (key, Vec::new());
     }
-    let mut end = key.clone();
-    match end.last_mut() {
-        // There is a next byte: no text has the byte 255.
-        Some(last) => *last += 1,
-        // All keys.
-        None => return (vec![0], vec![0]),
-    }
-    (key, end)
+    let end = althing_admin::text::prefix_end(&key);
+    (if key.is_empty() { vec![0] } else { key }, end)
 }
 
 /// A member's refusal, with the next step.

@@ -56,7 +56,7 @@ impl FenceGuard {
         self.target.get_or_init(|| (target, state));
         let fence = EtcdFence::plan(source).await?;
         let fence = self.fence.get_or_init(|| fence);
-        if fence.undo_commands().is_empty() {
+        if fence.is_redundant() {
             meter.say("the etcd is fenced already");
             return Ok(());
         }
@@ -66,7 +66,7 @@ impl FenceGuard {
             undo_lines(fence)
         ));
         fence.raise().await?;
-        if EtcdFence::plan(source).await?.undo_commands().is_empty() {
+        if fence.holds().await? {
             return Ok(());
         }
         Err(Failure::new(
@@ -91,7 +91,7 @@ impl FenceGuard {
         let has_switched =
             matches!(timeout(TARGET_TIMEOUT, target_state(target)).await, Ok(Ok(state)) if state != *before);
         let is_in_doubt = self.is_switching.get() && !matches!(phase, Some(LoadPhase::Filling | LoadPhase::Cancelled));
-        Some(if fence.undo_commands().is_empty() {
+        Some(if fence.is_redundant() {
             "the etcd was fenced before this command, and stays so".to_owned()
         } else if has_switched || is_in_doubt {
             format!(
