@@ -360,7 +360,10 @@ impl<P: Platform> CrossShard<P> {
                         timeout: if self.platform.now() < late && ranges.len() <= QUICK_RANGES_MAX {
                             ASK_TIMEOUT
                         } else {
+                            // So that its waits for memory end with their refusal, and not with the deadline.
                             LATE_PART_TIMEOUT
+                                .min(end.since(self.platform.now()).saturating_sub(TICK))
+                                .max(TICK)
                         },
                         ranges,
                         inputs,

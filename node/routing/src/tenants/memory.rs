@@ -336,7 +336,13 @@ impl MemoryBudget {
         };
         // Boxed, so that the futures of all other requests have no room for a timer.
         let granted = Box::pin(within(granted, env.sleep(wait))).await.and_then(Result::ok);
-        granted.ok_or_else(|| self.ledger().refuse(account.1, bytes))
+        granted.ok_or_else(|| self.refuse(account.1, bytes))
+    }
+
+    /// Refuses a request that has spent its time waiting for so many bytes.
+    #[must_use]
+    pub fn refuse(&self, purpose: MemoryUse, bytes: u64) -> KeyspaceError {
+        self.ledger().refuse(purpose, bytes)
     }
 
     /// Whether the large responses of an account take an eighth of the capacity or more.

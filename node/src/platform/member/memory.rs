@@ -4,7 +4,7 @@ use super::{Member, WaitPlace, wait_for};
 use crate::platform::read_turns::ReadSize;
 use crate::platform::read_windows::{WINDOW_BYTES, WindowRefusal};
 use althing_api::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
-use althing_raft::ids::{GroupId, MemberId};
+use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_routing::message::{ShardRequest, ShardResponse};
 use althing_routing::platform::{CallError, Env, Replicas};
 use althing_routing::tenants::memory::{MemoryAccount, MemoryBudget, MemoryUse, Reservation, result_bytes};
@@ -110,8 +110,8 @@ impl Member {
                 (found, needed.get())
             };
             memory = match self.read_in_turn(group, size, attempt).await? {
-                (Err(StoreError::WouldWait), _) if has_waited && self.now() >= deadline => {
-                    return Err(KeyspaceError::Timeout);
+                (Err(StoreError::WouldWait), needed) if has_waited && self.now() >= deadline => {
+                    return Err(self.budget().refuse(purpose, needed));
                 }
                 (Err(StoreError::WouldWait), needed) => self.budget().reserve(self, account, needed).await?,
                 (found, _) => return Ok(found),
@@ -135,6 +135,17 @@ impl Member {
             Some(share) => Ok(Box::new(share)),
             None => Ok(Box::new(self.budget().reserve(self, account, bytes).await?)),
         }
+    }
+
+    /// Waits for memory, but leaves half of the time to the call that needs it.
+    async fn wait_until<T>(
+        &self,
+        end: Now,
+        bytes: u64,
+        memory: impl Future<Output = Result<T, KeyspaceError>>,
+    ) -> Result<T, KeyspaceError> {
+        let in_time = tokio::time::timeout(end.since(self.now()) / 2, memory).await;
+        in_time.unwrap_or_else(|_| Err(self.budget().refuse(MemoryUse::Response, bytes)))
     }
 
     /// Calls another member, and counts the keys that it returns.
@@ -194,15 +205,26 @@ impl Member {
     ) -> Result<ShardResponse, CallError> {
         let (mut memory, end) = (Reservation::default(), self.now().after(timeout));
         let (mut room, mut assumed) = (None, 0);
+        let mut dropped_bytes = None;
+
         if let Some((group, ops)) = needs_room(request).filter(|(group, _)| *group != GroupId::META) {
             assumed = (ops * RETURNED_BYTES_ASSUMED).min(self.budget().usage().capacity / ASSUMED_PARTS);
-            match Box::pin(self.room_ahead(group, assumed)).await {
+            match Box::pin(self.wait_until(end, assumed, self.room_ahead(group, assumed))).await {
                 Ok(taken) => room = Some(taken),
                 Err(refusal) => return Ok(ShardResponse::Failure(refusal)),
             }
         }
         loop {
-            let mut response = self.call_peer(member, request, end.since(self.now())).await?;
+            let mut response = match (
+                self.call_peer(member, request, end.since(self.now())).await,
+                dropped_bytes,
+            ) {
+                // It had been answered in time, and the next replica would meet the same lack of memory here.
+                (Err(_), Some(bytes)) if self.now() >= end => {
+                    ShardResponse::Failure(self.budget().refuse(MemoryUse::Response, bytes))
+                }
+                (outcome, _) => outcome?,
+            };
             let (
                 ShardRequest::Read { group, .. } | ShardRequest::Execute { group, .. },
                 ShardResponse::Answer(CommandResult { result: Ok(result), .. }),
@@ -227,7 +249,8 @@ impl Member {
                 return Ok(response);
             }
             drop(response);
-            match self.budget().reserve(self, account, bytes).await {
+            dropped_bytes = Some(bytes);
+            match Box::pin(self.wait_until(end, bytes, self.budget().reserve(self, account, bytes))).await {
                 Ok(reserved) => memory = reserved,
                 Err(refusal) => return Ok(ShardResponse::Failure(refusal)),
             }
