@@ -41,7 +41,7 @@ pub use mvcc::{
     StoreSize, Sweep, Weighed, Weighing, compare_holds, finish_range, groups, tidy,
 };
 pub use sled_store::{
-    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, QUARANTINES_MAX, STORE_FORMAT, ScrubCursor, SledOptions,
-    SledStore, ValueFile, Work, has_spinning_thread,
+    BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, PADDING_PERCENT_MAX, QUARANTINES_MAX, STORE_FORMAT,
+    ScrubCursor, SledOptions, SledStore, ValueFile, Work, has_spinning_thread,
 };
 pub use state::{Batch, BatchOp, KeySpan, Order, Page, PageLimit, StateStore, StepLength};

@@ -53,6 +53,7 @@ mod write;
 
 pub(crate) use damaged_values::DamagedValue;
 pub use defrag::Defragmented;
+pub use pages::PADDING_PERCENT_MAX;
 pub use value_file::ValueFile;
 pub use verify::ScrubCursor;
 pub use watchdog::has_spinning_thread;

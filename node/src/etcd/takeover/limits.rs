@@ -24,7 +24,7 @@ const USER_INDEX_BYTES: u64 = 128;
 /// The key index keeps one part in so many free, so that the member takes writes afterwards.
 const INDEX_SPARE_SHARE: u64 = 16;
 /// The store takes so much more than its rows, for half-filled pages, and this much for each row in sled and the saved index.
-const STORE_SPARE_PERCENT: u64 = 40;
+const STORE_SPARE_PERCENT: u64 = althing_store::PADDING_PERCENT_MAX;
 const STORE_ROW_BYTES: u64 = 128;
 /// What an empty store takes.
 const STORE_BYTES_MIN: u64 = 4 * MIB;

@@ -15,7 +15,7 @@ pub(super) const PAGE_BYTES: u64 = 4 << 10;
 const REGION_PAGES: usize = 128;
 
 /// The unused rest of a value's own pages is at most so much of its length.
-const PADDING_PERCENT_MAX: u64 = 40;
+pub const PADDING_PERCENT_MAX: u64 = 40;
 /// Values that need fewer pages together fill the shortest gaps. More of them take long runs, and so few system calls.
 const BULK_PAGES_MIN: usize = 32;
 
