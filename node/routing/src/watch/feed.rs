@@ -28,6 +28,8 @@ const LINGER: Duration = Duration::from_secs(10);
 const REACH: i64 = 1_000;
 /// Bytes of recent changes that a feed keeps at least, however many feeds there are.
 const RECENT_BYTES_MIN: usize = 16 << 10;
+/// Bytes that it keeps of changes which are older than [`NEWS_WAIT`], or twice that.
+const STALE_BYTES_MAX: usize = 256 << 10;
 /// What a watch takes in its turn; the others of its stream come next.
 pub(super) const TURN: Most = Most {
     events: 1_000,
@@ -223,6 +225,13 @@ impl Feed {
         }
     }
 
+    fn expire_recent(&self) {
+        let mut state = self.write();
+        state.hub.expire_recent(STALE_BYTES_MAX);
+        let bytes = state.hub.recent_bytes();
+        state.recent.set(bytes);
+    }
+
     /// Reads and publishes the newest changes without waiting for the disk. `false` if that leaves work for the feed's task.
     pub(super) fn try_publish<S: StateStore>(&self, store: &Mvcc<S>) -> bool {
         let (watches, keep) = {
@@ -415,7 +424,13 @@ impl<P: Platform> Watches<P> {
         }
         let mut listener = self.platform.feeds().listen(feed.group);
         let mut pace = SubscriptionPace::default();
+        let mut expired = self.platform.now();
         while !self.is_idle(feed, &mut empty_since) {
+            if self.platform.now().since(expired) >= NEWS_WAIT {
+                expired = self.platform.now();
+                feed.expire_recent();
+            }
+
             let here = self.replica(feed.group).is_some();
             feed.is_remote.store(!here, Ordering::Relaxed);
             if !here && self.subscribe(feed, &mut pace).await {

@@ -112,6 +112,11 @@ impl<W> Hub<W> {
         self.upto
     }
 
+    /// Forgets the recent changes that it had at the last call already, but for `keep` bytes.
+    pub fn expire_recent(&mut self, keep: usize) {
+        self.recent.expire(keep);
+    }
+
     /// About the bytes of memory that the recent changes take.
     #[must_use]
     pub fn recent_bytes(&self) -> usize {

@@ -71,6 +71,8 @@ pub(super) struct Recent {
     /// The number of the first one. None is used twice.
     first: u64,
     bytes: usize,
+    /// Bytes that have come since [`Recent::expire`].
+    fresh_bytes: usize,
     /// Every later change is here.
     after: Revision,
 }
@@ -100,7 +102,9 @@ impl Recent {
 
     /// Adds the next change. Returns its number.
     pub(super) fn push(&mut self, event: Event) -> u64 {
-        self.bytes += shared_bytes(&event);
+        let bytes = shared_bytes(&event);
+        self.bytes += bytes;
+        self.fresh_bytes = self.fresh_bytes.saturating_add(bytes);
         self.events.push_back(Arc::new(SharedEvent::new(event)));
         self.first + self.events.len() as u64 - 1
     }
@@ -114,6 +118,12 @@ impl Recent {
     pub(super) fn since(&self, after: Revision) -> impl Iterator<Item = &Arc<SharedEvent>> {
         let first = self.events.partition_point(|event| revision(event) <= after);
         self.events.range(first..)
+    }
+
+    /// Forgets what was here at the last call already, as far as it exceeds so many bytes.
+    pub(super) fn expire(&mut self, bytes: usize) {
+        let fresh = std::mem::take(&mut self.fresh_bytes);
+        self.shrink(bytes.max(fresh));
     }
 
     /// Forgets the oldest revisions until so many bytes are left. The newest revision stays, so that watches which
