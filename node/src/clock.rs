@@ -37,7 +37,7 @@ pub(crate) fn wall_millis() -> u64 {
 }
 
 /// Time since the machine booted, suspends included.
-fn boottime() -> Duration {
+pub(crate) fn boottime() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(time.tv_sec).expect("invariant: time since boot is not negative");
     let nanos = u32::try_from(time.tv_nsec).expect("invariant: below a second");

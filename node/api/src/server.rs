@@ -570,7 +570,7 @@ impl ClientServer {
         request: Request<RequestBody>,
     ) -> <Self as hyper::service::Service<Request<Incoming>>>::Future {
         let server = self.clone();
-        Box::pin(async move {
+        crate::pin_in_place(|| async move {
             let services = &*server.0;
             let span = services.observer.span(method, request.headers());
             let timeout = unary::timeout(request.headers());

@@ -5,6 +5,7 @@
 
 mod rounds;
 
+use crate::clock::{boottime, coarse_millis};
 use althing_api::{ConnectionKeyspace, ConnectionScheduler};
 use althing_routing::tenants::Tenants;
 use althing_shard::map::KeyspaceId;
@@ -14,7 +15,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
@@ -221,9 +222,16 @@ impl<F: Future<Output = ()>> Future for ScheduledTask<F> {
         if !this.turn.begin(context.waker()) {
             return Poll::Pending;
         }
-        let began = Instant::now();
+        // The slice of a single keyspace is long enough for the cheaper clock.
+        let is_shared = this.turn.connection.scheduler.is_shared.load(Ordering::Relaxed);
+        let now = if is_shared {
+            boottime
+        } else {
+            || Duration::from_millis(coarse_millis())
+        };
+        let began = now();
         let polled = this.task.poll(context);
-        this.turn.end(began.elapsed());
+        this.turn.end(now().saturating_sub(began));
         polled
     }
 }

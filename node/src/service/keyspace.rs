@@ -16,6 +16,7 @@ use althing_api::keyspace::{
     Identity, Keyspace, KeyspaceError, Kv, Maintenance, MemberChange, MemberEntry, MemberMove, MemberRefusal,
     MemoryHold, MetricsPage, ResponseMemory, Scratch, Status,
 };
+use althing_api::pin_in_place;
 use althing_api::render::ETCD_API_VERSION;
 use althing_api::user_and_keyspace;
 use althing_raft::ids::{GroupId, MemberId};
@@ -29,6 +30,7 @@ use althing_shard::route::ReadConsistency;
 use althing_store::AccessError;
 use althing_store::ops::{Command, OpResult, Range, RangeResult, Revision, Txn};
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -174,17 +176,23 @@ fn read_consistency(consistency: Consistency) -> ReadConsistency {
 
 #[async_trait]
 impl Kv for RoutedKeyspace {
-    async fn range(&self, range: Range, consistency: Consistency) -> Result<(Header, RangeResult), KeyspaceError> {
-        // Probes read without asking for users.
-        self.check_member()?;
-        let mut asked = self.member.activity.range(self.id, &range.keys);
-        let work = pin!(self.router.range(range, read_consistency(consistency)));
-        let found = asked.follow(work).await;
-        asked.end(&found, |(_, found)| {
-            found.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
-        });
-        let (revision, found) = found?;
-        Ok((self.header_at(revision), found))
+    fn range<'s: 'f, 'f>(
+        &'s self,
+        range: Range,
+        consistency: Consistency,
+    ) -> BoxFuture<'f, Result<(Header, RangeResult), KeyspaceError>> {
+        pin_in_place(|| async move {
+            // Probes read without asking for users.
+            self.check_member()?;
+            let mut asked = self.member.activity.range(self.id, &range.keys);
+            let work = pin!(self.router.range(range, read_consistency(consistency)));
+            let found = asked.follow(work).await;
+            asked.end(&found, |(_, found)| {
+                found.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
+            });
+            let (revision, found) = found?;
+            Ok((self.header_at(revision), found))
+        })
     }
 
     async fn read_txn(&self, txn: Txn, consistency: Consistency) -> Result<(Header, OpResult), KeyspaceError> {
@@ -196,17 +204,19 @@ impl Kv for RoutedKeyspace {
         Ok((self.header_at(revision), result))
     }
 
-    async fn execute(&self, command: Command) -> Result<(Header, OpResult), KeyspaceError> {
-        // No learner has been ready, and that is cheaper to ask.
-        if !self.member.health.has_been_ready() && self.member.awaits_promotion() {
-            return Err(KeyspaceError::Learner);
-        }
-        let mut asked = self.member.activity.command(self.id, &command);
-        let work = pin!(self.router.execute(command));
-        let done = asked.follow(work).await;
-        asked.end(&done, |(_, result)| result.bytes());
-        let (revision, result) = done?;
-        Ok((self.header_at(revision), result))
+    fn execute<'s: 'f, 'f>(&'s self, command: Command) -> BoxFuture<'f, Result<(Header, OpResult), KeyspaceError>> {
+        pin_in_place(|| async move {
+            // No learner has been ready, and that is cheaper to ask.
+            if !self.member.health.has_been_ready() && self.member.awaits_promotion() {
+                return Err(KeyspaceError::Learner);
+            }
+            let mut asked = self.member.activity.command(self.id, &command);
+            let work = pin!(self.router.execute(command));
+            let done = asked.follow(work).await;
+            asked.end(&done, |(_, result)| result.bytes());
+            let (revision, result) = done?;
+            Ok((self.header_at(revision), result))
+        })
     }
 }
 

@@ -7,12 +7,14 @@ use crate::access::{Gate, asks_for_retained};
 use crate::errors::{RequestError, mismatched, status_of};
 use crate::keyspace::{Consistency, Header, Keyspace};
 use crate::pb::etcdserverpb as pb;
+use crate::pin_in_place;
 use crate::server::Limits;
 use crate::unary::{is_gzip, off_thread};
 use crate::unsent::ResponseCopies;
 use crate::{parse, render};
 use althing_auth::Request as Asked;
 use althing_kv::ops::{Command, OpResult, Revision, Txn};
+use futures::future::BoxFuture;
 use prost::Message;
 use tonic::{Request, Response, Status};
 
@@ -77,22 +79,27 @@ async fn execute(
 
 #[tonic::async_trait]
 impl pb::kv_server::Kv for KvService {
-    async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let copies = ResponseCopies::of(&request);
-        let retained = reads_retained(&request);
-        let (keyspace, request) = self.gate.admit(request)?;
-        let (mut range, consistency) = parse::range(request)?;
-        range.retained = retained;
-        let asked = (range.keys.clone(), range.revision);
-        let (header, result) = match keyspace.range(range, consistency).await {
-            Ok(found) => found,
-            Err(error) => return Err(Box::pin(status_with_key(&*keyspace, &error, asked)).await),
-        };
-        if copies.are_counted() {
-            let bytes = result.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
-            copies.reserve(result.kvs.len(), bytes).await?;
-        }
-        Ok(Response::new(render::range(render::header(header), result)))
+    fn range<'s: 'f, 'f>(
+        &'s self,
+        request: Request<pb::RangeRequest>,
+    ) -> BoxFuture<'f, Result<Response<pb::RangeResponse>, Status>> {
+        pin_in_place(|| async move {
+            let copies = ResponseCopies::of(&request);
+            let retained = reads_retained(&request);
+            let (keyspace, request) = self.gate.admit(request)?;
+            let (mut range, consistency) = parse::range(request)?;
+            range.retained = retained;
+            let asked = (range.keys.clone(), range.revision);
+            let (header, result) = match keyspace.range(range, consistency).await {
+                Ok(found) => found,
+                Err(error) => return Err(Box::pin(status_with_key(&*keyspace, &error, asked)).await),
+            };
+            if copies.are_counted() {
+                let bytes = result.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum();
+                copies.reserve(result.kvs.len(), bytes).await?;
+            }
+            Ok(Response::new(render::range(render::header(header), result)))
+        })
     }
 
     type RangeStreamStream = Answers<pb::RangeStreamResponse>;
@@ -118,24 +125,29 @@ impl pb::kv_server::Kv for KvService {
         Ok(Response::new(Box::pin(copies.cover_all(chunks.answers()))))
     }
 
-    async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let copies = ResponseCopies::of(&request);
-        let (keyspace, request) = self.gate.admit(request)?;
-        let size = self.limits.check_size(&request);
-        let put = parse::put(request)?;
-        size?;
-        match execute(&*keyspace, &copies, Command::Put(put)).await? {
-            (header, OpResult::Put { prev }) => Ok(Response::new(render::put(render::header(header), prev))),
-            (
-                _,
-                OpResult::Range(_)
-                | OpResult::Delete { .. }
-                | OpResult::Txn { .. }
-                | OpResult::Compact
-                | OpResult::Lease { .. }
-                | OpResult::Shard(_),
-            ) => Err(mismatched("Put")),
-        }
+    fn put<'s: 'f, 'f>(
+        &'s self,
+        request: Request<pb::PutRequest>,
+    ) -> BoxFuture<'f, Result<Response<pb::PutResponse>, Status>> {
+        pin_in_place(|| async move {
+            let copies = ResponseCopies::of(&request);
+            let (keyspace, request) = self.gate.admit(request)?;
+            let size = self.limits.check_size(&request);
+            let put = parse::put(request)?;
+            size?;
+            match execute(&*keyspace, &copies, Command::Put(put)).await? {
+                (header, OpResult::Put { prev }) => Ok(Response::new(render::put(render::header(header), prev))),
+                (
+                    _,
+                    OpResult::Range(_)
+                    | OpResult::Delete { .. }
+                    | OpResult::Txn { .. }
+                    | OpResult::Compact
+                    | OpResult::Lease { .. }
+                    | OpResult::Shard(_),
+                ) => Err(mismatched("Put")),
+            }
+        })
     }
 
     async fn delete_range(
