@@ -72,6 +72,7 @@ tenants-100:
       storm: ended watches
       storm: failed small requests
       return: seconds since the return
+      return: elections
       return: ended watches
       return: failed small requests
     columns: |

@@ -211,11 +211,22 @@ fn prepare(tool: &Path, case: Case, system: System, cluster: &Cluster, seconds: 
 }
 
 fn measure(tool: &Path, case: Case, system: System, cluster: &Cluster, requests: u64) -> Result<Sample> {
+    measure_at(tool, case, system, cluster, &cluster.endpoints(), requests)
+}
+
+fn measure_at(
+    tool: &Path,
+    case: Case,
+    system: System,
+    cluster: &Cluster,
+    endpoints: &[String],
+    requests: u64,
+) -> Result<Sample> {
     let cpu = |usage: &[usage::Usage]| usage.iter().map(|usage| usage.cpu).sum::<f64>();
     let before = cluster.usage()?;
     let mut command = Command::new(tool);
     command
-        .args(case.arguments(&cluster.endpoints(), requests))
+        .args(case.arguments(endpoints, requests))
         .args(cluster.client_tls());
     let output = run(&mut command)?;
     let after = cluster.usage()?;

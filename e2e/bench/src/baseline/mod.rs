@@ -27,6 +27,8 @@ pub enum Part {
     Instructions,
     /// CPU of an export by OTLP against that of a scrape, with 100 tenants.
     Export,
+    /// As `throughput`, with one client.
+    OneClient,
 }
 
 /// By what they measure: the baseline's figure and the other, in each round.
@@ -46,7 +48,8 @@ impl Figures {
 pub fn compare(part: Part, nodes: [&Path; 2]) -> Result<Table> {
     let folder = Folder::create()?;
     let figures = match part {
-        Part::Throughput => requests::throughput(nodes, &folder.0)?,
+        Part::Throughput => requests::throughput(nodes, requests::MANY_CLIENTS, &folder.0)?,
+        Part::OneClient => requests::throughput(nodes, requests::ONE_CLIENT, &folder.0)?,
         Part::Instructions => requests::instructions(nodes, &folder.0)?,
         Part::Export => export::measure(nodes, &folder.0)?,
     };

@@ -19,14 +19,16 @@ use crate::{BENCHMARK, ETCD};
 
 /// Gets first: puts leave work behind.
 const KINDS: [Kind; 2] = [Kind::RangeLinearizable, Kind::Put];
-const CLIENTS: usize = 1_000;
-/// In a round: some seconds of each.
-const TIMED_REQUESTS: u64 = 100_000;
+/// Clients, and their requests in a turn: a second or two.
+pub(super) const MANY_CLIENTS: (usize, u64) = (1_000, 40_000);
+pub(super) const ONE_CLIENT: (usize, u64) = (1, 1_500);
+/// A round has so many turns of each build, because the speed of a machine drifts within seconds. A single client goes to each member.
+const TURNS: usize = MEMBERS;
 const COUNTED_REQUESTS: u64 = 2_000;
 /// So that no export falls into a count.
 const EXPORT_INTERVAL: Duration = Duration::from_secs(3_600);
 
-fn send(cluster: &Cluster, kind: Kind, clients: usize, requests: u64) -> Result<Sample> {
+fn send(cluster: &Cluster, first: usize, kind: Kind, clients: usize, requests: u64) -> Result<Sample> {
     let (tool, case) = (
         Binaries::build_family(BENCHMARK)?.path(BENCHMARK),
         Case {
@@ -35,7 +37,9 @@ fn send(cluster: &Cluster, kind: Kind, clients: usize, requests: u64) -> Result<
             value_bytes: VALUE_BYTES,
         },
     );
-    crate::measure(&tool, case, System::Althing, cluster, requests)
+    let mut endpoints = cluster.endpoints();
+    endpoints.rotate_left(first);
+    crate::measure_at(&tool, case, System::Althing, cluster, &endpoints, requests)
 }
 
 /// Clusters that have the key that is read.
@@ -64,20 +68,20 @@ fn rounds() -> impl Iterator<Item = (Kind, usize)> {
 }
 
 /// The builds take turns, also at going first.
-pub(super) fn throughput(nodes: [&Path; 2], folder: &Path) -> Result<Figures> {
+pub(super) fn throughput(nodes: [&Path; 2], (clients, requests): (usize, u64), folder: &Path) -> Result<Figures> {
     crate::filesystem(folder)?;
     let (clusters, mut figures) = (start_both(nodes, &[], MEMBERS, folder)?, Figures::default());
     for (kind, round) in rounds() {
-        for side in [round % 2, 1 - round % 2] {
-            let sample = send(&clusters[side], kind, CLIENTS, TIMED_REQUESTS)?;
-            if round > 0 {
-                figures.add(format!("{}: requests/s", kind.name()), side, sample.run.rate);
-                figures.add(
-                    format!("{}: CPU, µs", kind.name()),
-                    side,
-                    1e6 * sample.cpu / TIMED_REQUESTS as f64,
-                );
-            }
+        let (mut seconds, mut cpu) = ([0.0; 2], [0.0; 2]);
+        let turns = 0..if round > 0 { TURNS } else { 1 };
+        for (turn, side) in turns.flat_map(|turn| [0, 1].map(|place| (turn, (round + turn + place) % 2))) {
+            let sample = send(&clusters[side], turn, kind, clients, requests)?;
+            seconds[side] += 1.0 / sample.run.rate / TURNS as f64;
+            cpu[side] += sample.cpu / requests as f64 / TURNS as f64;
+        }
+        for side in (0..2).filter(|_| round > 0) {
+            figures.add(format!("{}: requests/s", kind.name()), side, 1.0 / seconds[side]);
+            figures.add(format!("{}: CPU, µs", kind.name()), side, 1e6 * cpu[side]);
         }
     }
     Ok(figures)
@@ -106,7 +110,9 @@ pub(super) fn instructions(nodes: [&Path; 2], folder: &Path) -> Result<Figures> 
     };
     for (dump, (kind, round)) in (1..).zip(rounds()) {
         tell("zero")?;
-        at_both(&clusters, |cluster| send(cluster, kind, 1, COUNTED_REQUESTS).map(drop))?;
+        at_both(&clusters, |cluster| {
+            send(cluster, 0, kind, 1, COUNTED_REQUESTS).map(drop)
+        })?;
         tell("dump")?;
         for (side, cluster) in clusters.iter().enumerate().filter(|_| round > 0) {
             let total = total(&folder.join(format!("counts.{}.{dump}", cluster.pids()[0])))?;
