@@ -17,6 +17,7 @@ pub mod http;
 mod layout;
 pub mod load;
 pub mod memory;
+pub mod migration;
 pub mod overview;
 pub mod recovery;
 pub mod retention;

@@ -3,7 +3,7 @@
 //!
 //! 1. `POST` [`LOADS_PATH`] creates the hidden keyspace. `PUT` [`LOAD_PATH`] every [`RENEW_SECONDS`] keeps it.
 //! 2. [`crate::paths::ROWS`] and [`crate::paths::USERS`] fill it, under [`StagedLoad::name`].
-//! 3. `POST` [`END_PATH`] ends the keys. [`PAGE_PATH`] then reads them, for a comparison. Leases do not expire before the swap.
+//! 3. `POST` [`END_PATH`] ends the keys. [`PAGE_PATH`] reads them, also before, for a comparison. Leases do not expire before the swap.
 //! 4. `POST` [`FREEZE_PATH`] stops the writes of the keyspace that serves, so that its last changes can be saved.
 //! 5. `POST` [`SWAP_PATH`] closes that keyspace, and puts the hidden one in its place, with its present settings.
 //!
@@ -60,6 +60,9 @@ pub struct StageRequest {
     /// A recorded order that is `Open` and has this holder. Without one, only a keyspace that never had a key is replaced.
     #[serde(default)]
     pub order: Option<Order>,
+    /// Whether the tenant [moves](crate::migration) here. Only then may it have left this cluster before.
+    #[serde(default)]
+    pub is_move: bool,
 }
 
 /// A load.

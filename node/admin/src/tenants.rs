@@ -3,6 +3,7 @@
 //! A tenant keeps its UID when a [load](crate::staging) gives it another keyspace id. Changes go to the leader of the meta group,
 //! and each may be repeated. Members of 0.1.0 answer these paths with a plain 404; [`legacy`] stands in for them.
 
+use crate::migration::Departure;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -52,6 +53,9 @@ pub struct TenantList {
     pub tenants: Vec<TenantInfo>,
     /// Also those of names that no tenant has now.
     pub orders: Vec<Order>,
+    /// Tenants that were handed over to another cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub departures: Vec<Departure>,
 }
 
 impl TenantList {
@@ -59,6 +63,12 @@ impl TenantList {
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&TenantInfo> {
         self.tenants.iter().find(|tenant| tenant.name == name)
+    }
+
+    /// Where the tenant of a name has gone.
+    #[must_use]
+    pub fn departure(&self, name: &str) -> Option<&Departure> {
+        self.departures.iter().find(|departure| departure.keyspace == name)
     }
 
     /// An order of a keyspace's name.

@@ -155,6 +155,9 @@ pub enum SortOrder {
 }
 
 impl Range {
+    /// As its limit: the range also reads a shard that is being loaded. No client can send that, because its limits have a sign.
+    pub const LOADER_LIMIT: Option<u64> = Some(1 << 63);
+
     /// All of `keys`, latest, by key.
     #[must_use]
     pub fn of(keys: KeyRange) -> Self {

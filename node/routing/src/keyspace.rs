@@ -41,6 +41,7 @@ use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
 use althing_shard::map::{KeyspaceId, KeyspaceState, Route, RouteTable};
+use althing_shard::meta::tenants::TenantState;
 use althing_shard::route::{
     Compaction, Mismatch, Parts, Plan, ReadConsistency, ReadPlan, Request, RouteError, look, plan,
 };
@@ -217,6 +218,15 @@ impl<P: Platform> KeyspaceRouter<P> {
             if let Some(table) = shard_map.table(self.id) {
                 if table.loading && !self.is_loader {
                     return Err(OpError::Loading.into());
+                }
+                // It was deleted, or has moved: its clients must not wait here.
+                if table.frozen
+                    && shard_map
+                        .tenants
+                        .get(self.id)
+                        .is_some_and(|tenant| matches!(tenant.state, TenantState::Deleted { .. }))
+                {
+                    return Err(KeyspaceError::Stopped);
                 }
                 return Ok(Arc::clone(table));
             }
@@ -493,7 +503,9 @@ impl<P: Platform> KeyspaceRouter<P> {
             ReadPlan::Latest(group) => Box::pin(self.latest_range(table, group, range, retry))
                 .await
                 .map_err(|failure| self.unless_moved(group, failure)),
-            ReadPlan::Each(parts) => Box::pin(self.range_of_each(table, &parts, retry)).await,
+            ReadPlan::Each(parts) => {
+                Box::pin(self.range_of_each(table, &parts, ReadConsistency::Serializable, retry)).await
+            }
             ReadPlan::Snapshot(parts) => {
                 let (revision, result) = self.snapshot(table, parts, retry).await?;
                 Ok((revision, ranged(result)))
@@ -535,16 +547,17 @@ impl<P: Platform> KeyspaceRouter<P> {
         Ok((revision.max(upto), found))
     }
 
-    /// A serializable range: what every shard has, each by itself, from any member that has it.
+    /// What every shard has of a range, each by itself.
     async fn range_of_each(
         &self,
         table: &RouteTable,
         parts: &Parts,
+        consistency: ReadConsistency,
         retry: &RetryState,
     ) -> Result<(Revision, RangeResult), KeyspaceError> {
         let (mut results, mut oldest) = (BTreeMap::new(), Revision(i64::MAX));
         for (group, part) in parts.each() {
-            let terms = terms(table, ReadConsistency::Serializable);
+            let terms = terms(table, consistency);
             let answer = self
                 .read_in(route_of(table, *group), terms, part.clone(), retry)
                 .await

@@ -14,6 +14,7 @@ mod load;
 mod members;
 mod memory;
 mod meta_recovery;
+mod migration;
 mod overview;
 mod page;
 mod port;
@@ -41,6 +42,7 @@ use crate::telemetry::Tracer;
 use crate::transport::Transport;
 use access::Caller;
 use althing_admin::load::{BODY_BYTES_MAX, BOOTSTRAP_LOADING_PATH, TOKEN_PATH, USERS_BYTES_MAX};
+use althing_admin::migration::{DEPARTURE_PATH, PREPARATION_PATH, PROGRESS_PATH, STATE_PATH, SWITCH_PATH};
 use althing_admin::paths;
 use althing_admin::recovery::{FENCE_PATH, META_PATH, SHARDS_PATH};
 use althing_admin::staging::{COMPACT_PATH, END_PATH, FREEZE_PATH, LOAD_PATH, LOADS_PATH, PAGE_PATH, SWAP_PATH};
@@ -136,6 +138,11 @@ fn router(context: Context) -> Router {
         .route(ORDERS_PATH, put(tenants::put_order))
         .route(REVOCATION_PATH, post(tenants::revocation))
         .route(PLATFORM_TOKEN_PATH, post(tenants::platform_token))
+        .route(STATE_PATH, get(migration::migration_state))
+        .route(DEPARTURE_PATH, post(migration::depart))
+        .route(PREPARATION_PATH, post(migration::prepare_load))
+        .route(PROGRESS_PATH, put(migration::report_progress))
+        .route(SWITCH_PATH, put(migration::request_switch))
         .route(LOADS_PATH, post(staging::stage_load))
         .route(LOAD_PATH, put(staging::renew_load).delete(staging::cancel_load))
         .route(COMPACT_PATH, post(staging::compact_load))

@@ -95,6 +95,7 @@ pub(super) async fn stage_load(
     }))?;
     (wanted.keyspace, wanted.key, wanted.uid) = (request.keyspace, request.key, request.uid);
     wanted.replaces = request.replaces.map(KeyspaceId);
+    wanted.is_move = request.is_move;
     wanted.order = request.order.map(|order| (order.id, order.holder));
     let stage = |map: TenantMap<'_>| {
         let change = map.stage(&wanted, |id| context.renewals.is_idle(id, context.clock.now()))?;
@@ -131,7 +132,7 @@ pub(super) async fn renew_load(
 
 /// Drops a load and ends its freeze, unless it is swapped; repeating it changes nothing
 #[utoipa::path(delete, path = LOAD_PATH, params(("id" = u32, Path, description = "id of the load")), responses(
-    (status = 200, description = "the load: cancelled or swapped", body = StagedLoad),
+    (status = 200, description = "the load: cancelled, swapped, or as it was if a migration has prepared it", body = StagedLoad),
     (status = 421, description = "ask the leader", body = Problem),
 ))]
 pub(super) async fn cancel_load(
@@ -213,13 +214,13 @@ async fn end_keys(
     ))
 }
 
-/// The next keys of a load that has ended, at its revision
+/// The next keys of a load: at its revision if it has ended, else as they are
 #[utoipa::path(post, path = PAGE_PATH,
     request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "the last key of the page before, or nothing"),
     params(("id" = u32, Path, description = "id of the load")), responses(
     (status = 200, description = "a batch in the encoding of backups; an empty one is the end", body = Vec<u8>),
     (status = 404, description = "it was cancelled, or has expired", body = Problem),
-    (status = 409, description = "it still takes keys, or is swapped", body = Problem),
+    (status = 409, description = "it is swapped, or still takes keys during an upgrade", body = Problem),
     (status = 421, description = "ask the leader", body = Problem),
 ))]
 pub(super) async fn load_page(
@@ -227,21 +228,27 @@ pub(super) async fn load_page(
     Path(id): Path<KeyspaceId>,
     after: Bytes,
 ) -> Result<Bytes, ApiError> {
-    let (load, _) = renewed(&context, id).await?;
-    if !matches!(load.phase, LoadPhase::Ended | LoadPhase::Frozen) {
-        let why = "a load is read between the end of its keys and its swap";
-        return Err(refuse(ProblemReason::Conflict, why));
-    }
-    let range = Range {
-        revision: Some(Revision(load.revision)),
-        bytes_max: Some(BATCH_BYTES as u64),
-        ..Range::of(KeyRange::From([&after[..], b"\0"].concat().into()))
+    let (load, present) = renewed(&context, id).await?;
+    let (router, keys) = (
+        KeyspaceRouter::for_loader(id, &context.layer),
+        KeyRange::From([&after[..], b"\0"].concat().into()),
+    );
+    let found = if matches!(load.phase, LoadPhase::Ended | LoadPhase::Frozen) {
+        let range = Range {
+            revision: Some(Revision(load.revision)),
+            bytes_max: Some(BATCH_BYTES as u64),
+            ..Range::of(keys)
+        };
+        router
+            .range(range, ReadConsistency::Linearizable)
+            .await
+            .map(|(_, found)| found)
+    } else if load.phase == LoadPhase::Filling && context.tenants(&present).supports_migrations() {
+        router.loaded_page(keys, BATCH_BYTES as u64).await
+    } else {
+        return Err(refuse(ProblemReason::Conflict, "this load cannot be read now"));
     };
-    let router = KeyspaceRouter::for_loader(id, &context.layer);
-    let (_, found) = router
-        .range(range, ReadConsistency::Linearizable)
-        .await
-        .map_err(|error| refused(&error))?;
+    let found = found.map_err(|error| refused(&error))?;
     let batch = LoadBatch {
         leases: Vec::new(),
         changes: found.kvs.into_iter().map(Change::Put).collect(),

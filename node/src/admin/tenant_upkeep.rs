@@ -4,8 +4,10 @@
 use super::Context;
 use super::error::ApiError;
 use super::layout::check_leads;
+use super::migration::MoverMessages;
 use super::tenants::close_deleted;
 use crate::clock::wall_seconds;
+use althing_admin::migration;
 use althing_admin::staging::{EXPIRY_SECONDS, FREEZE_SECONDS_MAX, RENEW_SECONDS};
 use althing_raft::ids::Now;
 use althing_shard::map::KeyspaceId;
@@ -17,17 +19,20 @@ use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A load that has not been renewed for so long gives way to another, and loses its freeze.
-const IDLE_AFTER: Duration = Duration::from_secs(4 * RENEW_SECONDS);
+pub(super) const IDLE_AFTER: Duration = Duration::from_secs(4 * RENEW_SECONDS);
 /// Deleted tenants that are being closed at a time.
 const CLOSES_MAX: usize = 32;
 
 /// When each load was last heard of. A new leader counts from its first look, so no clocks are compared.
 #[derive(Default)]
-pub(crate) struct LoadRenewals(Mutex<BTreeMap<KeyspaceId, Now>>);
+pub(crate) struct LoadRenewals {
+    heard: Mutex<BTreeMap<KeyspaceId, Now>>,
+    pub(super) movers: MoverMessages,
+}
 
 impl LoadRenewals {
     fn all(&self) -> MutexGuard<'_, BTreeMap<KeyspaceId, Now>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn renew(&self, id: KeyspaceId, now: Now) {
@@ -83,6 +88,18 @@ async fn expire_loads(context: &Context) {
         );
         let map = context.tenants(&cached);
         context.renewals.all().retain(|id, _| map.load(*id).is_ok());
+        context.renewals.movers.retain(|id| map.load(id).is_ok());
+        let frozen = map.state().keyspaces.values().filter(|record| record.frozen.is_some());
+        for departure in Vec::from_iter(frozen.filter_map(|record| map.departure(&record.name).ok()?)) {
+            let (keyspace, operation) = (&departure.keyspace, departure.operation);
+            let since = *frozen_since
+                .entry(operation)
+                .or_insert(before.get(&operation).copied().unwrap_or(now));
+            let is_over = now.since(since).as_secs() >= migration::FREEZE_SECONDS_MAX;
+            if is_over && update(context, &|map| map.thaw_departure(keyspace, operation)).await {
+                tracing::warn!(keyspace, "the freeze of a migration has expired");
+            }
+        }
         for (id, load) in Vec::from_iter(map.loads()) {
             let (failure, silence) = (map.load_failure(id, &seen), context.renewals.silence(id, now));
             if failure.is_some() || silence.as_secs() >= EXPIRY_SECONDS {

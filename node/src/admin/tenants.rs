@@ -15,7 +15,7 @@ use althing_routing::shard_map::ShardMap;
 use althing_shard::map::{KeyspaceId, KeyspaceState};
 use althing_shard::meta::MetaState;
 use althing_shard::meta::tenants::{
-    OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRows, TenantState,
+    DepartureState, OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRows, TenantState,
 };
 use althing_shard::scheduler::Limits;
 use axum::Json;
@@ -38,7 +38,7 @@ const NAMED_MEMBERS_MAX: usize = 5;
 /// The map as a change has left it.
 pub(super) struct UpdatedMap {
     pub(super) state: MetaState,
-    rows: TenantRows,
+    pub(super) rows: TenantRows,
     cluster: u64,
 }
 
@@ -49,7 +49,7 @@ impl UpdatedMap {
 }
 
 impl Context {
-    fn cluster(&self) -> u64 {
+    pub(super) fn cluster(&self) -> u64 {
         self.member.node.cluster().unwrap_or_default()
     }
 
@@ -110,7 +110,7 @@ pub(super) fn check_uid(uid: Option<&str>) -> Result<(), ApiError> {
     }
 }
 
-fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
+pub(super) fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
     let (record, tenant, mut info) = (&map.state().keyspaces[&id], map.tenant(id), TenantInfo::default());
     if let TenantState::Deleted { purge_at, .. } = tenant.state {
         info.purge_at = Some(purge_at);
@@ -122,12 +122,15 @@ fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
         KeyspaceState::Creating => TenantPhase::Creating,
         KeyspaceState::Active => TenantPhase::Live,
     };
+    if info.purge_at.is_some() && matches!(map.departure(&record.name), Ok(Some(_))) {
+        (info.phase, info.purge_at) = (TenantPhase::Dropping, None);
+    }
     (info.name, info.keyspace_id, info.port) = (record.name.clone(), id.0, record.port);
     (info.uid, info.temporary) = (tenant.uid, tenant.temporary);
     info
 }
 
-fn order(record: &OrderRecord) -> Order {
+pub(super) fn order(record: &OrderRecord) -> Order {
     let mut order = Order::default();
     (order.keyspace, order.id, order.holder) = (record.keyspace.clone(), record.id.clone(), record.holder.clone());
     order.state = match record.outcome {
@@ -162,6 +165,11 @@ pub(super) async fn tenants(
     list.tenants.sort_by(|a, b| a.name.cmp(&b.name));
     let is_wanted = |order: &&OrderRecord| filter.orders_of.as_ref().is_none_or(|name| *name == order.keyspace);
     list.orders = present.tenants.orders().filter(is_wanted).map(order).collect();
+    list.departures = map
+        .departures()
+        .filter(|departure| departure.state != DepartureState::Frozen)
+        .map(super::migration::departure)
+        .collect();
     Ok(Json(list))
 }
 

@@ -18,7 +18,9 @@ use althing_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
     AuthRoleRevokePermissionRequest, AuthStatusRequest,
 };
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
 
 /// The alarm names no real member, so that lifting it never ends one that etcd has raised.
@@ -44,6 +46,14 @@ enum FenceStep {
     Alarm,
     /// A role, and its permission before the fence.
     ReadOnly(String, Permission),
+}
+
+/// What a fence changes, so that another process can lift it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct FenceRecord {
+    alarm: bool,
+    /// Role, type, key and range end.
+    permissions: Vec<(String, i32, Bytes, Bytes)>,
 }
 
 /// The changes that stop an etcd's writes. Raising and lifting can be repeated.
@@ -110,6 +120,45 @@ impl EtcdFence {
             );
         }
         Ok(fence)
+    }
+
+    /// To be saved before [`Self::raise`].
+    #[must_use]
+    pub fn record(&self) -> FenceRecord {
+        let mut record = FenceRecord::default();
+        for step in self.steps.clone() {
+            match step {
+                FenceStep::Alarm => record.alarm = true,
+                FenceStep::ReadOnly(
+                    role,
+                    Permission {
+                        perm_type,
+                        key,
+                        range_end,
+                    },
+                ) => record.permissions.push((role, perm_type, key, range_end)),
+            }
+        }
+        record
+    }
+
+    /// The fence that was recorded for this source.
+    #[must_use]
+    pub fn recorded(source: &EtcdSource, record: FenceRecord) -> Self {
+        let roles = record.permissions.into_iter().map(|(role, perm_type, key, range_end)| {
+            FenceStep::ReadOnly(
+                role,
+                Permission {
+                    perm_type,
+                    key,
+                    range_end,
+                },
+            )
+        });
+        Self {
+            calls: source.calls.clone(),
+            steps: roles.chain(record.alarm.then_some(FenceStep::Alarm)).collect(),
+        }
     }
 
     /// Whether the etcd was fenced before, so that this changes nothing.

@@ -70,7 +70,7 @@ impl AdminTarget {
         }
     }
 
-    fn path(&self, path: &str) -> String {
+    pub(super) fn path(&self, path: &str) -> String {
         path.replace("{name}", &self.keyspace)
     }
 
@@ -80,7 +80,7 @@ impl AdminTarget {
     }
 
     /// Asks one member after another, until one does it or the refusal stays.
-    async fn call(&self, method: http::Method, path: &str, body: &Bytes) -> Result<Bytes, BackupError> {
+    pub(super) async fn call(&self, method: http::Method, path: &str, body: &Bytes) -> Result<Bytes, BackupError> {
         let answer = self.members.call(&method, path, body, STALE_TIME).await;
         answer.map_err(|refusal| self.failed(refusal))
     }

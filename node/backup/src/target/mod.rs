@@ -3,6 +3,7 @@
 pub mod admin;
 mod keyspaces;
 pub mod members;
+mod migration;
 pub mod stage;
 
 use crate::checksum::Checksum;

@@ -1,10 +1,12 @@
 //! Compares two keyspaces key by key.
 
 use super::{Progress, Report};
+use crate::source::Page;
 use crate::target::stage::Stage;
 use crate::{BackupError, Revision, Row, Source};
 use bytes::Bytes;
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::vec;
 
 /// Keys that a comparison names: enough for a person to see what they have in common.
@@ -19,6 +21,38 @@ pub struct Compared {
     pub different: u64,
     /// The first ones of these.
     pub examples: Vec<Bytes>,
+}
+
+impl Compared {
+    fn add(&mut self, key: &Bytes, is_same: bool) {
+        if is_same {
+            self.same += 1;
+        } else {
+            self.different += 1;
+            if self.examples.len() < EXAMPLES_MAX {
+                self.examples.push(key.clone());
+            }
+        }
+    }
+
+    /// Compares two pages that begin at the same key, as far as both reach. Returns that last key, unless there are no more.
+    pub(super) fn add_pages(&mut self, pages: [Page; 2]) -> Option<Bytes> {
+        let last = pages
+            .iter()
+            .filter(|page| page.more)
+            .filter_map(|page| Some(&page.rows.last()?.key))
+            .min();
+        let mut pairs = BTreeMap::<&Bytes, [Option<&Row>; 2]>::new();
+        for (side, page) in pages.iter().enumerate() {
+            for row in page.rows.iter().filter(|row| last.is_none_or(|last| row.key <= *last)) {
+                pairs.entry(&row.key).or_default()[side] = Some(row);
+            }
+        }
+        pairs
+            .into_iter()
+            .for_each(|(key, [one, other])| self.add(key, one == other));
+        last.cloned()
+    }
 }
 
 enum Pages<'a> {
@@ -111,14 +145,7 @@ async fn compare_pages(
             (None, Some(row)) => (Ordering::Greater, &row.key),
             (Some(row), Some(its)) => (row.key.cmp(&its.key), (&row.key).min(&its.key)),
         };
-        if left == right {
-            found.same += 1;
-        } else {
-            found.different += 1;
-            if found.examples.len() < EXAMPLES_MAX {
-                found.examples.push(key.clone());
-            }
-        }
+        found.add(key, left == right);
         if order.is_le() {
             left = one.next().await?;
         }
@@ -127,5 +154,35 @@ async fn compare_pages(
         }
         progress.changes += 1;
         report(progress);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_are_compared_as_far_as_both_reach() {
+        let row = |text: &'static str| Row {
+            key: text[..1].into(),
+            value: text.into(),
+            create_revision: Revision(2),
+            mod_revision: Revision(2),
+            version: 1,
+            lease: 0,
+        };
+        let page = |rows: &'static str, more| Page {
+            rows: rows.split(' ').map(row).collect(),
+            more,
+        };
+        let mut found = Compared::default();
+        assert_eq!(
+            found
+                .add_pages([page("a b1 d", true), page("a b2 c d e", true)])
+                .unwrap(),
+            "d"
+        );
+        assert_eq!(found.add_pages([page("e f", false), page("e", false)]), None);
+        assert_eq!((found.same, found.examples.concat()), (3, b"bcf".to_vec()));
     }
 }

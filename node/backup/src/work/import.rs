@@ -3,23 +3,33 @@
 //! Keys are read page by page, and what changes meanwhile is loaded beside them: of each key the newest change counts. So a
 //! compaction that overtakes the reader does no harm, and an interrupted import goes on with the next page.
 
+use super::compare::Compared;
 use super::survivors::Survivors;
 use super::witness::Witness;
 use super::{BEHIND_MAX, Clients, Leases, Progress, Report, load, load_users, newer};
 use crate::source::snapshot::Snapshot;
 use crate::source::{ChangeStream, Changes, ENDED_TTL};
+use crate::target::stage::Stage;
 use crate::{BackupError, Change, LoadBatch, Revision, Source, Target};
+use althing_kv::load::revision_after;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::io::{Read, Seek};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How often in a row a page is asked for whose revision has just been compacted.
 const TRIES_MAX: u32 = 3;
 
 /// For how long one prefix of a shared source must have had no change to count as unused. Its revision never stands still.
 const SHARED_QUIET: Duration = Duration::from_millis(250);
+
+/// For how long a comparison stays at one revision.
+const COMPARISON_LAG_MAX: Duration = Duration::from_secs(5);
+
+/// More than the sequencer of a frozen keyspace gives out, with a new leader every second.
+const FROZEN_REVISIONS_MAX: i64 = 2_000_000;
 
 /// Is told where an import could go on.
 pub type Note<'a> = &'a (dyn Fn(&Place) + Send + Sync);
@@ -163,6 +173,43 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
+    /// Compares the keys that `stage`, its target, has with those of the source. It goes on following between two pages.
+    ///
+    /// # Errors
+    /// As [`Import::keys`].
+    pub async fn compare(&mut self, stage: &Stage, report: impl Fn(&Compared)) -> Result<Compared, BackupError> {
+        let (mut found, mut after, mut tries) = (Compared::default(), None, 0);
+        let mut followed: Option<Instant> = None;
+        loop {
+            if followed.is_none_or(|at| at.elapsed() >= COMPARISON_LAG_MAX) {
+                self.reach_head().await?;
+                followed = Some(Instant::now());
+            }
+            match tokio::try_join!(
+                self.source.page(self.through(), after.as_ref()),
+                stage.page(after.as_ref())
+            ) {
+                Err(BackupError::Compacted { .. }) if tries < TRIES_MAX => (followed, tries) = (None, tries + 1),
+                pages => {
+                    (after, tries) = (found.add_pages(pages?.into()), 0);
+                    report(&found);
+                    if after.is_none() {
+                        return Ok(found);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Loads everything up to the present revision, with the least delay from now on.
+    ///
+    /// # Errors
+    /// As [`Import::keys`].
+    pub async fn hurry(&mut self) -> Result<(), BackupError> {
+        self.changes.hurry();
+        self.reach_head().await
+    }
+
     /// Loads changes until the future ends, such as when a person says that the old keyspace has no clients any more.
     ///
     /// # Errors
@@ -211,7 +258,21 @@ impl<'a> Import<'a> {
     ///
     /// # Errors
     /// If the target refuses.
-    pub async fn finish(mut self) -> Result<Imported, BackupError> {
+    pub async fn finish(self) -> Result<Imported, BackupError> {
+        self.finish_at(None).await
+    }
+
+    /// As [`Import::finish`], for a frozen keyspace of Althing. The revision jumps as in a restore: that keeps it above all that the
+    /// source may still show, and marks the keyspace as the successor of its backups.
+    ///
+    /// # Errors
+    /// Also if the source does not give its users.
+    pub async fn finish_move(self, since_1970: Duration) -> Result<Imported, BackupError> {
+        let revision = revision_after(Revision(self.place.through + FROZEN_REVISIONS_MAX), since_1970);
+        self.finish_at(Some(revision)).await
+    }
+
+    async fn finish_at(mut self, moved: Option<Revision>) -> Result<Imported, BackupError> {
         // Also those that were granted since then and have no keys: clients renew them.
         let leases = self.source.leases_of_copy(self.through(), &self.leases.0).await?;
         let mut ended = self.leases.0;
@@ -232,8 +293,14 @@ impl<'a> Import<'a> {
         )
         .await?;
         let users = self.source.users().await?;
+        if moved.is_some() && users.is_none() {
+            return Err(BackupError::Read {
+                from: "the source".to_owned(),
+                why: "it does not give its users".to_owned(),
+            });
+        }
         let clients = load_users(self.target, users.as_ref()).await?;
-        let revision = Revision(self.place.through);
+        let revision = moved.unwrap_or(Revision(self.place.through));
         // While keys were read, changes came beside them. From here on all are there, in their order.
         let compacted = Revision(self.place.read_at).min(revision);
         self.target

@@ -11,7 +11,7 @@ use althing_shard::meta::keyspace_key;
 use althing_store::ops::{
     Command, Compare, CompareOp, CompareTarget, KeyRange, OpError, Range, Revision, ShardCommand,
 };
-use althing_store::{FREEZE_BIT, KeyspaceError};
+use althing_store::{CLOSE_FROZEN_BIT, FREEZE_BIT, KeyspaceError};
 use futures::future::join_all;
 use std::time::Duration;
 
@@ -32,6 +32,18 @@ impl<P: Platform> KeyspaceRouter<P> {
     /// As [`KeyspaceRouter::freeze`].
     pub async fn seal(&self, table: &RouteTable, operation: u64) -> Result<Revision, KeyspaceError> {
         self.seal_routes(table.shards(), operation).await
+    }
+
+    /// Closes the shards that an operation has frozen. They take no write in between. All holders must know
+    /// [`FeatureLevel::MIGRATIONS`](althing_shard::map::FeatureLevel::MIGRATIONS).
+    ///
+    /// # Errors
+    /// If one does not respond, or lacks that freeze. The call can be repeated.
+    pub async fn close_frozen(&self, table: &RouteTable, operation: u64) -> Result<(), KeyspaceError> {
+        let close = Command::Shard(ShardCommand::Seal {
+            operation: operation | CLOSE_FROZEN_BIT,
+        });
+        self.tell_each(table.shards(), close).await.map(drop)
     }
 
     async fn seal_routes(&self, routes: &[Route], operation: u64) -> Result<Revision, KeyspaceError> {

@@ -1,13 +1,14 @@
 //! What only a staged load does to its shards. The map keeps clients and lessors away from them until the swap, so they can end
 //! their load before it, and be read.
 
-use super::KeyspaceRouter;
 use super::load::{map_failure, repeatable};
+use super::{KeyspaceRouter, route_of, terms, unroutable};
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
 use crate::scheduler::Scheduler;
 use althing_shard::map::KeyspaceId;
-use althing_store::ops::{Command, Revision, ShardCommand};
+use althing_shard::route::{Plan, ReadConsistency, Request, plan};
+use althing_store::ops::{Command, KeyRange, Range, RangeResult, Revision, ShardCommand};
 use althing_store::{KeyspaceError, LOAD_GOES_ON};
 
 impl<P: Platform> KeyspaceRouter<P> {
@@ -34,6 +35,34 @@ impl<P: Platform> KeyspaceRouter<P> {
             });
             match self.tell_each(table.shards(), compaction).await {
                 Ok(_) => return Ok(()),
+                Err(failure) => self.again(repeatable(failure), &mut retry).await?,
+            }
+        }
+    }
+
+    /// About so many bytes of the first keys, as they are loaded so far. The caller loads nothing meanwhile.
+    ///
+    /// # Errors
+    /// As of any read, after all tries.
+    pub async fn loaded_page(&self, keys: KeyRange, bytes: u64) -> Result<RangeResult, KeyspaceError> {
+        let (mut retry, consistency) = (self.retry_state(), ReadConsistency::Linearizable);
+        loop {
+            let table = self.loading(&mut retry).await?;
+            let range = Range {
+                limit: Range::LOADER_LIMIT,
+                bytes_max: Some(bytes / table.shards().len() as u64),
+                ..Range::of(keys.clone())
+            };
+            let tried = match plan(&table, Request::Range(&range)).map_err(|error| unroutable(&error))? {
+                Plan::One(group) => {
+                    self.range_in(route_of(&table, group), terms(&table, consistency), &range, &retry)
+                        .await
+                }
+                Plan::Snapshot(parts) => self.range_of_each(&table, &parts, consistency, &retry).await,
+                Plan::TwoPhase(_) | Plan::Everywhere(_) => unreachable!("invariant: what writes is no read"),
+            };
+            match tried {
+                Ok((_, found)) => return Ok(found),
                 Err(failure) => self.again(repeatable(failure), &mut retry).await?,
             }
         }

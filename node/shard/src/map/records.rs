@@ -79,8 +79,10 @@ impl FeatureLevel {
     pub const TRACES: Self = Self(5);
     /// Members exchange vitals, relay calls, and record changes of a keyspace's users in its first shard.
     pub const VITALS: Self = Self(6);
+    /// Members know departures and prepared loads, close a frozen shard in one step, and read one that is being loaded.
+    pub const MIGRATIONS: Self = Self(7);
     /// That of this release.
-    pub const CURRENT: Self = Self::VITALS;
+    pub const CURRENT: Self = Self::MIGRATIONS;
 
     fn is_first(&self) -> bool {
         *self == Self::default()

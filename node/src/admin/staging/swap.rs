@@ -22,7 +22,11 @@ const QUOTA_WAIT: Duration = Duration::from_secs(5);
 const REPORT_POLL: Duration = Duration::from_millis(100);
 
 /// Cancels a load whose keyspace would refuse its first put.
-async fn check_quota(context: &Context, map: TenantMap<'_>, id: KeyspaceId) -> Result<(), ApiError> {
+pub(in crate::admin) async fn check_quota(
+    context: &Context,
+    map: TenantMap<'_>,
+    id: KeyspaceId,
+) -> Result<(), ApiError> {
     let Some(quota) = map.load_quota(id) else { return Ok(()) };
     let (ended, began) = (Revision(map.tenant(id).loaded_revision), context.clock.now());
     let reported = || -> Option<u64> {
@@ -107,7 +111,7 @@ pub(in crate::admin) async fn freeze_load(
     if load.phase == LoadPhase::Swapped {
         return Ok(Json(load));
     }
-    if load.phase == LoadPhase::Ended {
+    if load.phase == LoadPhase::Ended && !context.tenants(&present).is_prepared(id) {
         check_quota(&context, context.tenants(&present), id).await?;
     }
     let updated = context.update(&|map| map.freeze(id, request.force)).await?;

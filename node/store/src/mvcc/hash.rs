@@ -46,7 +46,7 @@ impl State {
     /// The revisions that a query means here.
     fn hashed(&self, query: HashQuery) -> Result<(i64, i64), OpError> {
         let (record, everything) = (&self.record, KeyRange::From(Bytes::new()));
-        self.admit_read(|shard| !shard.shard_range.span.is_empty())?;
+        self.admit_read(false, |shard| !shard.shard_range.span.is_empty())?;
         let upto = query.upto.map_or(record.current, |Revision(upto)| upto);
         if record.shard.source == RevisionSource::Dense && upto > record.current {
             return Err(OpError::FutureRevision);

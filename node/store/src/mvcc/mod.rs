@@ -69,8 +69,8 @@ use retained::{Count, RetainedBytes};
 use row_sources::Source;
 pub use saved_index::IndexSaving;
 use saved_index::{SavedIndex, Saving};
-pub use shard::FREEZE_BIT;
 use shard::Shard;
+pub use shard::{CLOSE_FROZEN_BIT, FREEZE_BIT};
 pub use slot_refs::{groups, tidy};
 pub use split::CHILD_BIRTH;
 use std::collections::{BTreeMap, BTreeSet};
@@ -267,7 +267,7 @@ impl State {
     }
 
     /// Whether a read may be answered now; `owned` says whether the shard owns its keys.
-    fn admit_read(&self, owned: impl FnOnce(&Shard) -> bool) -> Result<(), OpError> {
+    fn admit_read(&self, is_loader: bool, owned: impl FnOnce(&Shard) -> bool) -> Result<(), OpError> {
         let shard = &self.record.shard;
         if shard.may_be_merged() {
             return Err(OpError::Sealed);
@@ -275,7 +275,7 @@ impl State {
         if !owned(shard) && !Mutant::ForeignKeysRead.active() {
             return Err(OpError::WrongShard);
         }
-        if shard.loading.is_some() {
+        if shard.loading.is_some() && !is_loader {
             return Err(OpError::Loading);
         }
         Ok(())

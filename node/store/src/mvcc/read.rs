@@ -315,7 +315,9 @@ impl<S: StateStore> Mvcc<S> {
             Locks::Ignore => state.txns.settled(&range.keys, state.record.current),
             Locks::Heed | Locks::Absent => state.record.current,
         };
-        let admitted = state.admit_read(|shard| shard.shard_range.owns_all(&range.keys));
+        let admitted = state.admit_read(range.limit == Range::LOADER_LIMIT, |shard| {
+            shard.shard_range.owns_all(&range.keys)
+        });
         let free = |()| locks.admit(&state, |txns| txns.admit(&range.keys, Access::Read, range.revision));
         let admitted = admitted.and_then(free);
         let revision = match admitted.and_then(|()| state.read_revision(range)) {
@@ -341,7 +343,8 @@ impl<S: StateStore> Mvcc<S> {
         fits: MemoryCheck<'_>,
     ) -> Result<Option<TxnAnswer>, StoreError> {
         let free = |()| locks.admit(&state, |txns| txns.admit_txn(txn));
-        if let Err(error) = state.admit_read(|shard| shard.owns_txn(txn)).and_then(free) {
+        let is_loader = matches!(&txn.success[..], [Op::Range(range)] if range.limit == Range::LOADER_LIMIT);
+        if let Err(error) = state.admit_read(is_loader, |shard| shard.owns_txn(txn)).and_then(free) {
             return Ok(Some(Err(error)));
         }
         let listed = {

@@ -35,6 +35,8 @@ pub(crate) struct Shard {
 
 /// Marks the operation of a seal that only stops writes. No other shard takes over the keys, so they can still be read.
 pub const FREEZE_BIT: u64 = 1 << 63;
+/// Marks a command that turns the freeze of its operation into a close, with no write in between. It is not kept in the shard.
+pub const CLOSE_FROZEN_BIT: u64 = 1 << 62;
 
 /// Stands for the number of loaded rows if there is no load, and something follows it.
 const NO_LOAD: u32 = u32::MAX;

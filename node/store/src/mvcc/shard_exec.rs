@@ -3,6 +3,7 @@
 use crate::mvcc::exec::{Exec, Path};
 use crate::mvcc::leases::lease_id;
 use crate::mvcc::shard::Access;
+use crate::mvcc::shard::{CLOSE_FROZEN_BIT, FREEZE_BIT};
 use crate::mvcc::split::Reshape;
 use crate::mvcc::txns::{DECISIONS_MAX, PREPARED_MAX, Prepared, Table, decision_row, locked};
 use crate::mvcc::view::Fail;
@@ -182,6 +183,13 @@ impl<S: StateStore> Exec<'_, S> {
 
     fn seal(&mut self, operation: u64) -> Result<ShardResult, Fail> {
         match self.shard.sealed {
+            sealed if operation & CLOSE_FROZEN_BIT != 0 => {
+                let closed = Some(operation & !CLOSE_FROZEN_BIT);
+                if sealed.map(|seal| seal & !FREEZE_BIT) != closed {
+                    return Err(OpError::Stale.into());
+                }
+                self.shard.sealed = closed;
+            }
             Some(other) if other != operation => return Err(OpError::Sealed.into()),
             Some(_) => {}
             None => {

@@ -26,6 +26,8 @@ impl TenantMap<'_> {
     pub fn delete(self, uid: &str, wall_seconds: u64, grace_seconds: u64) -> Result<TenantChange, TenantError> {
         let id = self.find(uid)?;
         let record = &self.state.keyspaces[&id];
+        self.check_stays(&record.name)?;
+        self.check_unprepared(&record.name)?;
         let dropped = self.state.drop_keyspace(&record.name)?;
         if dropped.is_empty() || (grace_seconds == 0 && !self.is_upgraded()) {
             return Ok(dropped.into());
@@ -111,7 +113,7 @@ impl TenantMap<'_> {
         let mut change = TenantChange::default();
         let state = self.rows.get(id).map(|tenant| &tenant.state);
         if let (Some(&TenantState::Deleted { purge_at, is_closed }), Some(record)) = (state, self.record(id)) {
-            if record.frozen.is_none_or(|seal| seal & FREEZE_BIT != 0) {
+            if record.frozen.is_none_or(|seal| seal & FREEZE_BIT != 0) && self.check_stays(&record.name).is_ok() {
                 // A leader of 0.1.0 has thawed it after a downgrade, and clients may have written since.
                 self.set_state(id, TenantState::Live, &mut change);
                 return change;
@@ -138,6 +140,7 @@ impl TenantMap<'_> {
             )));
         }
         if self.tenant(id).state != TenantState::Live {
+            self.check_stays(&self.state.keyspaces[&id].name)?;
             change.keyspace(self.state, id).frozen = None;
             self.set_state(id, TenantState::Live, &mut change);
         }

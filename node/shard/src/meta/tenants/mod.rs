@@ -7,12 +7,16 @@
 //! [`FREEZE_BIT`](althing_store::FREEZE_BIT) it stops writes, and without it closes them. The scheduler lifts all other seals.
 
 mod deletion;
+mod departure;
 mod orders;
+mod preparation;
 mod rows;
 mod staging;
 #[cfg(test)]
 mod tests;
 
+pub use departure::{DepartureRecord, DepartureState};
+pub use preparation::PreparationRecord;
 pub use rows::{LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantRecord, TenantRows, TenantState};
 pub use staging::{ClosedShards, LoadSpec, load_name};
 
@@ -170,11 +174,30 @@ impl<'a> TenantMap<'a> {
         Err(TenantError::NotNow(why.to_owned()))
     }
 
+    /// Whether all members know departures and prepared loads.
+    #[must_use]
+    pub fn supports_migrations(self) -> bool {
+        let mut members = self.state.members.values();
+        self.state.version > 0 && members.all(|member| member.features >= FeatureLevel::MIGRATIONS)
+    }
+
+    fn check_migrations(self) -> Result<(), TenantError> {
+        let why = "a member runs a release without migrations; finish the upgrade";
+        self.supports_migrations()
+            .then_some(())
+            .ok_or_else(|| TenantError::NotNow(why.to_owned()))
+    }
+
     /// Refuses the name of a keyspace that is hidden.
     ///
     /// # Errors
-    /// If a deleted tenant or a load has the name.
+    /// If a deleted tenant, one that moves away, or a load has the name.
     pub fn check_visible(self, name: &str) -> Result<(), TenantError> {
+        self.check_stays(name)?;
+        self.check_not_hidden(name)
+    }
+
+    fn check_not_hidden(self, name: &str) -> Result<(), TenantError> {
         let hidden = self.state.keyspace(name);
         let Some((id, _)) = hidden.filter(|(id, record)| self.rows.hides(*id, record)) else {
             return Ok(());
@@ -226,6 +249,7 @@ impl<'a> TenantMap<'a> {
         uid: Option<&str>,
     ) -> Result<TenantChange, TenantError> {
         self.check_visible(name)?;
+        self.check_unreserved(name, spec.port, None)?;
         let mut change = TenantChange::from(self.state.put_keyspace(name, spec)?);
         let present = self.state.keyspace(name).map(|(id, _)| id);
         let (id, mut tenant) = present.map_or_else(|| self.next_tenant(false), |id| (id, self.tenant(id)));

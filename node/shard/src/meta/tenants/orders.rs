@@ -57,6 +57,7 @@ impl TenantMap<'_> {
                 });
                 let load = self.load_into(keyspace);
                 if let Some((load, _)) = load.filter(|(_, load)| load.order.as_deref() == Some(id)) {
+                    self.check_unprepared(keyspace)?;
                     self.discard(load, TenantState::Discarded, &mut change);
                 }
             }

@@ -14,6 +14,7 @@ const PREFIX: &str = "tenants/";
 const KEYSPACES: &str = "tenants/keyspaces/";
 const ORDERS: &str = "tenants/orders/";
 const PLATFORM: &str = "tenants/platform";
+pub(super) const MIGRATIONS: &str = "tenants/migrations/";
 
 /// The tenant of one keyspace.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -161,6 +162,8 @@ pub struct TenantRows {
     tenants: Arc<BTreeMap<KeyspaceId, Arc<TenantRecord>>>,
     orders: Arc<BTreeMap<String, OrderRecord>>,
     platform: Option<PlatformRecord>,
+    /// Departures and preparations. Only the leader decodes them.
+    pub(super) migrations: Arc<BTreeMap<Bytes, Bytes>>,
 }
 
 fn order_key(keyspace: &str, id: &str) -> String {
@@ -191,6 +194,12 @@ impl TenantRows {
             match value {
                 Some(value) => orders.insert(name.to_owned(), rows::decode(key, value)?),
                 None => orders.remove(name),
+            };
+        } else if name.starts_with(MIGRATIONS) {
+            let (key, migrations) = (Bytes::copy_from_slice(key), Arc::make_mut(&mut self.migrations));
+            match value {
+                Some(value) => migrations.insert(key, Bytes::copy_from_slice(value)),
+                None => migrations.remove(&key),
             };
         } else if name == PLATFORM {
             self.platform = value.map(|value| rows::decode(key, value)).transpose()?;

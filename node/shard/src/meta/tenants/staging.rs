@@ -2,7 +2,8 @@
 
 use super::orders::{check_text, spent};
 use super::{
-    LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantRecord, TenantState,
+    DepartureRecord, DepartureState, LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantChange, TenantError,
+    TenantMap, TenantRecord, TenantState,
 };
 use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState, RetainedHistory, Work};
 use crate::meta::{Counters, KeyspaceSpec, MetaError};
@@ -43,6 +44,8 @@ pub struct LoadSpec {
     pub uid: Option<String>,
     /// The id and the holder of its order.
     pub order: Option<(String, String)>,
+    /// Whether the tenant moves here, which it may also do after it has left.
+    pub is_move: bool,
 }
 
 /// What has become of the shards that a load replaces.
@@ -103,8 +106,8 @@ impl<'a> TenantMap<'a> {
         }
     }
 
-    fn check_target(self, name: &str, replaces: Option<KeyspaceId>) -> Result<(), TenantError> {
-        self.check_visible(name)?;
+    pub(super) fn check_target(self, name: &str, replaces: Option<KeyspaceId>) -> Result<(), TenantError> {
+        self.check_not_hidden(name)?;
         let present = self.state.keyspace(name).map(|(id, _)| id);
         if present == replaces && present.is_none_or(|id| self.record(id).is_some()) {
             return Ok(());
@@ -135,6 +138,15 @@ impl<'a> TenantMap<'a> {
         {
             return Err(spent(name, id));
         }
+        let returns =
+            |left: DepartureRecord| spec.is_move && left.state == DepartureState::Moved && Some(left.uid) == spec.uid;
+        if !self.departure(name)?.is_some_and(returns) {
+            self.check_stays(name)?;
+        } else if self.state.keyspace(name).is_some() {
+            return Err(TenantError::NotNow(format!(
+                "the former keys of {name:?} are still being dropped"
+            )));
+        }
         self.check_target(name, spec.replaces)?;
         let (order, mut change) = (spec.order.clone().map(|(id, _)| id), TenantChange::default());
         let rivals: Vec<KeyspaceId> = match self.load_into(name) {
@@ -145,7 +157,10 @@ impl<'a> TenantMap<'a> {
             None if self.loads().count() >= LOADS_MAX => self.loads().map(|(id, _)| id).collect(),
             None => Vec::new(),
         };
-        if let Some(idle) = rivals.iter().find(|rival| is_idle(**rival)) {
+        if let Some(idle) = rivals
+            .iter()
+            .find(|rival| is_idle(**rival) && !self.is_prepared(**rival))
+        {
             self.discard(*idle, TenantState::Discarded, &mut change);
         } else if !rivals.is_empty() {
             return Err(TenantError::NotNow(format!(
@@ -297,6 +312,8 @@ impl<'a> TenantMap<'a> {
             )));
         }
         self.state.check_port(&wanted.name, wanted.port)?;
+        self.check_unreserved(&wanted.name, wanted.port, Some(id))?;
+        self.check_not_aborted(id)?;
         Ok(load)
     }
 
@@ -328,6 +345,8 @@ impl<'a> TenantMap<'a> {
         }
         let record = change.keyspace(self.state, id);
         *record = with_settings(record, settings);
+        self.end_preparation(id, &mut change);
+        self.end_departure(&settings.name, &mut change);
         self.set_state(id, TenantState::Live, &mut change);
         Ok(change)
     }
@@ -341,13 +360,15 @@ impl<'a> TenantMap<'a> {
         self.set_state(id, state, change);
     }
 
-    /// Drops a load, and ends its freeze. The change is empty unless it is under way.
+    /// Drops a load, and ends its freeze. The change is empty unless it is under way and not prepared.
     #[must_use]
     pub fn cancel_load(self, id: KeyspaceId, failure: Option<LoadFailure>, wall_seconds: u64) -> TenantChange {
         let until = wall_seconds + FAILURE_SECONDS;
         let state = failure.map_or(TenantState::Discarded, |cause| TenantState::Failed { cause, until });
         let mut change = TenantChange::default();
-        self.discard(id, state, &mut change);
+        if !self.is_prepared(id) {
+            self.discard(id, state, &mut change);
+        }
         change
     }
 

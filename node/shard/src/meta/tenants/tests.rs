@@ -231,3 +231,116 @@ fn rows_of_format_1_are_read_and_written_as_recorded() {
     let newer = rows.set(b"tenants/keyspaces/2", Some(br#"{"format":2}"#));
     assert!(matches!(newer, Err(MetaError::Format { .. })));
 }
+
+impl Meta {
+    fn leaving() -> (Self, u64) {
+        let mut meta = Self::new();
+        meta.run(|map| map.begin_departure("blue", UID, "00000000000000c2-5", "next"));
+        let operation = meta.map().departure("blue").unwrap().unwrap().operation;
+        assert!(meta.map().hand_over("blue", operation).is_empty(), "it is not closed");
+        meta.run(|map| Ok(map.close_departure("blue", operation)));
+        (meta, operation)
+    }
+}
+
+#[test]
+fn a_thaw_excludes_the_handover_also_after_another_freeze() {
+    let (mut meta, operation) = Meta::leaving();
+    meta.run(|map| Ok(map.thaw_departure("blue", operation)));
+    meta.run(|map| map.begin_departure("blue", UID, "00000000000000c2-5", "next"));
+    assert!(
+        meta.map().close_departure("blue", operation).is_empty() && meta.map().hand_over("blue", operation).is_empty()
+    );
+}
+
+#[test]
+fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_only_by_a_move() {
+    let (mut meta, operation) = Meta::leaving();
+    meta.run(|map| Ok(map.hand_over("blue", operation)));
+    let map = meta.map();
+    assert!(map.thaw_departure("blue", operation).is_empty() && map.advance_deletion(BLUE, None, 1 << 40).is_empty());
+    assert!(
+        map.undelete(UID).is_err()
+            && map.delete(UID, 0, 0).is_err()
+            && map.forget_departure("blue", operation).is_err()
+    );
+
+    meta.run(|map| Ok(map.confirm_departure("blue", operation, 0)));
+    meta.run(|map| Ok(map.advance_deletion(BLUE, None, 60)));
+    let back = |is_move| LoadSpec {
+        replaces: None,
+        order: None,
+        layout: layout(),
+        uid: Some(UID.to_owned()),
+        is_move,
+        ..rollback(BLUE, "")
+    };
+    assert!(
+        meta.map().put_keyspace("blue", &layout(), false, None).is_err()
+            && meta.map().stage(&back(false), |_| false).is_err()
+    );
+    meta.run(|map| map.stage(&back(true), |_| false));
+    meta.run(|map| map.end_load(LOAD, 7));
+    meta.run(|map| map.swap(LOAD, ClosedShards::Unknown));
+    assert_eq!(
+        (meta.map().find(UID), meta.map().departure("blue")),
+        (Ok(LOAD), Ok(None))
+    );
+}
+
+#[test]
+fn a_prepared_load_keeps_its_name_and_port_until_it_is_swapped_or_released() {
+    let (mut meta, port) = (Meta::new(), |port| KeyspaceSpec { port, ..layout() });
+    let green = |key: &str| LoadSpec {
+        keyspace: "green".to_owned(),
+        key: key.to_owned(),
+        replaces: None,
+        layout: port(None),
+        ..rollback(BLUE, "a")
+    };
+    meta.run(|map| map.put_order("green", "before", "a", None));
+    meta.run(|map| map.stage(&green("first"), |_| false));
+    assert!(
+        meta.map().prepare(LOAD, "note", Some(&layout())).is_err(),
+        "blue has the port"
+    );
+    meta.run(|map| map.prepare(LOAD, "note", Some(&port(Some(3000)))));
+    meta.run(|map| map.end_load(LOAD, 7));
+    let map = meta.map();
+    assert!(map.cancel_load(LOAD, None, 0).is_empty() && map.release(LOAD).unwrap().is_empty());
+    let refused = [
+        map.prepare(LOAD, "another", None),
+        map.stage(&green("second"), |_| true),
+        map.put_order("green", "before", "a", Some(OrderOutcome::Failed)),
+        map.put_keyspace("green", &port(None), false, None),
+        map.put_keyspace("red", &port(Some(3000)), false, None),
+    ];
+    assert_eq!(refused.map(|outcome| outcome.is_err()), [true; 5]);
+    assert!(map.swap(LOAD, ClosedShards::Unknown).is_ok());
+    meta.run(|map| map.abort(LOAD));
+    assert!(meta.map().swap(LOAD, ClosedShards::Unknown).is_err());
+    meta.run(|map| map.release(LOAD));
+    meta.run(|map| map.put_keyspace("green", &port(Some(3000)), false, None));
+}
+
+#[test]
+fn the_rows_of_migrations_in_format_1_are_read() {
+    let mut meta = Meta::new();
+    let departure =
+        r#"{"format":1,"keyspace":"red","id":7,"uid":"u","to":"t","toName":"next","operation":9,"state":"Moved"}"#;
+    let preparation = r#"{"format":1,"note":"n","isAborted":true}"#;
+    meta.1
+        .set(b"tenants/migrations/departures/red", Some(departure.as_bytes()))
+        .unwrap();
+    meta.1
+        .set(b"tenants/migrations/preparations/3", Some(preparation.as_bytes()))
+        .unwrap();
+    assert_eq!(
+        crate::meta::rows::encode(&meta.map().departures().next().unwrap()),
+        departure
+    );
+    assert_eq!(
+        crate::meta::rows::encode(&meta.map().preparation(LOAD).unwrap().unwrap()),
+        preparation
+    );
+}

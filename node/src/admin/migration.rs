@@ -1,0 +1,276 @@
+//! Both ends of a migration: `althing_admin::migration` has the contract.
+
+use super::Context;
+use super::error::{ApiError, refuse};
+use super::layout::{check_leads, spec};
+use super::staging::swap::check_quota;
+use super::tenant_upkeep::IDLE_AFTER;
+use super::tenants::{info, order};
+use crate::clock::wall_seconds;
+use althing_admin::migration::{
+    DEPARTURE_PATH, Departure, DepartureAction, DeparturePhase, IncomingLoad, MigrationProgress, MigrationState,
+    PREPARATION_PATH, PROGRESS_PATH, PreparationAction, STATE_PATH, SWITCH_PATH, SWITCH_SECONDS, SwitchRequest,
+};
+use althing_admin::{Problem, ProblemReason};
+use althing_raft::ids::Now;
+use althing_routing::keyspace::KeyspaceRouter;
+use althing_shard::map::KeyspaceId;
+use althing_shard::meta::tenants::{DepartureRecord, DepartureState, TenantMap, TenantRows};
+use althing_store::{FREEZE_BIT, KeyspaceError};
+use axum::Json;
+use axum::extract::{Path, State};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+type StateResponse = Result<Json<MigrationState>, ApiError>;
+
+/// Each with the end of its validity.
+#[derive(Clone, Copy, Default)]
+struct LoadMessages {
+    progress: Option<(Now, MigrationProgress)>,
+    switch: Option<(Now, SwitchRequest)>,
+}
+
+/// What the movers of loads and their controllers tell each other. Both repeat it, so a new leader needs none of it.
+#[derive(Default)]
+pub(super) struct MoverMessages(Mutex<BTreeMap<KeyspaceId, LoadMessages>>);
+
+impl MoverMessages {
+    fn with<T>(&self, id: KeyspaceId, act: impl FnOnce(&mut LoadMessages) -> T) -> T {
+        act(self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(id)
+            .or_default())
+    }
+
+    pub(super) fn retain(&self, stays: impl Fn(KeyspaceId) -> bool) {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .retain(|id, _| stays(*id));
+    }
+}
+
+pub(super) fn departure(record: DepartureRecord) -> Departure {
+    let mut departure = Departure::default();
+    (departure.keyspace, departure.uid, departure.operation) = (record.keyspace, record.uid, record.operation);
+    (departure.to, departure.to_name) = (record.to, record.to_name);
+    if record.state == DepartureState::Moved {
+        departure.phase = DeparturePhase::Moved;
+    } else if record.state != DepartureState::Frozen {
+        departure.phase = DeparturePhase::HandedOver;
+    }
+    departure
+}
+
+fn respond(context: &Context, map: TenantMap<'_>, rows: &TenantRows, name: &str) -> StateResponse {
+    let mut state = MigrationState::default();
+    (state.cluster, state.is_supported) = (format!("{:016x}", context.cluster()), map.supports_migrations());
+    if let Some((id, _)) = map.state().keyspace(name) {
+        (state.tenant, state.loaded_revision) = (Some(info(map, id)), map.tenant(id).loaded_revision);
+    }
+    state.departure = map.departure(name)?.map(departure);
+    state.orders = rows
+        .orders()
+        .filter(|order| order.keyspace == name)
+        .map(order)
+        .collect();
+    if let Some((id, record)) = map.load_into(name) {
+        let (messages, now) = (
+            context.renewals.movers.with(id, |messages| *messages),
+            context.clock.now(),
+        );
+        let load = state.load.insert(IncomingLoad::default());
+        (load.id, load.order) = (id.0, record.order.clone());
+        load.is_settled = context
+            .shard_maps
+            .current()
+            .table(id)
+            .is_some_and(|table| table.is_settled(map.state()));
+        load.note = map.preparation(id)?.map(|prepared| prepared.note);
+        load.progress = messages
+            .progress
+            .and_then(|(end, progress)| (now < end).then_some(progress));
+        load.switch = messages.switch.and_then(|(end, switch)| (now < end).then_some(switch));
+    }
+    Ok(Json(state))
+}
+
+/// Responds after a change of the messages of the name's load, if it has one.
+async fn with_message(
+    context: &Context,
+    name: &str,
+    change: impl FnOnce(KeyspaceId, &mut LoadMessages),
+) -> StateResponse {
+    check_leads(context)?;
+    let present = context.present_map().await?;
+    let map = context.tenants(&present);
+    if let Some((id, _)) = map.load_into(name) {
+        context.renewals.movers.with(id, |messages| change(id, messages));
+    }
+    respond(context, map, &present.tenants, name)
+}
+
+fn unknown_action() -> ApiError {
+    refuse(ProblemReason::Invalid, "this release does not know the action")
+}
+
+/// The tenant of a name, its departure, and the load that is to get the name
+#[utoipa::path(get, path = STATE_PATH,
+    params(("name" = String, Path, description = "name of the keyspace")), responses(
+    (status = 200, description = "as of now", body = MigrationState),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time, or something else has to end first", body = Problem),
+))]
+pub(super) async fn migration_state(State(context): State<Context>, Path(name): Path<String>) -> StateResponse {
+    with_message(&context, &name, |_, _| {}).await
+}
+
+/// Tells how far the mover of a load is
+#[utoipa::path(put, path = PROGRESS_PATH, request_body = MigrationProgress,
+    params(("name" = String, Path, description = "name of the keyspace")), responses(
+    (status = 200, description = "as of now", body = MigrationState),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time, or something else has to end first", body = Problem),
+))]
+pub(super) async fn report_progress(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Json(progress): Json<MigrationProgress>,
+) -> StateResponse {
+    let end = context.clock.now().after(IDLE_AFTER);
+    with_message(&context, &name, |id, messages| {
+        if id.0 == progress.load {
+            messages.progress = Some((end, progress));
+        }
+    })
+    .await
+}
+
+/// Lets the mover of a load switch within the next seconds
+#[utoipa::path(put, path = SWITCH_PATH, request_body = SwitchRequest,
+    params(("name" = String, Path, description = "name of the keyspace")), responses(
+    (status = 200, description = "as of now", body = MigrationState),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time, or something else has to end first", body = Problem),
+))]
+pub(super) async fn request_switch(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Json(switch): Json<SwitchRequest>,
+) -> StateResponse {
+    let end = context.clock.now().after(Duration::from_secs(SWITCH_SECONDS));
+    with_message(&context, &name, |_, messages| messages.switch = Some((end, switch))).await
+}
+
+/// Freezes a tenant that moves to another cluster, thaws it, or hands it over
+#[utoipa::path(post, path = DEPARTURE_PATH, request_body = DepartureAction,
+    params(("name" = String, Path, description = "name of the keyspace")), responses(
+    (status = 200, description = "as of now", body = MigrationState),
+    (status = 400, description = "it will never succeed", body = Problem),
+    (status = 409, description = "the name or the port is not as expected", body = Problem),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time, or something else has to end first", body = Problem),
+))]
+pub(super) async fn depart(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Json(action): Json<DepartureAction>,
+) -> StateResponse {
+    let is_frozen = |departure: &DepartureRecord| departure.state == DepartureState::Frozen;
+    let unsealed = |error: KeyspaceError| {
+        refuse(
+            ProblemReason::Unavailable,
+            format!("the shards of keyspace {name:?} do not stop: {error}"),
+        )
+    };
+    let updated = match action {
+        DepartureAction::Freeze { from, to, to_name } => {
+            let updated = context
+                .update(&|map| map.begin_departure(&name, &from, &to, &to_name))
+                .await?;
+            if let Some(frozen) = updated.tenants().departure(&name)?.filter(is_frozen) {
+                // With every shard that the keyspace has by now.
+                let present = context.present_map().await?;
+                let table = present
+                    .table(frozen.id)
+                    .ok_or(KeyspaceError::Stopped)
+                    .map_err(unsealed)?;
+                KeyspaceRouter::new(frozen.id, &context.layer)
+                    .seal(table, frozen.operation | FREEZE_BIT)
+                    .await
+                    .map_err(unsealed)?;
+            }
+            updated
+        }
+        DepartureAction::HandOver(operation) => {
+            let closing = context.update(&|map| Ok(map.close_departure(&name, operation))).await?;
+            if let Some(frozen) = closing
+                .tenants()
+                .departure(&name)?
+                .filter(|frozen| is_frozen(frozen) && frozen.operation == operation)
+            {
+                let present = context.present_map().await?;
+                let table = present
+                    .table(frozen.id)
+                    .ok_or(KeyspaceError::Stopped)
+                    .map_err(unsealed)?;
+                KeyspaceRouter::new(frozen.id, &context.layer)
+                    .close_frozen(table, operation)
+                    .await
+                    .map_err(unsealed)?;
+                tracing::info!(
+                    keyspace = name,
+                    to = frozen.to_name,
+                    "a tenant is closed for its handover"
+                );
+                context.update(&|map| Ok(map.hand_over(&name, operation))).await?
+            } else {
+                closing
+            }
+        }
+        DepartureAction::Thaw(operation) => context.update(&|map| Ok(map.thaw_departure(&name, operation))).await?,
+        DepartureAction::Confirm(operation) => {
+            context
+                .update(&|map| Ok(map.confirm_departure(&name, operation, wall_seconds())))
+                .await?
+        }
+        DepartureAction::Forget(operation) => context.update(&|map| map.forget_departure(&name, operation)).await?,
+        _ => return Err(unknown_action()),
+    };
+    respond(&context, updated.tenants(), &updated.rows, &name)
+}
+
+/// Keeps a load while its source stops, or lets it go again
+#[utoipa::path(post, path = PREPARATION_PATH, request_body = PreparationAction,
+    params(("name" = String, Path, description = "name of the keyspace")), responses(
+    (status = 200, description = "as of now", body = MigrationState),
+    (status = 400, description = "it will never succeed", body = Problem),
+    (status = 409, description = "the name or the port is not as expected", body = Problem),
+    (status = 421, description = "ask the leader", body = Problem),
+    (status = 503, description = "no quorum in time, or something else has to end first", body = Problem),
+))]
+pub(super) async fn prepare_load(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Json(action): Json<PreparationAction>,
+) -> StateResponse {
+    let updated = match action {
+        PreparationAction::Prepare { id, note, layout } => {
+            check_leads(&context)?;
+            let (id, layout) = (KeyspaceId(id), layout.map(|layout| spec(*layout)).transpose()?);
+            // A tenant that brings its quota along has fitted it before, and is frozen now.
+            if layout.is_none() {
+                check_quota(&context, context.tenants(&*context.present_map().await?), id).await?;
+            }
+            context.update(&|map| map.prepare(id, &note, layout.as_ref())).await?
+        }
+        PreparationAction::Abort(id) => context.update(&|map| map.abort(KeyspaceId(id))).await?,
+        PreparationAction::Release(id) => context.update(&|map| map.release(KeyspaceId(id))).await?,
+        _ => return Err(unknown_action()),
+    };
+    respond(&context, updated.tenants(), &updated.rows, &name)
+}
