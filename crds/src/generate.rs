@@ -5,7 +5,7 @@ use kube::CustomResourceExt;
 use serde_json::Value;
 
 use crate::latest::ShardLayout;
-use crate::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore};
+use crate::{KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore};
 
 /// A definition as a file of the chart.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,6 +47,7 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
         RaftBackupSchedule::crd(),
         RaftRestore::crd(),
         RaftRecovery::crd(),
+        KeyspaceMigration::crd(),
     ]
 }
 

@@ -37,10 +37,13 @@ use crate::RestorableWindow;
     printcolumn(name = "Min", type_ = "integer", json_path = ".spec.minShards", priority = 1),
     printcolumn(name = "Max", type_ = "integer", json_path = ".spec.maxShards", priority = 1),
     printcolumn(name = "Tenant", type_ = "string", json_path = ".status.tenantUID", priority = 1),
+    printcolumn(name = "Moved-To", type_ = "string", json_path = ".status.movedTo", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must be at most 40 characters"),
     validation = Rule::new("!has(self.spec.service) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("with spec.service, metadata.name must be a DNS label that starts with a letter: the Service is named after it"),
+    validation = Rule::new("self.spec.clusterRef.name == oldSelf.spec.clusterRef.name || (has(oldSelf.status) && has(oldSelf.status.movedTo) && self.spec.clusterRef.name == oldSelf.status.movedTo)")
+        .message("spec.clusterRef.name cannot change, except to status.movedTo: first move the keyspace by a migration"),
     cel
 )]
 #[serde(rename_all = "camelCase")]
@@ -96,6 +99,9 @@ pub struct ShardLayoutStatus {
     /// The last removal of one of these CAs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revocation: Option<Revocation>,
+    /// The RaftCluster to which the tenant has moved last. It counts in place of spec.clusterRef, which may be changed to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_to: Option<String>,
 }
 
 /// The backups of one tenant.
@@ -126,6 +132,13 @@ pub struct Revocation {
 }
 
 impl ShardLayout {
+    /// The cluster that has its tenant.
+    #[must_use]
+    pub fn cluster_name(&self) -> &str {
+        let moved_to = self.status.as_ref().and_then(|status| status.moved_to.as_deref());
+        moved_to.unwrap_or(&self.spec.cluster_ref.name)
+    }
+
     /// Its metadata and the released part of its spec.
     pub(crate) fn base(&self) -> crate::ShardLayout {
         crate::ShardLayout {

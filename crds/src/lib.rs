@@ -1,5 +1,5 @@
 //! The custom resources of Althing: `RaftCluster` (the members of a cluster), `ShardLayout` (one keyspace and its
-//! shards), `RaftBackup`, `RaftBackupSchedule`, `RaftRestore` and `RaftRecovery`, group `althing.dev/v1alpha1`.
+//! shards), `RaftBackup`, `RaftBackupSchedule`, `RaftRestore`, `RaftRecovery` and `KeyspaceMigration`, group `althing.dev/v1alpha1`.
 //!
 //! Contract: the API server checks every value with the CEL rules of this crate. [`ValidatedCluster`] and
 //! [`ValidatedLayout`] run the same rules, so that a laptop without an API server refuses the same YAML with the same
@@ -13,6 +13,7 @@ mod cron_schedule;
 pub mod generate;
 mod job_pod_template;
 mod keyspace_access;
+mod keyspace_migration;
 mod last_valid;
 pub mod latest;
 pub mod names;
@@ -41,6 +42,10 @@ pub use cron_schedule::CronSchedule;
 pub use job_pod_template::JobPodTemplate;
 pub use keyspace_access::{
     HostingPlatform, KeyAccess, KeyspaceAuth, KeyspaceRole, KeyspaceUser, PrefixPermission, SecretDelivery,
+};
+pub use keyspace_migration::{
+    EtcdMigrationSource, KeyspaceMigration, KeyspaceMigrationSpec, KeyspaceMigrationStatus, MigrationPhase,
+    MigrationSwitch,
 };
 pub use object_templates::{
     CertificateSubject, CertificateTemplate, ExtraMetadata, IpFamilyPolicy, KeyType, ServiceTemplate, ServiceType,

@@ -137,6 +137,11 @@ pub fn backup_labels(cluster: &str) -> BTreeMap<String, String> {
     labels
 }
 
+/// On the pod of a migration: the cluster that it reads. For its target it has the [`backup_labels`].
+pub const LABEL_MIGRATION_FROM: &str = "althing.dev/migration-from";
+/// On a new cluster in mode `Auto`: the cluster of its namespace whose CA it begins with.
+pub const ANNOTATION_CA_FROM: &str = "althing.dev/ca-from";
+
 /// The name of a member and its pod.
 #[must_use]
 pub fn member(cluster: &str, ordinal: u32) -> String {

@@ -38,6 +38,8 @@ use crate::status::ShardLayoutStatus;
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must be at most 40 characters"),
     validation = Rule::new("!has(self.spec.service) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("with spec.service, metadata.name must be a DNS label that starts with a letter: the Service is named after it"),
+    validation = Rule::new("self.spec.clusterRef.name == oldSelf.spec.clusterRef.name")
+        .message("spec.clusterRef.name cannot change: a keyspace lives in one cluster; make another ShardLayout"),
     cel
 )]
 #[serde(rename_all = "camelCase")]
@@ -198,8 +200,6 @@ pub enum DeletionPolicy {
 pub struct ClusterRef {
     /// Name of the RaftCluster.
     #[schemars(length(min = 1, max = 40))]
-    #[x_kube(validation = Rule::new("self == oldSelf")
-        .message("spec.clusterRef.name cannot change: a keyspace lives in one cluster; make another ShardLayout"))]
     pub name: String,
 }
 

@@ -114,6 +114,14 @@ sections:
       Restoring RestoreFailed: A restore is under way, or fails; for a layout also that of its cluster. Clients are refused.
       SharedLocation: Another cluster writes to the schedule's storage too. Give the copy another folder.
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
+  - title: KeyspaceMigration
+    names:
+      LayoutNotFound: The ShardLayout is missing, or being deleted.
+      NoCommonCA: The tenant's clients would not accept the target's certificates.
+      AwaitingSwitch: "The copy follows its source, and waits for `spec.switch: Automatic`."
+      SourceInUse: The switch waits, because an etcd without a fence is still written to.
+      LaterWrites: Keys have changed in the etcd after the switch.
+      Moved: The tenant has left for another cluster. On a layout, that cluster is silent or lacks it.
   - title: Steps and Events
     names:
       RecordClusterId Bootstrap RecordBootstrapped AdoptCluster: Form a cluster, or adopt the one on retained volumes.

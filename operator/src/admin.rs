@@ -6,6 +6,7 @@ use std::time::Duration;
 use althing_admin::conditions::{self, Conditions, legacy};
 use althing_admin::http::{describe, direct, read_body};
 use althing_admin::load::{RootToken, TOKEN_PATH};
+use althing_admin::migration::{self, MigrationState, SwitchRequest};
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::tenants::{self, DeletionRequest, KeyspaceQuery, Order, RevocationRequest, TenantList};
 use althing_admin::{
@@ -263,6 +264,22 @@ impl AdminClient {
             base,
             &tenants::DELETION_PATH.replace("{uid}", uid),
             NOTHING,
+        )
+        .await
+    }
+
+    pub(crate) async fn migration(&self, base: &str, keyspace: &str) -> Result<MigrationState, AdminError> {
+        self.get(base, &migration::STATE_PATH.replace("{name}", keyspace)).await
+    }
+
+    pub(crate) async fn request_switch(&self, base: &str, keyspace: &str, port: Option<u16>) -> Result<(), AdminError> {
+        let mut request = SwitchRequest::default();
+        request.port = port;
+        self.change(
+            Method::PUT,
+            base,
+            &migration::SWITCH_PATH.replace("{name}", keyspace),
+            Some(&request),
         )
         .await
     }

@@ -1,6 +1,7 @@
 //! The operator's own metrics.
 
 mod keyspaces;
+mod migrations;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,6 +19,7 @@ use prometheus_client::registry::Registry;
 
 pub(crate) use keyspaces::KeyspaceAvailability;
 use keyspaces::KeyspaceMetrics;
+use migrations::MigrationMetrics;
 
 /// Upper bounds in seconds: from a reconciliation without steps to one that waits for a commit.
 const BUCKETS: [f64; 8] = [0.005, 0.02, 0.05, 0.1, 0.5, 1.0, 2.5, 10.0];
@@ -93,6 +95,15 @@ const MARKED: [&str; 4] = ["StartMember", "StopMember", "AddLearner", "RemoveMem
 /// Work of a schedule that ends with something to restore, or with the proof that it can be restored.
 const SAVES: [Work; 2] = [Work::Backup, Work::RestoreTest];
 
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct MigrationLabels {
+    namespace: String,
+    /// The target cluster.
+    name: String,
+    migration: String,
+    phase: String,
+}
+
 /// Cheap to clone; all clones share their counters.
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
@@ -100,6 +111,7 @@ pub(crate) struct Metrics {
     durations: Family<KindLabel, Histogram, fn() -> Histogram>,
     leader: Gauge,
     pub(crate) keyspaces: KeyspaceMetrics,
+    pub(crate) migrations: MigrationMetrics,
     conditions: Family<ConditionLabels, Gauge>,
     layout_conditions: Family<LayoutLabels, Gauge>,
     /// The series of each layout, by `namespace/layout`.
@@ -122,7 +134,10 @@ impl Metrics {
     pub(crate) fn new(registry: &mut Registry) -> Self {
         let keyspace_available = Family::<KeyspaceLabels, Gauge>::default();
         let keyspace_backed_up = Family::<KeyspaceLabels, Gauge>::default();
+        let migration_bytes = Family::<MigrationLabels, Gauge>::default();
+        let migration_lag = Family::<MigrationLabels, Gauge>::default();
         let metrics = Self {
+            migrations: MigrationMetrics::new(migration_bytes.clone(), migration_lag.clone()),
             reconciles: Family::default(),
             durations: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             leader: Gauge::default(),
@@ -164,6 +179,16 @@ impl Metrics {
             "althing_layout_condition",
             "1 for the status that the ShardLayout's condition has, 0 for the others",
             metrics.layout_conditions.clone(),
+        );
+        registry.register(
+            "althing_migration_copied_bytes",
+            "Bytes that a KeyspaceMigration has copied",
+            migration_bytes,
+        );
+        registry.register(
+            "althing_migration_lag_revisions",
+            "Revisions of its source that a KeyspaceMigration has not copied yet",
+            migration_lag,
         );
         registry.register(
             "althing_keyspace_available",
@@ -459,6 +484,9 @@ mod tests {
         metrics.layout("shop", "orders", "blue", &ready);
         let keyspaces = KeyspaceAvailability::Each([("blue".to_owned(), true)].into());
         metrics.keyspaces.set_available("shop", "orders", &keyspaces);
+        let moving =
+            serde_json::from_value(json!({"phase": "Following", "targetCluster": "orders", "lagRevisions": 2})).ok();
+        metrics.migrations.set("shop", "blue", moving.as_ref());
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).expect("text");
 

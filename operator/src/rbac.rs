@@ -52,7 +52,7 @@ pub(crate) const RULES: [Rule; 17] = [
     },
     Rule {
         group: "althing.dev",
-        resources: &["shardlayouts"],
+        resources: &["keyspacemigrations", "shardlayouts"],
         // Patched for the finalizer only.
         verbs: &["get", "list", "patch", "watch"],
     },
@@ -75,6 +75,7 @@ pub(crate) const RULES: [Rule; 17] = [
     Rule {
         group: "althing.dev",
         resources: &[
+            "keyspacemigrations/status",
             "raftbackups/status",
             "raftbackupschedules/status",
             "raftclusters/status",

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use althing_crds::latest::ShardLayout;
-use althing_crds::{RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, names};
+use althing_crds::{KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, names};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use k8s_openapi::api::batch::v1::Job;
@@ -19,7 +19,7 @@ use kube::core::{DeserializeGuard, NamespaceResourceScope, PartialObjectMeta};
 use kube::runtime::controller::{self, Controller};
 use kube::runtime::reflector::ObjectRef;
 use kube::runtime::utils::Backoff;
-use kube::runtime::{WatchStreamExt, watcher};
+use kube::runtime::{WatchStreamExt, predicates, reflector, watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use prometheus_client::registry::Registry;
 use serde::de::DeserializeOwned;
@@ -177,7 +177,9 @@ async fn controllers(context: Arc<Context>, health: Health, stopped: watch::Rece
         let backups = runs::<RaftBackup>(&context, &health, scope, until(stopped.clone()));
         let restores = runs::<RaftRestore>(&context, &health, scope, until(stopped.clone()));
         let schedules = schedules(&context, &health, scope, until(stopped.clone()));
-        futures::future::join(
+        let migrations = migrations(&context, &health, scope, until(stopped.clone()));
+        futures::future::join3(
+            migrations,
             futures::future::join3(clusters, layouts, recoveries),
             futures::future::join3(backups, restores, schedules),
         )
@@ -447,7 +449,7 @@ async fn layouts(
         .graceful_shutdown_on(stopped)
         .run(
             fairly(
-                |layout: &ShardLayout| layout.spec.cluster_ref.name.clone(),
+                |layout: &ShardLayout| layout.cluster_name().to_owned(),
                 layout::reconcile,
             ),
             turn::error_policy::<ShardLayout>,
@@ -551,6 +553,42 @@ async fn schedules(
                 context.tenant_backups.forget(namespace, &gone.name);
             }
             ended(outcome, health, &RaftBackupSchedule::kind(&()), scope, objects.len());
+            std::future::ready(())
+        })
+        .await;
+}
+
+async fn migrations(
+    context: &Arc<Context>,
+    health: &Health,
+    scope: Option<&str>,
+    stopped: impl Future<Output = ()> + Send + Sync + 'static,
+) {
+    let jobs = format!("app.kubernetes.io/component={}", names::COMPONENT_BACKUP);
+    let (objects, writer) = reflector::store();
+    // Each reconciliation writes new figures into the status, which must not cause the next. A deletion raises the generation.
+    let edits = watcher(
+        api::<DeserializeGuard<KeyspaceMigration>>(context, scope),
+        watcher::Config::default(),
+    )
+    .backoff(WATCH_RETRY)
+    .reflect(writer)
+    .applied_objects()
+    .predicate_filter(predicates::generation, Default::default());
+    Controller::for_stream(edits, objects.clone())
+        .owns(api::<Job>(context, scope), watcher::Config::default().labels(&jobs))
+        .trigger_backoff(CONTROLLER_RETRY)
+        .graceful_shutdown_on(stopped)
+        .run(
+            fairly(|one: &KeyspaceMigration| one.name_any(), layout::migration::reconcile),
+            turn::error_policy::<KeyspaceMigration>,
+            Arc::clone(context),
+        )
+        .for_each(|outcome| {
+            if let Err(controller::Error::ObjectNotFound(gone)) = &outcome {
+                layout::migration::forget(context, gone.namespace.as_deref().unwrap_or_default(), &gone.name);
+            }
+            ended(outcome, health, &KeyspaceMigration::kind(&()), scope, objects.len());
             std::future::ready(())
         })
         .await;

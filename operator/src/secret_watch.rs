@@ -59,6 +59,15 @@ impl SecretWatch {
             .is_some_and(|before| before.has_changed)
     }
 
+    /// Has a layout reconciled now.
+    pub(crate) fn wake(&self, namespace: &str, layout: &str) {
+        self.layouts()
+            .entry((namespace.to_owned(), layout.to_owned()))
+            .or_default()
+            .is_due = true;
+        self.changes.send_replace(());
+    }
+
     pub(crate) fn forget(&self, namespace: &str, layout: &str) {
         self.layouts().remove(&(namespace.to_owned(), layout.to_owned()));
     }

@@ -56,6 +56,23 @@ fn put<T: Summary>(clusters: &mut BTreeMap<ClusterName, Summaries<T>>, object: &
     })
 }
 
+/// Removes an object from all clusters of its namespace but one, and returns those that had it.
+fn remove<T: Summary>(
+    clusters: &mut BTreeMap<ClusterName, Summaries<T>>,
+    object: &T::Object,
+    except: Option<&ClusterName>,
+) -> Vec<ClusterName> {
+    let (namespace, name, mut changed) = (namespace_of(object), object.name_any(), Vec::new());
+    clusters.retain(|cluster, summaries| {
+        if cluster.0 == namespace && Some(cluster) != except && summaries.contains_key(&name) {
+            Arc::make_mut(summaries).remove(&name);
+            changed.push(cluster.clone());
+        }
+        !summaries.is_empty()
+    });
+    changed
+}
+
 impl<T: Summary> WatchStore<T> {
     fn state(&self) -> MutexGuard<'_, State<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -73,17 +90,21 @@ impl<T: Summary> WatchStore<T> {
     pub(crate) fn apply(&self, scope: Option<&str>, event: &Event<T::Object>) -> Vec<ClusterName> {
         let (mut state, scope) = (self.state(), scope.map(str::to_owned));
         match event {
-            Event::Apply(object) => put(&mut state.clusters, object).into_iter().collect(),
+            Event::Apply(object) => {
+                let Some(cluster) = put(&mut state.clusters, object) else {
+                    return Vec::new();
+                };
+                // It may have moved here with its tenant.
+                let mut changed = remove(&mut state.clusters, object, Some(&cluster));
+                changed.push(cluster);
+                changed
+            }
             Event::Delete(object) => {
                 let Some((cluster, _)) = T::of(object) else {
                     return Vec::new();
                 };
                 let cluster = (namespace_of(object), cluster);
-                let summaries = state.clusters.entry(cluster.clone()).or_default();
-                Arc::make_mut(summaries).remove(&object.name_any());
-                if summaries.is_empty() {
-                    state.clusters.remove(&cluster);
-                }
+                remove(&mut state.clusters, object, None);
                 vec![cluster]
             }
             Event::Init => {

@@ -19,7 +19,7 @@
   resources: [raftclusters]
   verbs: [get, list, patch, watch]
 - apiGroups: [althing.dev]
-  resources: [shardlayouts]
+  resources: [keyspacemigrations, shardlayouts]
   verbs: [get, list, patch, watch]
 - apiGroups: [althing.dev]
   resources: [raftbackups, raftrestores]
@@ -31,7 +31,7 @@
   resources: [raftrecoveries]
   verbs: [get, list, watch]
 - apiGroups: [althing.dev]
-  resources: [raftbackups/status, raftbackupschedules/status, raftclusters/status, raftrecoveries/status, raftrestores/status, shardlayouts/status]
+  resources: [keyspacemigrations/status, raftbackups/status, raftbackupschedules/status, raftclusters/status, raftrecoveries/status, raftrestores/status, shardlayouts/status]
   verbs: [patch]
 - apiGroups: [batch]
   resources: [jobs]
@@ -145,7 +145,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [althing.dev]
-    resources: [raftclusters, raftclusters/status, raftclusters/scale, raftrecoveries, raftrecoveries/status, shardlayouts, shardlayouts/status, shardlayouts/scale]
+    resources: [raftclusters, raftclusters/status, raftclusters/scale, raftrecoveries, raftrecoveries/status, shardlayouts, shardlayouts/status, shardlayouts/scale, keyspacemigrations, keyspacemigrations/status]
     verbs: [get, list, watch]
   - apiGroups: [althing.dev]
     resources: [raftbackups, raftbackups/status, raftbackupschedules, raftbackupschedules/status, raftrestores, raftrestores/status]
@@ -161,6 +161,6 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [althing.dev]
-    resources: [raftclusters, raftclusters/scale, raftrecoveries, shardlayouts, shardlayouts/scale, raftbackups, raftbackupschedules, raftrestores]
+    resources: [raftclusters, raftclusters/scale, raftrecoveries, shardlayouts, shardlayouts/scale, raftbackups, raftbackupschedules, raftrestores, keyspacemigrations]
     verbs: [create, delete, deletecollection, patch, update]
 {{- end }}

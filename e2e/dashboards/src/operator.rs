@@ -33,7 +33,7 @@ pub(super) fn dashboard() -> Dashboard {
             "althing_cluster_members_declared{CHOSEN}",
             "No data: no operator reports the chosen clusters",
         ),
-        rows: vec![signals(), health(), steps(), backups()],
+        rows: vec![signals(), health(), steps(), backups(), migrations()],
     }
 }
 
@@ -264,6 +264,48 @@ fn backups() -> Row {
             )
             .steps()
             .runbook("AlthingBackupFailing"),
+        ],
+    )
+}
+
+fn migrations() -> Row {
+    const NONE: &str = "No KeyspaceMigration into these clusters";
+    open(
+        "Migrations",
+        vec![
+            graph(
+                "Migrations by phase",
+                Unit::Count,
+                "In `Following`, a migration is ready to switch. In `Switching`, its tenant cannot write.",
+                &[(
+                    "count by (phase) (max by (namespace, migration, phase) (althing_migration_copied_bytes{CHOSEN}))",
+                    "{{phase}}",
+                )],
+            )
+            .steps()
+            .if_empty(NONE),
+            graph(
+                "Copied",
+                Unit::Bytes,
+                "Keys and later changes. It falls when a copy begins anew.",
+                &[(
+                    r#"max by (namespace, migration) (althing_migration_copied_bytes{CHOSEN,phase!="Complete"})"#,
+                    "{{namespace}}/{{migration}}",
+                )],
+            )
+            .top(Rank::HighestPeak)
+            .if_empty(NONE),
+            graph(
+                "Lag",
+                Unit::Count,
+                "Revisions of the source that are not copied yet.",
+                &[(
+                    "max by (namespace, migration) (althing_migration_lag_revisions{CHOSEN})",
+                    "{{namespace}}/{{migration}}",
+                )],
+            )
+            .top(Rank::HighestPeak)
+            .if_empty(NONE),
         ],
     )
 }

@@ -118,8 +118,11 @@ pub const ALL_MEMBER_METRICS: &[Metric] = &[
     ("althing_stepped_back", Kind::Gauge),
 ];
 
-/// The metrics that the operator exports.
-pub const OPERATOR_METRICS: [Metric; 14] = [
+/// The metrics that the operator of 0.1.0 exports.
+pub const OPERATOR_METRICS: [Metric; 14] = *ALL_OPERATOR_METRICS.first_chunk().expect("invariant: none is removed");
+
+/// The metrics that the operator exports. New ones go last.
+pub const ALL_OPERATOR_METRICS: &[Metric] = &[
     ("althing_operator_reconcile", Kind::Counter),
     ("althing_operator_reconcile_duration_seconds", Kind::Histogram),
     ("althing_operator_leader", Kind::Gauge),
@@ -134,6 +137,8 @@ pub const OPERATOR_METRICS: [Metric; 14] = [
     ("althing_operator_steps_refused", Kind::Counter),
     ("althing_backup_failing", Kind::Gauge),
     ("althing_backup_newest_timestamp_seconds", Kind::Gauge),
+    ("althing_migration_copied_bytes", Kind::Gauge),
+    ("althing_migration_lag_revisions", Kind::Gauge),
 ];
 
 /// The names of a metric's series.
@@ -152,8 +157,8 @@ pub fn series(metric: Metric) -> Vec<String> {
 pub fn all_series() -> BTreeSet<String> {
     ALL_MEMBER_METRICS
         .iter()
+        .chain(ALL_OPERATOR_METRICS)
         .copied()
-        .chain(OPERATOR_METRICS)
         .flat_map(series)
         .collect()
 }
@@ -237,9 +242,18 @@ fn explains_absence(panel: &Panel<'_>, expr: &str) -> bool {
         && ONLY_IF_KNOWN.iter().any(|filter| expr.contains(filter))
 }
 
+/// Whether a query or a name is about migrations, while none copies.
+fn lacks_migration(prometheus: &Prometheus, expr: &str) -> bool {
+    expr.contains("althing_migration_")
+        && prometheus
+            .query("althing_migration_lag_revisions")
+            .is_ok_and(|samples| samples.is_empty())
+}
+
 /// Only a Prometheus that scrapes has `up`.
 fn is_expected(prometheus: &Prometheus, name: &str) -> bool {
-    name != "up" || !prometheus.targets().is_ok_and(|targets| targets.is_empty())
+    (name != "up" || !prometheus.targets().is_ok_and(|targets| targets.is_empty()))
+        && !lacks_migration(prometheus, name)
 }
 
 /// Whether Prometheus has series for each selector of a query. An answer alone does not show that: `or vector(0)` also hides a
@@ -291,7 +305,7 @@ pub fn check_panels(
                 // Waiting does not correct a wrong query.
                 Err(error) => return Ok(Err(error)),
             };
-            if samples.is_empty() && !explains_absence(panel, expr) {
+            if samples.is_empty() && !explains_absence(panel, expr) && !lacks_migration(prometheus, expr) {
                 return Err(format!("panel `{title}` has no data for {expr}"));
             }
             reads_what_exists(prometheus, expr).map_err(|why| format!("panel `{title}` {why}"))?;

@@ -96,6 +96,9 @@ fn page(id: usize, metrics: &[Metric], scrape: u64) -> String {
             "althing_keyspace_available" | "althing_keyspace_backup_timestamp_seconds" => {
                 vec![(format!("{CLUSTER},keyspace=\"default\""), None)]
             }
+            "althing_migration_copied_bytes" | "althing_migration_lag_revisions" => {
+                vec![(format!("{CLUSTER},migration=\"blue\",phase=\"Following\""), None)]
+            }
             "althing_backup_failing" => backups(0),
             "althing_backup_newest_timestamp_seconds" => backups(1_700_000_000),
             _ => vec![(plain.clone(), None)],

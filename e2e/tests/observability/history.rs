@@ -10,7 +10,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use althing_harness::observability::{ALL_MEMBER_METRICS, OPERATOR_METRICS};
+use althing_harness::observability::{ALL_MEMBER_METRICS, ALL_OPERATOR_METRICS};
 use althing_harness::prometheus::{Period, Prometheus};
 
 use crate::exporter::samples;
@@ -70,7 +70,7 @@ fn clusters(minute: u64) -> Vec<String> {
                 lines.push(format!("{name}{{{}}} {value}", labels.join(",")));
             }
         };
-        add(&OPERATOR_METRICS, &[("name", cluster)]);
+        add(ALL_OPERATOR_METRICS, &[("name", cluster)]);
         if !is_dead {
             add(ALL_MEMBER_METRICS, &[("althing_cluster", cluster), ("pod", "first")]);
         }

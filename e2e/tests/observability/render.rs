@@ -49,6 +49,7 @@ fn the_chart_renders_its_objects_by_default() {
         ClusterRoleBinding -/sys:demo-operator
         ClusterRoleBinding -/sys:demo-operator-nodes
         ConfigMap sys/demo-operator-dashboards
+        CustomResourceDefinition -/keyspacemigrations.althing.dev
         CustomResourceDefinition -/raftbackups.althing.dev
         CustomResourceDefinition -/raftbackupschedules.althing.dev
         CustomResourceDefinition -/raftclusters.althing.dev

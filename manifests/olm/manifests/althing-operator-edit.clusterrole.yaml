@@ -21,6 +21,7 @@ rules:
   - raftbackups
   - raftbackupschedules
   - raftrestores
+  - keyspacemigrations
   verbs:
   - create
   - delete

@@ -22,6 +22,8 @@ rules:
   - shardlayouts
   - shardlayouts/status
   - shardlayouts/scale
+  - keyspacemigrations
+  - keyspacemigrations/status
   verbs:
   - get
   - list

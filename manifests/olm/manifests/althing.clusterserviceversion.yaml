@@ -14,6 +14,13 @@ spec:
   customresourcedefinitions:
     owned:
     - description: >-
+        Moves the tenant of a ShardLayout in from etcd, or to another RaftCluster,
+        while it serves.
+      displayName: KeyspaceMigration
+      kind: KeyspaceMigration
+      name: keyspacemigrations.althing.dev
+      version: v1alpha1
+    - description: >-
         One backup of one or all keyspaces of a RaftCluster. Deleting it deletes
         nothing in the storage.
       displayName: RaftBackup
@@ -229,6 +236,7 @@ spec:
         - apiGroups:
           - althing.dev
           resources:
+          - keyspacemigrations
           - shardlayouts
           verbs:
           - get
@@ -265,6 +273,7 @@ spec:
         - apiGroups:
           - althing.dev
           resources:
+          - keyspacemigrations/status
           - raftbackups/status
           - raftbackupschedules/status
           - raftclusters/status

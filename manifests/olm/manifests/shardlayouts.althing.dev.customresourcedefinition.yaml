@@ -49,6 +49,10 @@ spec:
       name: Tenant
       priority: 1
       type: string
+    - jsonPath: .status.movedTo
+      name: Moved-To
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -165,9 +169,6 @@ spec:
                     maxLength: 40
                     minLength: 1
                     type: string
-                    x-kubernetes-validations:
-                    - message: "spec.clusterRef.name cannot change: a keyspace lives in one cluster; make another ShardLayout"
-                      rule: self == oldSelf
                 required:
                 - name
                 type: object
@@ -1148,6 +1149,12 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              movedTo:
+                description: >-
+                  The RaftCluster to which the tenant has moved last. It counts in place of
+                  spec.clusterRef, which may be changed to it.
+                nullable: true
+                type: string
               observedGeneration:
                 description: The generation of the spec that this status describes.
                 format: int64
@@ -1341,6 +1348,11 @@ spec:
           rule: size(self.metadata.name) <= 40
         - message: "with spec.service, metadata.name must be a DNS label that starts with a letter: the Service is named after it"
           rule: "!has(self.spec.service) || self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')"
+        - message: "spec.clusterRef.name cannot change, except to status.movedTo: first move the keyspace by a migration"
+          rule: >-
+            self.spec.clusterRef.name == oldSelf.spec.clusterRef.name ||
+            (has(oldSelf.status) && has(oldSelf.status.movedTo) && self.spec.clusterRef.name ==
+            oldSelf.status.movedTo)
     selectableFields:
     - jsonPath: .spec.clusterRef.name
     served: true

@@ -65,7 +65,7 @@ pub(crate) fn layout_of<'a>(
     // Of several layouts that claim a keyspace, one has it.
     let has_keyspace = |layout: &&ShardLayout| {
         let status = layout.status.as_ref();
-        layout.spec.cluster_ref.name == cluster.name_any()
+        layout.cluster_name() == cluster.name_any()
             && layout.spec.keyspace == keyspace
             && status.is_some_and(|status| status.revisions.is_some())
     };

@@ -100,11 +100,7 @@ impl Wanted {
             .into_iter()
             .filter(|one| {
                 // Keyspaces, shards and operations match the name of their layout, cluster or keyspace.
-                let names = [
-                    one.name_any(),
-                    one.spec.cluster_ref.name.clone(),
-                    one.spec.keyspace.clone(),
-                ];
+                let names = [one.name_any(), one.cluster_name().to_owned(), one.spec.keyspace.clone()];
                 let names = if parts { &names[..] } else { &names[..1] };
                 with_layouts && names.iter().any(|name| meant(name.clone(), one.namespace()))
             })
@@ -168,9 +164,7 @@ pub(crate) fn show(
 fn of_cluster(layouts: Vec<ShardLayout>, cluster: &RaftCluster) -> Vec<ShardLayout> {
     layouts
         .into_iter()
-        .filter(|layout| {
-            layout.namespace() == cluster.namespace() && layout.spec.cluster_ref.name == cluster.name_any()
-        })
+        .filter(|layout| layout.namespace() == cluster.namespace() && layout.cluster_name() == cluster.name_any())
         .collect()
 }
 
@@ -183,7 +177,7 @@ pub(crate) fn cluster_of(
     let at = |name: &str| clusters.iter().position(|cluster| cluster.name_any() == name);
     let found = at(name).or_else(|| {
         let layout = layouts.iter().find(|layout| layout.name_any() == name)?;
-        at(&layout.spec.cluster_ref.name)
+        at(layout.cluster_name())
     });
     let cluster = clusters.into_iter().nth(found?)?;
     let layouts = of_cluster(layouts, &cluster);

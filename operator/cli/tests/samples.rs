@@ -3,14 +3,20 @@
 use std::path::Path;
 
 use althing_crds::{
-    RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout, ValidatedCluster,
-    ValidatedLayout,
+    KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftCluster, RaftRecovery, RaftRestore, ShardLayout,
+    ValidatedCluster, ValidatedLayout,
 };
 use serde_json::{Value, from_value};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../manifests/samples");
 /// Samples with objects that only the operator knows.
-const KUBERNETES_ONLY: [&str; 4] = ["backup-schedule.yaml", "backup.yaml", "recovery.yaml", "restore.yaml"];
+const KUBERNETES_ONLY: [&str; 5] = [
+    "backup-schedule.yaml",
+    "backup.yaml",
+    "migration.yaml",
+    "recovery.yaml",
+    "restore.yaml",
+];
 
 #[test]
 fn every_sample_declares_a_valid_cluster_and_layouts_of_it() {
@@ -52,7 +58,7 @@ fn every_sample_declares_a_valid_cluster_and_layouts_of_it() {
 }
 
 #[test]
-fn samples_of_backups_and_recoveries_pass_the_rules() {
+fn samples_of_backups_migrations_and_recoveries_pass_the_rules() {
     for file in KUBERNETES_ONLY {
         let text = std::fs::read_to_string(Path::new(FOLDER).join(file)).unwrap();
         let documents: Vec<Value> = serde_saphyr::from_multiple(&text).unwrap();
@@ -69,6 +75,10 @@ fn samples_of_backups_and_recoveries_pass_the_rules() {
                     schedule.validate_cel().unwrap();
                 }
                 "RaftRestore" => from_value::<RaftRestore>(document).unwrap().validate_cel().unwrap(),
+                "KeyspaceMigration" => from_value::<KeyspaceMigration>(document)
+                    .unwrap()
+                    .validate_cel()
+                    .unwrap(),
                 "RaftRecovery" => assert_eq!(from_value::<RaftRecovery>(document).unwrap().spec.lost.len(), 2),
                 other => assert_eq!(other, "PersistentVolumeClaim", "{file}"),
             }

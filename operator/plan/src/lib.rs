@@ -24,6 +24,7 @@ mod guard;
 pub mod layout;
 mod membership;
 pub mod meta_recovery;
+pub mod migration;
 pub mod model;
 mod planner;
 mod reason;

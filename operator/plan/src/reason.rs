@@ -47,6 +47,8 @@ reasons! {
     // Backups and restores
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
     NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,
+    // Migrations
+    LayoutNotFound, NoCommonCA, AwaitingSwitch, SourceInUse, LaterWrites, Moved,
 }
 
 impl Reason {

@@ -32,7 +32,7 @@ pub(super) const STATUS_PORT: u16 = 2382;
 const REPORT: (&str, &str) = ("ALTHING_REPORT", "/dev/termination-log");
 /// Where the program notes how far it is, so that it goes on there after a crash.
 const STATE: (&str, &str) = ("XDG_STATE_HOME", "/state");
-const CERTIFICATES: &str = "/etc/althing-tls";
+pub(crate) const CERTIFICATES: &str = "/etc/althing-tls";
 const KEY: &str = "/etc/althing-backup";
 const S3_AUTHORITIES: &str = "/etc/althing-s3";
 const VOLUME: &str = "/backups";
@@ -95,28 +95,55 @@ pub(super) fn job(
     cluster: &RaftCluster,
     settings: &Settings,
 ) -> Result<Job, String> {
-    let labels = names::backup_labels(&wanted.cluster);
     let has_tls = cluster.spec.tls.mode != TlsMode::Disabled;
-    let volumes = volumes(wanted, &details.storage, has_tls);
+    let command = JobCommand {
+        work: wanted.work,
+        arguments: arguments(wanted, details, cluster, has_tls),
+        variables: variables(details),
+        volumes: volumes(wanted, &details.storage, has_tls),
+    };
+    job_of(name, owner, command, details, cluster, settings)
+}
+
+/// What a Job runs.
+pub(crate) struct JobCommand {
+    /// Decides how often it is tried, and for how long.
+    pub(crate) work: Work,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) variables: Vec<EnvVar>,
+    /// Each with its place in the container.
+    pub(crate) volumes: Vec<(Volume, &'static str)>,
+}
+
+/// As [`job`], for any command of the CLI.
+pub(crate) fn job_of(
+    name: String,
+    owner: OwnerReference,
+    command: JobCommand,
+    details: &Details,
+    cluster: &RaftCluster,
+    settings: &Settings,
+) -> Result<Job, String> {
+    let (labels, volumes) = (names::backup_labels(&cluster.name_any()), command.volumes);
     let mounts = volumes.iter().map(|(volume, path)| VolumeMount {
         name: volume.name.clone(),
         mount_path: (*path).to_owned(),
-        read_only: [CERTIFICATES, KEY, S3_AUTHORITIES].contains(path).then_some(true),
+        read_only: volume.secret.is_some().then_some(true),
         ..VolumeMount::default()
     });
     let container = Container {
         name: CONTAINER.into(),
         image: Some(settings.cli_image.clone()),
         image_pull_policy: Some(build::pull_policy(settings.node_image_pull_policy).into()),
-        args: Some(arguments(wanted, details, cluster, has_tls)),
-        env: Some(variables(details)),
+        args: Some(command.arguments),
+        env: Some(command.variables),
         env_from: details.storage.azure.as_ref().and_then(azure_secret),
         security_context: Some(build::restricted()),
         termination_message_policy: Some("FallbackToLogsOnError".into()),
         volume_mounts: Some(mounts.collect()),
         ..Container::default()
     };
-    let follows = match wanted.work {
+    let follows = match command.work {
         Work::Follow => true,
         Work::Backup | Work::Restore | Work::RestoreTest => false,
     };
@@ -126,13 +153,13 @@ pub(super) fn job(
         None => &[],
     };
     let mut pod = PodSpec {
-        service_account_name: Some(wanted.cluster.clone()),
+        service_account_name: Some(cluster.name_any()),
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         // A program that goes on where it stopped is started again in its pod, which has its notes. Pods of others stay, with
         // their last words.
         restart_policy: Some(
-            match wanted.work {
+            match command.work {
                 Work::Backup => "Never",
                 Work::Follow | Work::Restore | Work::RestoreTest => "OnFailure",
             }
@@ -185,7 +212,7 @@ pub(super) fn job(
     Ok(Job {
         metadata,
         spec: Some(JobSpec {
-            backoff_limit: Some(match wanted.work {
+            backoff_limit: Some(match command.work {
                 Work::Backup | Work::Restore | Work::RestoreTest => TRIES,
                 // Its storage may be away for days.
                 Work::Follow => i32::MAX,
@@ -201,7 +228,7 @@ pub(super) fn job(
     })
 }
 
-/// What the program is told: the only place that knows its flags.
+/// What the program is told.
 fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls: bool) -> Vec<String> {
     let namespace = namespace_of(cluster);
     let host = names::client_host(&wanted.cluster, &namespace);
@@ -211,18 +238,7 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
     if !wanted.work.loads() || details.replaces {
         arguments.push(format!("--endpoint={scheme}://{host}:{}", names::CLIENT_PORT));
     }
-    let peers = names::client_host(&names::peer_service(&wanted.cluster), &namespace);
-    let declared = 0..u32::try_from(cluster.spec.members).unwrap_or_default();
-    let members = declared.map(|ordinal| {
-        let member = names::member(&wanted.cluster, ordinal);
-        format!("{scheme}://{member}.{peers}:{}", names::ADMIN_PORT)
-    });
-    let members: Vec<String> = members.collect();
-    arguments.extend(
-        members
-            .chunks(MEMBERS_PER_FLAG)
-            .map(|some| format!("--admin={}", some.join(","))),
-    );
+    arguments.extend(admin_flags("", cluster));
     arguments.push(if details.all_keyspaces {
         "--all-keyspaces".to_owned()
     } else {
@@ -237,14 +253,7 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
         Work::Backup | Work::Restore | Work::RestoreTest => {}
     }
     if has_tls {
-        let files = [
-            ("cacert", names::ENTRY_AUTHORITIES),
-            ("cert", names::ENTRY_CERTIFICATE),
-            ("key", names::ENTRY_KEY),
-        ];
-        arguments.extend(files.map(|(flag, file)| format!("--{flag}={CERTIFICATES}/{file}")));
-        // The only name that the certificates of all members have, whatever authority has signed them.
-        arguments.push(format!("--server-name={host}"));
+        arguments.extend(certificate_flags("", CERTIFICATES, &host));
     }
     if details.storage.key_secret_name.is_some() {
         arguments.push(format!("--key-file={KEY}/{ENTRY}"));
@@ -255,6 +264,42 @@ fn arguments(wanted: &Wanted, details: &Details, cluster: &RaftCluster, has_tls:
     }
     arguments.extend(details.point.iter().cloned());
     arguments
+}
+
+/// The flags with the admin ports of a cluster. Their names begin with `side`.
+pub(crate) fn admin_flags(side: &str, cluster: &RaftCluster) -> Vec<String> {
+    let (name, scheme) = (
+        cluster.name_any(),
+        if cluster.spec.tls.mode == TlsMode::Disabled {
+            "http"
+        } else {
+            "https"
+        },
+    );
+    let peers = names::client_host(&names::peer_service(&name), &namespace_of(cluster));
+    let declared = 0..u32::try_from(cluster.spec.members).unwrap_or_default();
+    let members = Vec::from_iter(declared.map(|ordinal| {
+        format!(
+            "{scheme}://{}.{peers}:{}",
+            names::member(&name, ordinal),
+            names::ADMIN_PORT
+        )
+    }));
+    members
+        .chunks(MEMBERS_PER_FLAG)
+        .map(|some| format!("--{side}admin={}", some.join(",")))
+        .collect()
+}
+
+/// The flags for an [`operator_certificate`] in a directory. `host` is the only name that the certificates of all members have,
+/// whatever CA has signed them.
+pub(crate) fn certificate_flags(side: &str, directory: &str, host: &str) -> [String; 4] {
+    [
+        format!("--{side}cacert={directory}/{}", names::ENTRY_AUTHORITIES),
+        format!("--{side}cert={directory}/{}", names::ENTRY_CERTIFICATE),
+        format!("--{side}key={directory}/{}", names::ENTRY_KEY),
+        format!("--{side}server-name={host}"),
+    ]
 }
 
 /// The storage as the program names it.
@@ -274,7 +319,7 @@ fn place(storage: &BackupStorage) -> String {
     }
 }
 
-fn variables(details: &Details) -> Vec<EnvVar> {
+pub(crate) fn variables(details: &Details) -> Vec<EnvVar> {
     let mut variables = vec![plain(REPORT.0, REPORT.1), plain(STATE.0, STATE.1)];
     variables.extend(details.storage.s3.iter().flat_map(of_s3));
     variables.extend(details.storage.azure.iter().flat_map(of_azure));
@@ -282,13 +327,22 @@ fn variables(details: &Details) -> Vec<EnvVar> {
         let entry = "GOOGLE_SERVICE_ACCOUNT_KEY";
         variables.push(secret_variable(entry, secret, entry, false));
     }
-    if let Some(secret) = &details.user_secret {
-        variables.push(secret_variable("USERNAME", secret, "username", false));
-        variables.push(secret_variable("PASSWORD", secret, "password", false));
-        // Kubernetes inserts the two.
-        variables.push(plain("ETCDCTL_USER", "$(USERNAME):$(PASSWORD)"));
-    }
+    variables.extend(
+        details
+            .user_secret
+            .iter()
+            .flat_map(|secret| login_variables("ETCDCTL_USER", secret)),
+    );
     variables
+}
+
+/// Gives a variable the `NAME:PASSWORD` of a Secret. Kubernetes inserts the two.
+pub(crate) fn login_variables(name: &str, secret: &str) -> [EnvVar; 3] {
+    [
+        secret_variable("USERNAME", secret, "username", false),
+        secret_variable("PASSWORD", secret, "password", false),
+        plain(name, "$(USERNAME):$(PASSWORD)"),
+    ]
 }
 
 fn plain(name: &str, value: &str) -> EnvVar {
@@ -362,10 +416,9 @@ fn secret_variable(name: &str, secret: &str, entry: &str, optional: bool) -> Env
     }
 }
 
-/// The volumes, each with its place in the container. The certificate is that of the operator, which members know whatever
-/// signs their own.
-fn volumes(wanted: &Wanted, storage: &BackupStorage, has_tls: bool) -> Vec<(Volume, &'static str)> {
-    let secret = |name: &str, secret: String, items: Vec<(String, &str)>| Volume {
+/// Entries of a Secret, each with the name of its file.
+pub(crate) fn secret_volume(name: &str, secret: String, items: Vec<(String, &str)>) -> Volume {
+    Volume {
         name: name.to_owned(),
         secret: Some(SecretVolumeSource {
             secret_name: Some(secret),
@@ -374,25 +427,31 @@ fn volumes(wanted: &Wanted, storage: &BackupStorage, has_tls: bool) -> Vec<(Volu
             optional: None,
         }),
         ..Volume::default()
-    };
-    let certificates = has_tls.then(|| {
-        let [certificate, key] = names::certificate_entries(OPERATOR);
-        let items = vec![
-            (names::ENTRY_AUTHORITIES.to_owned(), names::ENTRY_AUTHORITIES),
-            (certificate, names::ENTRY_CERTIFICATE),
-            (key, names::ENTRY_KEY),
-        ];
-        let volume = secret("certificates", names::members_secret(&wanted.cluster), items);
-        (volume, CERTIFICATES)
-    });
+    }
+}
+
+/// The certificate of the operator, which a cluster's members know whatever signs their own.
+pub(crate) fn operator_certificate(name: &str, cluster: &str) -> Volume {
+    let [certificate, key] = names::certificate_entries(OPERATOR);
+    let items = vec![
+        (names::ENTRY_AUTHORITIES.to_owned(), names::ENTRY_AUTHORITIES),
+        (certificate, names::ENTRY_CERTIFICATE),
+        (key, names::ENTRY_KEY),
+    ];
+    secret_volume(name, names::members_secret(cluster), items)
+}
+
+/// The volumes, each with its place in the container.
+fn volumes(wanted: &Wanted, storage: &BackupStorage, has_tls: bool) -> Vec<(Volume, &'static str)> {
+    let certificates = has_tls.then(|| (operator_certificate("certificates", &wanted.cluster), CERTIFICATES));
     let key = storage.key_secret_name.as_ref().map(|name| {
-        let volume = secret("key", name.clone(), vec![(ENTRY.to_owned(), ENTRY)]);
+        let volume = secret_volume("key", name.clone(), vec![(ENTRY.to_owned(), ENTRY)]);
         (volume, KEY)
     });
     let authorities = storage.s3.as_ref().and_then(|s3| s3.ca_secret_name.as_ref());
     let authorities = authorities.map(|name| {
         let items = vec![(names::ENTRY_AUTHORITIES.to_owned(), names::ENTRY_AUTHORITIES)];
-        (secret("s3-authorities", name.clone(), items), S3_AUTHORITIES)
+        (secret_volume("s3-authorities", name.clone(), items), S3_AUTHORITIES)
     });
     let claim = storage.volume.as_ref().map(|volume| {
         let claim = PersistentVolumeClaimVolumeSource {

@@ -5,7 +5,7 @@
 
 mod coverage;
 pub(crate) mod initial;
-mod job;
+pub(crate) mod job;
 mod observe;
 mod orders;
 pub(crate) mod schedule;
@@ -31,6 +31,7 @@ use serde::de::DeserializeOwned;
 
 use self::job::Details;
 use self::observe::ObservedRun;
+pub(crate) use self::observe::job_state;
 pub(crate) use self::orders::RecordedOrders;
 pub(crate) use self::tenant_backups::TenantBackups;
 use crate::admin::AdminError;

@@ -56,7 +56,9 @@ pub(super) struct ObservedRun {
 /// What the program writes when it has done its work, and what a follower serves meanwhile.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct Written {
+pub(crate) struct Written {
+    /// Of a migration from etcd.
+    pub(crate) later_writes: Option<i64>,
     /// Of a backup. A restored keyspace goes on from a later one than that of its keys.
     pub(super) revision: Option<i64>,
     /// Of a restore.
@@ -214,10 +216,27 @@ pub(super) async fn job<K: Run>(
     let Some(job) = job.filter(is_ours) else {
         return Ok((JobSeen::Absent, Written::default()));
     };
+    job_state(
+        context,
+        &job,
+        (raw.wanted().work == Work::Follow).then_some(admin),
+        last_trouble(raw),
+    )
+    .await
+}
+
+/// How a Job is, and its report. `follower` asks one that serves its progress.
+pub(crate) async fn job_state(
+    context: &Context,
+    job: &Job,
+    follower: Option<&AdminClient>,
+    last_trouble: Option<String>,
+) -> Result<(JobSeen, Written), Error> {
+    let (namespace, name) = (&namespace_of(job), job.name_any());
     let is_ready = job.status.as_ref().and_then(|status| status.ready).unwrap_or_default() > 0;
-    let end = end(&job);
+    let end = end(job);
     let works = is_ready && end.is_none();
-    if works && raw.wanted().work != Work::Follow {
+    if works && follower.is_none() {
         return Ok((JobSeen::Running { trouble: None }, Written::default()));
     }
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), namespace);
@@ -230,7 +249,7 @@ pub(super) async fn job<K: Run>(
             .iter()
             .all(|owner| Some(&owner.uid) == job.metadata.uid.as_ref())
     });
-    if works {
+    if let Some(admin) = follower.filter(|_| works) {
         let mut written = progress(admin, &pods).await.unwrap_or_default();
         let trouble = written.failure.take();
         return Ok((JobSeen::Running { trouble }, written));
@@ -238,7 +257,7 @@ pub(super) async fn job<K: Run>(
     let said = last_words(&pods);
     let mut written = parse(said.as_deref());
     let said = written.failure.take().or_else(|| said.as_deref().map(last_error));
-    let is_held_by_sidecar = end.is_none() && raw.wanted().work != Work::Follow && pods.iter().any(outlives_program);
+    let is_held_by_sidecar = end.is_none() && follower.is_none() && pods.iter().any(outlives_program);
     written.outlives_program = is_held_by_sidecar || (end.is_none() && written.is_final);
     let seen = match end {
         None if is_held_by_sidecar && has_succeeded(&pods) => JobSeen::Succeeded(report(&written)),
@@ -251,7 +270,7 @@ pub(super) async fn job<K: Run>(
             let trouble = said
                 .or_else(|| hindrance(&pods))
                 .or_else(|| stalled(&pods, now()))
-                .or_else(|| podless(&job, now()).filter(|_| pods.is_empty()));
+                .or_else(|| podless(job, now()).filter(|_| pods.is_empty()));
             match trouble {
                 Some(_) => JobSeen::Running { trouble },
                 None => JobSeen::Starting,
@@ -259,7 +278,7 @@ pub(super) async fn job<K: Run>(
         }
         Some(End::Complete) => JobSeen::Succeeded(report(&written)),
         Some(End::Failed(why)) => JobSeen::Failed {
-            message: said.or_else(|| last_trouble(raw)).unwrap_or(why),
+            message: said.or(last_trouble).unwrap_or(why),
         },
     };
     Ok((seen, written))

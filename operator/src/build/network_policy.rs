@@ -41,11 +41,26 @@ pub(super) fn network_policy(
         }),
         ..NetworkPolicyPeer::default()
     };
-    let admins = access.admins.iter().cloned().chain([backups.clone()]).collect();
+    let movers = NetworkPolicyPeer {
+        pod_selector: Some(LabelSelector {
+            match_labels: Some([(names::LABEL_MIGRATION_FROM.to_owned(), cluster.name.clone())].into()),
+            ..LabelSelector::default()
+        }),
+        ..NetworkPolicyPeer::default()
+    };
+    let admins = access
+        .admins
+        .iter()
+        .cloned()
+        .chain([backups.clone(), movers.clone()])
+        .collect();
     let client_ports = [names::CLIENT_PORT]
         .into_iter()
         .chain(keyspaces.iter().map(|(_, port)| *port));
-    let (client_ports, clients) = (Vec::from_iter(client_ports), (!access.clients).then(|| vec![backups]));
+    let (client_ports, clients) = (
+        Vec::from_iter(client_ports),
+        (!access.clients).then(|| vec![backups, movers]),
+    );
     let mut rules = Vec::from_iter(
         client_ports
             .chunks(RULE_PORTS_MAX)
@@ -152,8 +167,8 @@ mod tests {
         let clients = closed.and_then(|rules| rules[0].from.clone());
         assert_eq!(
             clients.map(|from| from.len()),
-            Some(1),
-            "other policies name the clients, and this one the backups"
+            Some(2),
+            "other policies name the clients, and this one the backups and migrations"
         );
         let policy = policy(&admins, true).expect("a policy");
         expect![[r#"
@@ -181,6 +196,9 @@ mod tests {
                     app.kubernetes.io/component: backup
                     app.kubernetes.io/instance: orders
                     app.kubernetes.io/name: althing
+              - podSelector:
+                  matchLabels:
+                    althing.dev/migration-from: orders
               ports:
               - port: 2381
                 protocol: TCP

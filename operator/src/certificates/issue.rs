@@ -128,7 +128,12 @@ fn sign(
     let Ok(key) = KeyPair::from_pem(&String::from_utf8_lossy(&authority.key)) else {
         return Ok(None);
     };
-    let issuer = Issuer::new(authority_params(cluster), key);
+    let mut issuer = authority_params(cluster);
+    // It may be named after another cluster of the namespace.
+    if let Some(own) = authority.chain().first().and_then(super::inspect::common_name) {
+        issuer.distinguished_name = name(cluster, &own);
+    }
+    let issuer = Issuer::new(issuer, key);
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = subject;
     params.use_authority_key_identifier_extension = true;

@@ -15,6 +15,7 @@ mod issue;
 mod keyspaces;
 mod provided;
 mod secrets;
+mod shared_authority;
 mod standing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -436,8 +437,12 @@ impl<'a> Files<'a> {
     async fn take(&mut self, step: Step) -> Result<(), Error> {
         match step {
             Step::CreateAuthority => {
+                let first = self
+                    .shared_authority()
+                    .await?
+                    .map_or_else(|| self.new_authority(), Ok)?;
                 let authorities = Authorities {
-                    current: Some(self.new_authority()?),
+                    current: Some(first),
                     next: None,
                     renewed_at: self.policy.authority_renewed_at.clone(),
                 };

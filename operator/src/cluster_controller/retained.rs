@@ -58,8 +58,10 @@ fn plan<'a>(cluster: &str, objects: &'a ClusterTenants, world: &ObservedCluster,
             .get(name)
             .filter(|layout| layout.claim.keyspace == mark.keyspace)
     };
+    // Its next layout takes them along.
+    let has_left = |mark: &TenantMark| tenants.departure(&mark.keyspace).is_some();
     let is_purged = |name: &String, mark: &TenantMark| {
-        is_complete && layout(name, mark).is_none() && mark.tenant(tenants).is_none()
+        is_complete && layout(name, mark).is_none() && mark.tenant(tenants).is_none() && !has_left(mark)
     };
     let ports: BTreeMap<_, _> = tenants
         .tenants
@@ -78,7 +80,7 @@ fn plan<'a>(cluster: &str, objects: &'a ClusterTenants, world: &ObservedCluster,
             return None;
         }
         let Some(tenant) = mark.tenant(tenants) else {
-            return (is_misled || is_complete).then_some((name, mark, Chore::DeleteService));
+            return (is_misled || (is_complete && !has_left(mark))).then_some((name, mark, Chore::DeleteService));
         };
         let Some(port) = tenant.port else {
             return Some((name, mark, Chore::DeleteService));

@@ -73,6 +73,10 @@ pub(crate) struct LayoutCache {
     /// By `namespace/layout`, with the record of its cluster.
     layouts: Mutex<BTreeMap<String, (LayoutRecord, Arc<SharedRecord>)>>,
     clusters: Mutex<BTreeMap<String, std::sync::Weak<SharedRecord>>>,
+    /// By `namespace/layout`: the cluster that its tenant has left, and the one that a migration has seen it arrive at.
+    arrivals: Mutex<BTreeMap<String, [String; 2]>>,
+    /// By `namespace/migration`: the records of its clusters, which may have no layout.
+    migrations: Mutex<BTreeMap<String, Vec<Arc<SharedRecord>>>>,
     started: Instant,
 }
 
@@ -85,18 +89,33 @@ impl LayoutCache {
         Self {
             layouts: Mutex::default(),
             clusters: Mutex::default(),
+            arrivals: Mutex::default(),
+            migrations: Mutex::default(),
             started: Instant::now(),
         }
     }
 
-    /// Takes a layout's record out until [`Self::put`].
-    pub(super) fn take(&self, layout: &str, cluster: &str) -> (LayoutRecord, Arc<SharedRecord>) {
+    pub(super) fn shared(&self, cluster: &str) -> Arc<SharedRecord> {
         let mut clusters = lock(&self.clusters);
         let shared = clusters
             .get(cluster)
             .and_then(std::sync::Weak::upgrade)
             .unwrap_or_default();
         clusters.insert(cluster.to_owned(), Arc::downgrade(&shared));
+        shared
+    }
+
+    pub(super) fn arrivals(&self) -> MutexGuard<'_, BTreeMap<String, [String; 2]>> {
+        lock(&self.arrivals)
+    }
+
+    pub(super) fn migrations(&self) -> MutexGuard<'_, BTreeMap<String, Vec<Arc<SharedRecord>>>> {
+        lock(&self.migrations)
+    }
+
+    /// Takes a layout's record out until [`Self::put`].
+    pub(super) fn take(&self, layout: &str, cluster: &str) -> (LayoutRecord, Arc<SharedRecord>) {
+        let shared = self.shared(cluster);
         let record = lock(&self.layouts).remove(layout).map(|(record, _)| record);
         (record.unwrap_or_default(), shared)
     }
@@ -108,6 +127,7 @@ impl LayoutCache {
     /// Forgets a layout that is gone.
     pub(crate) fn forget(&self, namespace: &str, name: &str) {
         let removed = lock(&self.layouts).remove(&format!("{namespace}/{name}"));
+        self.arrivals().remove(&format!("{namespace}/{name}"));
         if let Some((_, shared)) = removed {
             lock(&shared.ports).remove(name);
         }

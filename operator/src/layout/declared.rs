@@ -74,6 +74,12 @@ impl Summary for DeclaredLayout {
                     .find(|reason| ready["reason"] == reason.word())
             }),
         };
-        Some((spec["clusterRef"]["name"].as_str()?.to_owned(), summary))
+        Some((
+            status["movedTo"]
+                .as_str()
+                .or(spec["clusterRef"]["name"].as_str())?
+                .to_owned(),
+            summary,
+        ))
     }
 }

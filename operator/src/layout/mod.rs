@@ -8,7 +8,9 @@ mod act;
 mod cache;
 mod declared;
 mod delivery;
+pub(crate) mod migration;
 mod publish;
+mod relocation;
 mod revocation;
 mod service;
 mod snapshot;
@@ -23,7 +25,9 @@ use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
 use althing_crds::{InvalidResource, TlsMode, ValidatedLayout, names};
 use althing_plan::layout::ownership::{LayoutClaim, rivals, taken};
 use althing_plan::layout::tenant::{Binding, TenantStep};
-use althing_plan::layout::{LayoutAssessment, LayoutObserved, LayoutPlan, Obstacle, Seen, assess, keyspaces, plan};
+use althing_plan::layout::{
+    LayoutAssessment, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, keyspaces, plan,
+};
 use althing_plan::{ConditionKind, ConditionStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -81,7 +85,7 @@ async fn reconcile_layout(guarded: &DeserializeGuard<ShardLayout>, context: &Con
     })?;
     let (key, cluster) = (
         format!("{namespace}/{name}"),
-        format!("{namespace}/{}", watched.spec.cluster_ref.name),
+        format!("{namespace}/{}", watched.cluster_name()),
     );
     let (mut record, shared) = context.layout_cache.take(&key, &cluster);
     let next = run_stages(context, guarded, &mut record, &shared).await;
@@ -122,11 +126,20 @@ async fn run_stages(
     } else {
         turn::latest(context, guarded).await?
     };
-    let Some(raw) = raw else {
+    let Some(mut raw) = raw else {
         context.metrics.forget_layout(&namespace, &name);
         // Not `await_change`: `health` expects another reconciliation of every object that the watch still has.
         return Ok(NextTurn::After(RARELY));
     };
+    // `shared` is the record of the cluster that the watch's copy names.
+    if raw.cluster_name() != turn::readable(guarded)?.cluster_name() {
+        return Ok(NextTurn::Soon);
+    }
+    raw.spec.cluster_ref.name = raw.cluster_name().to_owned();
+    let arrival = context.layout_cache.arrivals().remove(&format!("{namespace}/{name}"));
+    if let Some([_, to]) = arrival.filter(|[from, _]| from == raw.cluster_name()) {
+        return relocation::follow(context, &raw, record, shared, &to, None).await;
+    }
     record.version = raw.resource_version();
     if context.secret_watch.follow(&raw) {
         (record.credentials, record.delivered, record.users) = (None, None, None);
@@ -158,6 +171,9 @@ async fn run_stages(
     // The cluster's turn reads the certificate. Until then the last status is nearer the truth than that no member answers.
     if (snapshot.unread && raw.status.is_some()) || record.stepped_at.is_some_and(|step| snapshot.began < step) {
         return Ok(NextTurn::Soon);
+    }
+    if let Some(left) = snapshot.tenants.departure(&layout.keyspace) {
+        return relocation::follow(context, &raw, record, shared, &left.to_name, Some(left)).await;
     }
     // A snapshot from before a new layout may still list the name's deleted tenant, whose credentials the layout would take.
     let is_unbound = raw.status.as_ref().is_none_or(|status| status.tenant_uid.is_none());
@@ -208,6 +224,7 @@ fn validate(raw: &ShardLayout, record: &mut LayoutRecord) -> Result<ValidatedLay
     let (generation, deleting) = (raw.metadata.generation, raw.metadata.deletion_timestamp.is_some());
     if let Some((uid, valid)) = &record.valid
         && (uid, valid.generation, valid.deleting) == (&raw.metadata.uid, generation, deleting)
+        && valid.cluster == raw.spec.cluster_ref.name
     {
         return Ok(valid.clone());
     }
@@ -427,6 +444,13 @@ impl<'a> LayoutTurn<'a> {
                 .rollbacks(context, &namespace_of(raw), &self.layout.cluster)
                 .await?;
             hold_for_legacy_rollback(raw, rollbacks, &mut planned);
+            // Clients that come early must not find it empty.
+            if let [(LayoutStep::Put(request), _)] = &mut planned.steps[..] {
+                request.loading = snapshot
+                    .imports(context, &namespace_of(raw))
+                    .await?
+                    .contains(&self.layout.name);
+            }
         }
         let planned = restore_layout(context, raw, snapshot.cluster.as_ref(), &self.observed.layout, planned).await;
         Ok(self.binding().plan(planned, Timestamp::now()))

@@ -13,8 +13,9 @@ use kube::runtime::watcher::Event;
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-use super::LayoutTurn;
 use super::cache::SharedRecord;
+use super::snapshot::ClusterSnapshot;
+use super::{DeclaredLayout, LayoutTurn};
 use crate::apply::{exactly, namespace_of};
 use crate::assigned_ports::PortHistory;
 use crate::build;
@@ -26,7 +27,7 @@ use crate::tenant_mark::{Heritage, TenantMark};
 use crate::watch_store::Summary;
 
 /// The annotation with the members that it leads to.
-const ANNOTATION_MEMBERS: &str = "althing.dev/members";
+pub(super) const ANNOTATION_MEMBERS: &str = "althing.dev/members";
 /// The annotation with a digest of all that the operator has applied.
 const ANNOTATION_DIGEST: &str = "althing.dev/digest";
 
@@ -67,6 +68,35 @@ impl Summary for KeyspaceService {
             digest: annotation(ANNOTATION_DIGEST).cloned(),
         };
         Some((service.labels().get(names::LABEL_KEYSPACE_OF)?.clone(), summary))
+    }
+}
+
+impl SharedRecord {
+    /// Reserves a port for a layout: the one that it had `earlier`, or one to which no Service leads.
+    pub(super) fn free_port(
+        &self,
+        layout: &str,
+        earlier: Option<u16>,
+        snapshot: &ClusterSnapshot,
+        layouts: &BTreeMap<String, DeclaredLayout>,
+        services: &BTreeMap<String, KeyspaceService>,
+    ) -> Option<u16> {
+        let mut assigned = self.ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let earlier = assigned
+            .remove(layout)
+            .or(earlier)
+            .filter(|port| names::ASSIGNED_PORTS.contains(port));
+        let port = earlier.filter(|port| !snapshot.ports.contains(port)).or_else(|| {
+            let declared = layouts.values().filter_map(|layout| layout.claim.port);
+            let published = services.values().filter_map(|service| service.target_port);
+            let used: BTreeSet<u16> = declared.chain(published).chain(assigned.values().copied()).collect();
+            let history = snapshot.cluster.as_ref().map(PortHistory::of).unwrap_or_default();
+            history
+                .candidates()
+                .find(|port| !used.contains(port) && !snapshot.ports.contains(port))
+        })?;
+        assigned.insert(layout.to_owned(), port);
+        Some(port)
     }
 }
 
@@ -126,20 +156,14 @@ impl LayoutTurn<'_> {
         if let Some(port) = self.keyspace().and_then(|keyspace| keyspace.port).filter(is_assigned) {
             return Some(port);
         }
-        let mut assigned = shared.ports.lock().unwrap_or_else(PoisonError::into_inner);
         let earlier = self.present_service().and_then(|service| service.target_port);
-        let earlier = assigned.remove(&self.layout.name).or(earlier).filter(is_assigned);
-        let port = earlier.filter(|port| !self.snapshot.ports.contains(port)).or_else(|| {
-            let declared = self.layouts.values().filter_map(|layout| layout.claim.port);
-            let published = self.services.values().filter_map(|service| service.target_port);
-            let used: BTreeSet<u16> = declared.chain(published).chain(assigned.values().copied()).collect();
-            let history = self.snapshot.cluster.as_ref().map(PortHistory::of).unwrap_or_default();
-            history
-                .candidates()
-                .find(|port| !used.contains(port) && !self.snapshot.ports.contains(port))
-        })?;
-        assigned.insert(self.layout.name.clone(), port);
-        Some(port)
+        shared.free_port(
+            &self.layout.name,
+            earlier,
+            &self.snapshot,
+            &self.layouts,
+            &self.services,
+        )
     }
 
     /// Points the Service at the keyspace's members, once their pods have their label. Returns whether there is a Service.

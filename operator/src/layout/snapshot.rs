@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use althing_admin::conditions::Conditions;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
-use althing_crds::{RaftCluster, RaftRestore, ValidatedCluster, names};
+use althing_crds::{KeyspaceMigration, MigrationPhase, RaftCluster, RaftRestore, ValidatedCluster, names};
 use althing_plan::layout::{ClusterSeen, Seen};
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::core::v1::Pod;
@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, OnceCell};
 
 use crate::admin::{AdminClient, AdminError};
 use crate::context::Context;
-use crate::error::Error;
+use crate::error::{Error, is_not_found};
 use crate::installation::is_anothers;
 use crate::observe::{Listeners, Objects, has_tls, listeners, made_by_another, read};
 
@@ -54,6 +54,7 @@ pub(super) struct ClusterSnapshot {
     /// The ports of all keyspaces, and of deleted tenants.
     pub(super) ports: BTreeSet<u16>,
     rollbacks: OnceCell<Vec<RaftRestore>>,
+    imports: OnceCell<BTreeSet<String>>,
 }
 
 /// The newest snapshot of a cluster. Layouts that ask while one is made wait for it.
@@ -147,6 +148,7 @@ impl ClusterSnapshot {
             members,
             ports,
             rollbacks: OnceCell::new(),
+            imports: OnceCell::new(),
         })
     }
 
@@ -181,6 +183,33 @@ impl ClusterSnapshot {
                 .cloned()
                 .collect(),
         })
+    }
+
+    /// The layouts whose keys are still to come from an etcd.
+    pub(super) async fn imports(&self, context: &Context, namespace: &str) -> Result<&BTreeSet<String>, Error> {
+        let list = async || {
+            let migrations: Api<DeserializeGuard<KeyspaceMigration>> =
+                Api::namespaced(context.client.clone(), namespace);
+            let listed = match migrations.list(&ListParams::default()).await {
+                // The definitions are not upgraded yet.
+                Err(error) if is_not_found(&error) => Vec::new(),
+                listed => listed.map_err(Error::kube("list each KeyspaceMigration"))?.items,
+            };
+            let is_open = |one: &KeyspaceMigration| {
+                let phase = one.status.as_ref().and_then(|status| status.phase);
+                one.spec.from_etcd.is_some()
+                    && !matches!(phase, Some(MigrationPhase::Complete | MigrationPhase::Failed))
+            };
+            Ok::<_, Error>(
+                listed
+                    .into_iter()
+                    .filter_map(|one| one.0.ok())
+                    .filter(is_open)
+                    .map(|one| one.spec.layout)
+                    .collect(),
+            )
+        };
+        self.imports.get_or_try_init(list).await
     }
 
     /// The cluster's restores that replace a keyspace. They are listed after the map was read, so one that has dropped its keyspace

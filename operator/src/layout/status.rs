@@ -182,10 +182,14 @@ pub(super) fn unobserved(message: &str) -> LayoutAssessment {
 }
 
 pub(super) fn invalid(message: &str) -> LayoutAssessment {
+    blocked(Reason::Invalid, message)
+}
+
+pub(super) fn blocked(reason: Reason, message: &str) -> LayoutAssessment {
     let state = |kind, status| ConditionState {
         kind,
         status,
-        reason: Reason::Invalid.to_string(),
+        reason: reason.to_string(),
         message: message.to_owned(),
     };
     LayoutAssessment {

@@ -1,4 +1,4 @@
-//! The command line of `backup`, `restore`, `import` and `export`. Parsing only.
+//! The command line of `backup`, `restore`, `import`, `migrate` and `export`. Parsing only.
 
 use std::path::PathBuf;
 
@@ -22,6 +22,8 @@ pub(crate) enum Data {
     Restore(Restore),
     /// Migrate a keyspace from a running etcd, or from an etcd snapshot file
     Import(Import),
+    /// Move a keyspace here while it serves, from another cluster or from etcd
+    Migrate(Migrate),
     /// Write a keyspace to a snapshot file for `etcdutl snapshot restore`
     Export(Export),
 }
@@ -194,16 +196,13 @@ pub(crate) struct Restore {
     pub(crate) in_kubernetes: InKubernetes,
 }
 
-/// Flags of `import`.
+/// How to get into the source.
 #[derive(Args, Debug)]
-pub(crate) struct Import {
-    /// A member of the etcd (HOST:PORT or a URL), or a snapshot file
-    #[arg(value_name = "ETCD")]
-    pub(crate) from: String,
-    /// CA bundle that verifies the etcd, for an address with https://
+pub(crate) struct SourceLogin {
+    /// CA bundle that verifies the source, for an address with https://
     #[arg(long, value_name = "FILE")]
     pub(crate) from_cacert: Option<PathBuf>,
-    /// Client certificate for the etcd
+    /// Client certificate for the source
     #[arg(long, value_name = "FILE")]
     pub(crate) from_cert: Option<PathBuf>,
     /// Private key of that certificate
@@ -217,6 +216,68 @@ pub(crate) struct Import {
         hide_env_values = true
     )]
     pub(crate) from_user: Option<String>,
+}
+
+/// Flags of `migrate`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("source").required(true).args(["from", "from_cluster", "switch"]))]
+pub(crate) struct Migrate {
+    #[command(flatten)]
+    pub(crate) members: Members,
+    /// The cluster on this machine that has the keyspace now
+    #[arg(long, value_name = "NAME")]
+    pub(crate) from_cluster: Option<String>,
+    /// Client endpoints of an etcd, or with --from-admin of any other cluster
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    pub(crate) from: Vec<String>,
+    /// Admin endpoints of that cluster
+    #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with_all = ["from_cluster", "switch"])]
+    pub(crate) from_admin: Vec<String>,
+    #[command(flatten)]
+    pub(crate) login: SourceLogin,
+    /// The host name in the source's certificates, if it is not that of its addresses
+    #[arg(long, value_name = "HOST")]
+    pub(crate) from_server_name: Option<String>,
+    /// Take only the keys with this prefix, and their leases, from an etcd that others use too
+    #[arg(long, conflicts_with_all = ["from_cluster", "from_admin"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) prefix: Option<String>,
+    /// Make these keys read-only in the etcd at the switch, for good. It needs the role root there
+    #[arg(long, conflicts_with_all = ["from_cluster", "from_admin"])]
+    pub(crate) fence: bool,
+    /// After the switch, look for so long for writes that stay behind in the etcd
+    #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with_all = ["from_cluster", "from_admin"])]
+    pub(crate) watch_source: u64,
+    /// The port of a moved keyspace [default: the one that it has]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// The name by which the source refers to the target afterwards [default: --cluster, or its id]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) target_name: Option<String>,
+    /// Follow the source until `althing migrate --switch`
+    #[arg(long)]
+    pub(crate) manual: bool,
+    /// Have the command that runs with --manual switch, and wait for that
+    #[arg(long, conflicts_with_all = ["manual", "cancel", "prefix", "fence"])]
+    pub(crate) switch: bool,
+    /// End a migration, and let its source serve again. One that is past its switch is finished instead
+    #[arg(long)]
+    pub(crate) cancel: bool,
+    /// Carry out this order once: it is spent by the switch, and by --cancel
+    #[arg(long, value_name = "ID")]
+    pub(crate) order: Option<String>,
+    /// Output format
+    #[arg(long, short, value_enum, default_value_t = Output::Table)]
+    pub(crate) output: Output,
+}
+
+/// Flags of `import`.
+#[derive(Args, Debug)]
+pub(crate) struct Import {
+    /// A member of the etcd (HOST:PORT or a URL), or a snapshot file
+    #[arg(value_name = "ETCD")]
+    pub(crate) from: String,
+    #[command(flatten)]
+    pub(crate) login: SourceLogin,
     #[command(flatten)]
     pub(crate) members: Members,
     /// Follow the etcd, and switch when you press Enter

@@ -19,7 +19,7 @@ use super::stages::{Stages, new_key, swap_unsaved};
 use crate::error::Error;
 
 /// For how long a new cluster may take to find that all its members know staged loads.
-const FEATURE_WAIT: Duration = Duration::from_secs(10);
+pub(super) const FEATURE_WAIT: Duration = Duration::from_secs(10);
 pub(super) const LIST_PAUSE: Duration = Duration::from_millis(250);
 
 /// The tenants of the cluster that is loaded.

@@ -1,7 +1,7 @@
 //! `import`: loads a keyspace that never had a key from a running etcd, or from a snapshot file.
 
-mod cutover;
-mod source_identity;
+pub(super) mod cutover;
+pub(super) mod source_identity;
 
 use std::fs::{File, Metadata};
 use std::path::Path;
@@ -10,7 +10,7 @@ use althing_admin::tenants::TenantList;
 use althing_backup::source::fence::EtcdFence;
 use althing_backup::source::snapshot::Snapshot;
 use althing_backup::work::Clients;
-use althing_backup::work::compare::{compare, compare_stage};
+use althing_backup::work::compare::{Compared, compare, compare_stage};
 use althing_backup::work::import::{self as work, Import as Work};
 use althing_backup::{BackupError, Revision, Source};
 use indicatif::HumanCount;
@@ -92,7 +92,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     if Path::new(&args.from).is_file() {
         return import_file(&args, &reach, &list, stages).await;
     }
-    let source = Reach::etcd(&args)?
+    let source = Reach::etcd(args.from.split(',').map(str::to_owned).collect(), &args.login, None)?
         .source()
         .await?
         .with_prefix(args.prefix.clone().unwrap_or_default().into());
@@ -154,7 +154,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     drop(meter);
     if clients == Clients::Users && reach.user.is_none() {
         // The user of the etcd is a user of the loaded keyspace now.
-        reach.user.clone_from(&args.from_user);
+        reach.user.clone_from(&args.login.from_user);
     }
     let is_stranger = clients == Clients::Users && reach.user.is_none();
     let is_readable = matches!(destination, Destination::Staged(_)) || (reach.has_clients() && !is_stranger);
@@ -175,7 +175,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
             enter().await;
         }
     };
-    let later_writes = report_later_writes(&source, imported, clients_started).await;
+    let later_writes = report_later_writes(&source, imported, clients_started, false).await;
     let checked = match compared {
         Some(Some(same)) => format!("; {} keys are the same in both", HumanCount(same)),
         Some(None) => "; the etcd has compacted this revision, so the keys were not compared".to_owned(),
@@ -225,14 +225,19 @@ async fn check(
         Err(BackupError::Compacted { .. }) => return Ok(None),
         compared => compared?,
     };
+    same_keys(&compared, &reach.keyspace).map(Some)
+}
+
+/// Fails if any differ.
+pub(super) fn same_keys(compared: &Compared, keyspace: &str) -> Result<u64, Error> {
     if compared.different == 0 {
-        return Ok(Some(compared.same));
+        return Ok(compared.same);
     }
     let examples = compared.examples.iter().map(|key| key.escape_ascii().to_string());
     Err(Error::Data(format!(
-        "{} keys of {} are not as in the etcd, such as {}\n  do not use it; unless another etcd has taken the address meanwhile, report this",
+        "{} keys of {} are not as in the source, such as {}\n  do not use it; unless another etcd has taken the address meanwhile, report this",
         compared.different,
-        reach.keyspace,
+        keyspace,
         examples.collect::<Vec<_>>().join(", ")
     )))
 }

@@ -33,7 +33,7 @@ pub(super) fn may_concern(data: &Data) -> bool {
     match data {
         Data::Backup(args) => !args.list && !args.check && args.delete_history.is_none() && !has_address(&args.members),
         Data::Restore(args) => !has_address(&args.members),
-        Data::Import(_) | Data::Export(_) => false,
+        Data::Import(_) | Data::Migrate(_) | Data::Export(_) => false,
     }
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn run(data: Data, kubernetes: &Kubernetes) -> Result<(), Error
     match data {
         Data::Backup(args) => backup(&args, kubernetes).await,
         Data::Restore(args) => restore(&args, kubernetes).await,
-        Data::Import(_) | Data::Export(_) => Err(Error::DataInKubernetes),
+        Data::Import(_) | Data::Migrate(_) | Data::Export(_) => Err(Error::DataInKubernetes),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `althing backup`, `restore`, `import` and `export`: whole keyspaces, with progress, from and to any cluster that this
+//! `althing backup`, `restore`, `import`, `migrate` and `export`: whole keyspaces, with progress, from and to any cluster that this
 //! machine reaches. `althing-backup` does the work.
 
 pub(crate) mod args;
@@ -12,6 +12,7 @@ mod in_kubernetes;
 mod load;
 mod load_all;
 mod meter;
+mod migrate;
 mod notes;
 mod reach;
 mod replace;
@@ -49,6 +50,7 @@ pub(crate) async fn run(data: Data, place: &common::Place, plugin: bool) -> Resu
         Data::Backup(args) => save::backup(args, here).await,
         Data::Restore(args) => stages.guard(Box::pin(load::restore(args, here, &stages))).await,
         Data::Import(args) => import::run(args, here, &stages).await,
+        Data::Migrate(args) => Box::pin(migrate::run(&args, here)).await,
         Data::Export(args) => save::export(args, here).await.map_err(Into::into),
     };
     ended.map_err(failure::Failure::report)

@@ -12,7 +12,7 @@ use althing_backup::tls::Tls;
 use althing_crds::names::DEFAULT_KEYSPACE;
 use tonic::transport::Channel;
 
-use super::args::Members;
+use super::args::{Members, SourceLogin};
 use crate::args::Place;
 use crate::error::Error;
 use crate::kv::{Server, cause, configure, endpoint, healthiest};
@@ -155,16 +155,16 @@ impl Reach {
     }
 
     /// The etcd that an import reads.
-    pub(super) fn etcd(args: &super::args::Import) -> Result<Reach, Error> {
+    pub(super) fn etcd(clients: Vec<String>, login: &SourceLogin, server_name: Option<String>) -> Result<Reach, Error> {
         Ok(Reach {
-            clients: args.from.split(',').map(str::to_owned).collect(),
+            clients,
             admins: Vec::new(),
             admin_pool: Arc::default(),
             as_admin: false,
             keyspace: DEFAULT_KEYSPACE.to_owned(),
             host: None,
-            certificates: Certificates::read([&args.from_cacert, &args.from_cert, &args.from_key], None)?,
-            user: args.from_user.clone(),
+            certificates: Certificates::read([&login.from_cacert, &login.from_cert, &login.from_key], server_name)?,
+            user: login.from_user.clone(),
         })
     }
 

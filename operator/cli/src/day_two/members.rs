@@ -9,6 +9,7 @@ use std::time::Duration;
 use althing_admin::conditions::{Conditions, RETRY_PATH};
 use althing_admin::disruption::{self, DisruptionReport};
 use althing_admin::history::{History, HistoryQuery};
+use althing_admin::migration::{DEPARTURE_PATH, Departure, DepartureAction};
 use althing_admin::tenants::{self, DeletionRequest, TenantList};
 use althing_admin::{NodeStatus, Problem, ShardList, TransferLeaderRequest, paths};
 use althing_crds::{RaftCluster, names};
@@ -350,6 +351,14 @@ impl Member {
     pub(super) async fn purge(&self, uid: &str) -> Result<(), String> {
         let request = serde_json::to_vec(&DeletionRequest::default()).map_err(|error| error.to_string())?;
         self.call(Method::PUT, &tenants::DELETION_PATH.replace("{uid}", uid), request)
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn forget(&self, left: &Departure) -> Result<(), String> {
+        let request =
+            serde_json::to_vec(&DepartureAction::Forget(left.operation)).map_err(|error| error.to_string())?;
+        self.call(Method::POST, &DEPARTURE_PATH.replace("{name}", &left.keyspace), request)
             .await
             .map(drop)
     }

@@ -35,24 +35,32 @@ async fn read<'a>(members: &'a Members, cluster: &str) -> Result<(&'a Member, Te
 pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster) -> Result<(), Error> {
     let members = Members::find(place, cluster, Purpose::Read).await?;
     let (_, listed) = read(&members, &args.cluster).await?;
-    let rows = listed.tenants.iter().map(|tenant| {
-        let purge_at = tenant
-            .purge_at
-            .and_then(|at| Timestamp::from_second(at.cast_signed()).ok());
-        vec![
-            plain(&tenant.name),
-            plain(&tenant.uid),
-            plain(format!("{:?}", tenant.phase)),
-            plain(state_id(&listed.cluster, tenant.keyspace_id)),
-            plain(tenant.port.map(|port| port.to_string()).unwrap_or_default()),
-            plain(purge_at.map(|at| at.to_string()).unwrap_or_default()),
-        ]
+    let left = listed.departures.iter().map(|left| {
+        let phase = format!("{:?} to {}", left.phase, left.to_name);
+        Vec::from([left.keyspace.as_str(), &left.uid, &phase, "", "", ""].map(plain))
     });
+    let rows = listed
+        .tenants
+        .iter()
+        .filter(|tenant| listed.departure(&tenant.name).is_none())
+        .map(|tenant| {
+            let purge_at = tenant
+                .purge_at
+                .and_then(|at| Timestamp::from_second(at.cast_signed()).ok());
+            vec![
+                plain(&tenant.name),
+                plain(&tenant.uid),
+                plain(format!("{:?}", tenant.phase)),
+                plain(state_id(&listed.cluster, tenant.keyspace_id)),
+                plain(tenant.port.map(|port| port.to_string()).unwrap_or_default()),
+                plain(purge_at.map(|at| at.to_string()).unwrap_or_default()),
+            ]
+        });
     print(&match args.output {
         Output::Json | Output::Yaml => rendered(args.output, &json!(listed)).map_err(Error::DayTwo)?,
         Output::Table | Output::Wide => paint().table(
             &["KEYSPACE", "UID", "PHASE", "STATE", "PORT", "PURGE-AT"],
-            rows.collect(),
+            rows.chain(left).collect(),
         ),
     })
 }
@@ -61,6 +69,13 @@ pub(super) async fn purge(args: &Purge, place: Where<'_>, cluster: &RaftCluster)
     let members = Members::find(place, cluster, Purpose::Change).await?;
     let Purge { cluster, uid } = args;
     let (leader, listed) = read(&members, cluster).await?;
+    if let Some(left) = listed.departures.iter().find(|left| left.uid == *uid) {
+        leader.forget(left).await.map_err(Error::DayTwo)?;
+        return print_lines(&[format!(
+            "the name {} is free in {cluster}; tenant {uid} stays in {}",
+            left.keyspace, left.to_name
+        )]);
+    }
     let Some(tenant) = listed.tenants.iter().find(|tenant| tenant.uid == *uid) else {
         return Err(Error::DayTwo(format!(
             "{cluster} has no tenant {uid}\n  `althing tenants {cluster}` lists the UIDs"

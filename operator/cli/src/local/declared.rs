@@ -347,7 +347,7 @@ mod tests {
             raftcluster/orders: spec.storage.size can grow but not shrink: volumes cannot be made smaller; write the size that they have or a larger one
             shardlayout/other: spec.clusterRef.name: there is no RaftCluster "nobody" in namespace "default"; declare it in the same file or correct the name
             shardlayout/second: spec.keyspace: "default" has the layout orders already; change or delete orders first
-            shardlayout/orders: spec.clusterRef.name cannot change: a keyspace lives in one cluster; make another ShardLayout
+            shardlayout/orders: spec.clusterRef.name cannot change, except to status.movedTo: first move the keyspace by a migration
         "#]].assert_eq(&(complaints.join("\n") + "\n"));
     }
 }

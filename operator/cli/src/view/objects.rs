@@ -163,7 +163,7 @@ fn layout_table(paint: Paint, layouts: &[ShardLayout], namespaces: bool, wide: b
             let status = layout.status.as_ref();
             let conditions = status.map(|status| status.conditions.as_slice()).unwrap_or_default();
             let mut row = names(&layout.metadata, namespaces);
-            row.push(plain(&layout.spec.cluster_ref.name));
+            row.push(plain(layout.cluster_name()));
             row.push(plain(&layout.spec.keyspace));
             row.push(plain(super::shards::declared_shards(layout)));
             row.push(plain(

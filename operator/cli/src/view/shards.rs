@@ -17,10 +17,7 @@ fn place(layout: &ShardLayout, namespaces: bool) -> Vec<Cell> {
     let namespace = namespaces.then(|| plain(layout.namespace().unwrap_or_default()));
     namespace
         .into_iter()
-        .chain([
-            plain(&layout.spec.cluster_ref.name),
-            cell(Tone::Strong, &layout.spec.keyspace),
-        ])
+        .chain([plain(layout.cluster_name()), cell(Tone::Strong, &layout.spec.keyspace)])
         .collect()
 }
 
@@ -97,7 +94,7 @@ fn listed(layouts: &[ShardLayout], rows: impl Fn(&ShardLayoutStatus) -> Vec<Valu
         let rows = rows(&status_of(layout));
         rows.into_iter().map(|mut row| {
             row["namespace"] = json!(layout.namespace());
-            row["cluster"] = json!(layout.spec.cluster_ref.name);
+            row["cluster"] = json!(layout.cluster_name());
             row["keyspace"] = json!(layout.spec.keyspace);
             row
         })
@@ -110,7 +107,7 @@ fn keyspace_value(layout: &ShardLayout) -> Value {
     let ready = status.conditions.iter().find(|condition| condition.type_ == "Ready");
     json!({
         "namespace": layout.namespace(),
-        "cluster": layout.spec.cluster_ref.name,
+        "cluster": layout.cluster_name(),
         "name": layout.spec.keyspace,
         "layout": layout.metadata.name,
         "desiredShards": layout.spec.shard_bounds().0,

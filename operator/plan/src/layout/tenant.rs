@@ -164,6 +164,15 @@ impl<'a> Binding<'a> {
         let spec = &self.layout.spec;
         let (name, cluster) = (&spec.keyspace, &spec.cluster_ref.name);
         let stuck = |reason, message| Some((LayoutPlan::obstacle(reason, message, true), None));
+        if let Some(left) = self.tenants.departure(name) {
+            return stuck(
+                Reason::Moved,
+                format!(
+                    "tenant {} has moved to cluster {}; delete this layout, and declare it there",
+                    left.uid, left.to_name
+                ),
+            );
+        }
         let Some(named) = self.named else {
             let opens = |(step, _): &(LayoutStep, String)| matches!(step, LayoutStep::Put(request) if !request.loading);
             let uid = spec.tenant_uid.as_ref().filter(|_| planned.steps.iter().any(opens))?;

@@ -46,6 +46,13 @@ async fn target_state(target: &AdminTarget) -> Result<Option<(u32, bool)>, Backu
     Ok(target.status().await?.map(|status| (status.id, status.loading)))
 }
 
+pub(in crate::backup) async fn raise_checked(fence: &EtcdFence) -> Result<(), Failure> {
+    fence.raise().await?;
+    let why =
+        "the fence does not hold: something grants the permissions again, or a role has two that begin at the same key";
+    fence.holds().await?.then_some(()).ok_or_else(|| Failure::new(why))
+}
+
 fn undo_lines(fence: &EtcdFence) -> String {
     fence.undo_commands().join("\n    ")
 }
@@ -65,13 +72,7 @@ impl FenceGuard {
             "fences the etcd; to undo that, run this with its endpoint and login:\n    {}",
             undo_lines(fence)
         ));
-        fence.raise().await?;
-        if fence.holds().await? {
-            return Ok(());
-        }
-        Err(Failure::new(
-            "the fence does not hold: something grants the permissions again, or a role has two that begin at the same key",
-        ))
+        raise_checked(fence).await
     }
 
     /// Call this before the step after which the keyspace may serve.
@@ -108,10 +109,11 @@ impl FenceGuard {
 
 /// Warns of changes at the source between the imported revision and the end of `until`. Returns their number; `None` if that is
 /// unknown. It watches meanwhile, because others may compact the source.
-pub(super) async fn report_later_writes(
+pub(in crate::backup) async fn report_later_writes(
     source: &EtcdSource,
     imported: Revision,
     until: impl Future<Output = ()>,
+    ends_at_first: bool,
 ) -> Option<u64> {
     let (mut count, mut first, (report, mut through)) = (0, None::<Change>, watch::channel(imported));
     let follow = async {
@@ -121,6 +123,9 @@ pub(super) async fn report_later_writes(
             count += next.batch.changes.len() as u64;
             first = first.take().or(next.batch.changes.into_iter().next());
             report.send_replace(next.through);
+            if ends_at_first && count > 0 {
+                return Some(());
+            }
         }
     };
     let reach_head = async {

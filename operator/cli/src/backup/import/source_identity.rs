@@ -11,17 +11,17 @@ use super::super::failure::Failure;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The etcd as it was when its keys had been read.
-pub(super) struct SourceIdentity<'a> {
-    pub(super) source: &'a EtcdSource,
-    pub(super) cluster: String,
-    pub(super) witness: Option<Witness>,
-    pub(super) through: i64,
+pub(in crate::backup) struct SourceIdentity<'a> {
+    pub(in crate::backup) source: &'a EtcdSource,
+    pub(in crate::backup) cluster: String,
+    pub(in crate::backup) witness: Option<Witness>,
+    pub(in crate::backup) through: i64,
     /// How to begin anew.
-    pub(super) advice: &'a str,
+    pub(in crate::backup) advice: &'a str,
 }
 
 impl SourceIdentity<'_> {
-    pub(super) async fn check(&self) -> Result<(), Failure> {
+    pub(in crate::backup) async fn check(&self) -> Result<(), Failure> {
         let mut is_other = self.source.head().await?.cluster != self.cluster;
         if let Some(witness) = self.witness.as_ref().filter(|_| !is_other) {
             is_other = witness.contradicts(self.source, self.through).await?;
@@ -35,7 +35,7 @@ impl SourceIdentity<'_> {
         Ok(())
     }
 
-    pub(super) async fn until_lost(&self) -> Failure {
+    pub(in crate::backup) async fn until_lost(&self) -> Failure {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             if let Err(failure) = self.check().await {

@@ -40,13 +40,14 @@ const LOG_BYTES: usize = 4 << 20;
 const LOGS_MAX: usize = 64;
 
 /// The objects that are read: API, resource, and whether labels select those of a cluster.
-const OBJECTS: [(&str, &str, bool); 12] = [
+const OBJECTS: [(&str, &str, bool); 13] = [
     ("/apis/althing.dev/v1alpha1", "raftclusters", false),
     ("/apis/althing.dev/v1alpha1", "shardlayouts", false),
     ("/apis/althing.dev/v1alpha1", "raftbackups", false),
     ("/apis/althing.dev/v1alpha1", "raftbackupschedules", false),
     ("/apis/althing.dev/v1alpha1", "raftrestores", false),
     ("/apis/althing.dev/v1alpha1", "raftrecoveries", false),
+    ("/apis/althing.dev/v1alpha1", "keyspacemigrations", false),
     ("/api/v1", "pods", true),
     ("/api/v1", "persistentvolumeclaims", true),
     ("/api/v1", "services", true),
@@ -82,7 +83,10 @@ fn concerns(resource: &str, object: &Value, cluster: &str) -> bool {
         "raftrecoveries" => &object["spec"]["cluster"],
         _ => &object["spec"]["clusterRef"]["name"],
     };
-    name.as_str() == Some(cluster)
+    name == cluster
+        || ["movedTo", "sourceCluster", "targetCluster"]
+            .iter()
+            .any(|field| object["status"][field] == cluster)
 }
 
 /// A log of a container.

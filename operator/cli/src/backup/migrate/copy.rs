@@ -1,0 +1,192 @@
+//! What all migrations do before their switch: copy, compare, follow, and say how far they are.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use althing_admin::migration::{MigrationProgress, MoverPhase, SwitchRequest};
+use althing_admin::staging::StageRequest;
+use althing_admin::tenants::OrderState;
+use althing_backup::source::etcd::EtcdSource;
+use althing_backup::target::stage::Stage;
+use althing_backup::work::Progress;
+use althing_backup::work::import::Import;
+use althing_backup::{Revision, Source};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::Migration;
+use crate::backup::failure::Failure;
+use crate::backup::import::same_keys;
+use crate::backup::import::source_identity::SourceIdentity;
+use crate::backup::meter::Meter;
+use crate::backup::stages::new_key;
+
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+const LAG_INTERVAL: Duration = Duration::from_secs(2);
+/// Writes are stopped only after the copy has caught up within this time: they would wait as long.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+/// For how long an etcd without a fence must have had no change. Kubernetes' controllers renew their leases more often.
+const QUIET_MIN: Duration = Duration::from_secs(3);
+
+pub(super) fn describe(phase: MoverPhase) -> &'static str {
+    match phase {
+        MoverPhase::Copying => "copies the keys",
+        MoverPhase::Comparing => "compares the keys",
+        MoverPhase::Following => "all keys are the same, and changes follow",
+        MoverPhase::AwaitingQuiet => "the etcd is still written to, so the switch waits: stop its clients",
+        MoverPhase::Switching | _ => "switches",
+    }
+}
+
+/// A copy that has caught up, and is to switch now.
+pub(super) struct ReadyCopy<'a> {
+    pub(super) work: Import<'a>,
+    pub(super) stage: &'a Stage,
+    pub(super) load: u32,
+    pub(super) port: Option<u16>,
+}
+
+impl Migration<'_> {
+    /// Returns the revision that `switch` returns, and the last progress. `needs_quiet`: nothing stops the source's writes.
+    pub(super) async fn copy(
+        &self,
+        source: &EtcdSource,
+        mut request: StageRequest,
+        needs_quiet: bool,
+        switch: impl AsyncFnOnce(ReadyCopy<'_>) -> Result<Revision, Failure>,
+    ) -> Result<(Revision, MigrationProgress), Failure> {
+        (request.keyspace, request.key, request.order) =
+            (self.reach.keyspace.clone(), new_key()?, self.order(OrderState::Open));
+        if let Some(order) = &request.order {
+            self.target.record(order).await?;
+        }
+        let (stage, meter, cluster) = (
+            Stage::new(self.reach.target()?),
+            Meter::new("loading"),
+            source.head().await?.cluster,
+        );
+        let load = stage.open(&request).await?.id;
+        self.load.set(Some(load));
+        let (progress, through) = (
+            watch::Sender::new(MigrationProgress::default()),
+            watch::Sender::new(Revision(0)),
+        );
+        progress.send_modify(|progress| progress.load = load);
+        let enter = |phase: MoverPhase| {
+            if progress.send_if_modified(|progress| std::mem::replace(&mut progress.phase, phase) != phase) {
+                meter.say(describe(phase));
+            }
+        };
+        let report = |loaded: Progress| {
+            meter.show(loaded);
+            through.send_replace(loaded.through);
+            progress.send_modify(|progress| (progress.changes, progress.bytes) = (loaded.changes, loaded.bytes));
+        };
+        let (witness, (permit, mut permitted)) = (Mutex::default(), watch::channel(None));
+        let steps = async {
+            let mut work = Import::begin(source, &stage, None, &report, &|_| {}).await?;
+            work.keep_witness(&witness);
+            work.keys().await?;
+            enter(MoverPhase::Comparing);
+            let compared = work
+                .compare(&stage, |found| {
+                    progress.send_modify(|progress| progress.compared = found.same)
+                })
+                .await?;
+            same_keys(&compared, &self.reach.keyspace)?;
+            enter(MoverPhase::Following);
+            let witness = witness.lock().ok().and_then(|witness| witness.clone());
+            let identity = SourceIdentity {
+                source,
+                cluster,
+                witness,
+                through: work.through().0,
+                advice: "begin again",
+            };
+            let order: SwitchRequest = loop {
+                tokio::select! {
+                    followed = work.follow(async { drop(permitted.wait_for(Option::is_some).await) }) => followed?,
+                    failure = identity.until_lost() => return Err(failure),
+                }
+                identity.check().await?;
+                let before = progress.borrow().changes;
+                if needs_quiet {
+                    work.follow(sleep(QUIET_MIN)).await?;
+                }
+                let began = Instant::now();
+                work.hurry().await?;
+                if needs_quiet && progress.borrow().changes != before {
+                    enter(MoverPhase::AwaitingQuiet);
+                } else if let Some(order) = permitted.borrow().filter(|_| began.elapsed() <= CATCH_UP_MAX) {
+                    break order;
+                }
+            };
+            enter(MoverPhase::Switching);
+            switch(ReadyCopy {
+                work,
+                stage: &stage,
+                load,
+                port: order.port.or(self.args.port),
+            })
+            .await
+        };
+        let revision = tokio::select! {
+            biased;
+            switched = Box::pin(steps) => switched?,
+            failure = self.report(&progress, &permit) => return Err(failure),
+            failure = measure_lag(source, &through, &progress) => return Err(failure),
+        };
+        Ok((revision, *progress.borrow()))
+    }
+
+    /// Tells the target the progress, and hears whether to switch. Ends if the load is gone before its switch.
+    async fn report(
+        &self,
+        progress: &watch::Sender<MigrationProgress>,
+        permit: &watch::Sender<Option<SwitchRequest>>,
+    ) -> Failure {
+        loop {
+            let sent = *progress.borrow();
+            let load = self
+                .target
+                .report(sent)
+                .await
+                .map(|state| state.load.filter(|load| load.id == sent.load));
+            // In other phases the next step finds out, with the cause.
+            let is_waiting = matches!(
+                progress.borrow().phase,
+                MoverPhase::Following | MoverPhase::AwaitingQuiet
+            );
+            if is_waiting && matches!(load, Ok(None)) {
+                return Failure::new(
+                    "the target has dropped the load: it was cancelled, or a member has no room for it",
+                );
+            }
+            let automatic = (!self.args.manual).then(SwitchRequest::default);
+            permit.send_replace(
+                load.ok()
+                    .flatten()
+                    .filter(|load| load.is_settled)
+                    .and_then(|load| load.switch.or(automatic)),
+            );
+            sleep(REPORT_INTERVAL).await;
+        }
+    }
+}
+
+/// Ends if the source is lost before the switch.
+async fn measure_lag(
+    source: &EtcdSource,
+    through: &watch::Sender<Revision>,
+    progress: &watch::Sender<MigrationProgress>,
+) -> Failure {
+    loop {
+        sleep(LAG_INTERVAL).await;
+        match source.head().await {
+            Ok(head) => progress
+                .send_modify(|progress| progress.lag = (head.revision.0 - through.borrow().0).max(0).unsigned_abs()),
+            Err(_) if progress.borrow().phase == MoverPhase::Switching => {}
+            Err(error) => return error.into(),
+        }
+    }
+}

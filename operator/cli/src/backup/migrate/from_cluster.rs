@@ -1,0 +1,198 @@
+//! Moves a tenant between two clusters, by the protocol of `althing_admin::migration`.
+
+use std::time::Duration;
+
+use althing_admin::KeyspaceRequest;
+use althing_admin::migration::{
+    DepartureAction, DeparturePhase, FREEZE_SECONDS_MAX, MigrationState, PreparationAction,
+};
+use althing_admin::staging::{FreezeRequest, StageRequest};
+use althing_admin::tenants::{OrderState, TenantPhase, parse_state_id, state_id};
+use althing_backup::Source;
+use althing_backup::target::admin::{AdminTarget, settings};
+use indicatif::HumanCount;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::json;
+
+use super::copy::ReadyCopy;
+use super::{Migration, SwitchNote, of_other_source, supported};
+use crate::backup::failure::Failure;
+use crate::backup::reach::Reach;
+use crate::backup::tell;
+
+fn is_handed_over(state: &MigrationState, operation: u64) -> bool {
+    state
+        .departure
+        .as_ref()
+        .is_some_and(|departure| departure.operation == operation && departure.phase != DeparturePhase::Frozen)
+}
+
+fn freeze_ended() -> Failure {
+    Failure::new(format!(
+        "the source has thawed the keyspace, as it does if a switch takes more than {FREEZE_SECONDS_MAX} s"
+    ))
+}
+
+/// Tells the source what has become of a load that is not under way any more.
+pub(super) async fn settle_departure(source: &AdminTarget, target: &AdminTarget) -> Result<(), Failure> {
+    let Some(departure) = source.migration().await?.departure else {
+        return Ok(());
+    };
+    let state = target.migration().await?;
+    let Some((_, load)) = parse_state_id(&departure.to).filter(|(cluster, _)| *cluster == state.cluster) else {
+        return Ok(());
+    };
+    if departure.phase == DeparturePhase::Frozen && state.load.is_none_or(|present| present.id != load) {
+        source.depart(DepartureAction::Thaw(departure.operation)).await?;
+    } else if departure.phase == DeparturePhase::HandedOver
+        && state
+            .tenant
+            .is_some_and(|tenant| tenant.uid == departure.uid && tenant.keyspace_id >= load)
+    {
+        source.depart(DepartureAction::Confirm(departure.operation)).await?;
+    }
+    Ok(())
+}
+
+/// The tenant's settings at the member that has answered last, which is the leader.
+async fn layout(source: &AdminTarget, port: Option<u16>) -> Result<KeyspaceRequest, Failure> {
+    let present = source
+        .status()
+        .await?
+        .map(settings)
+        .ok_or_else(|| Failure::new("the source has dropped the keyspace"))?;
+    Ok(KeyspaceRequest {
+        port: port.or(present.port),
+        ..present
+    })
+}
+
+impl Migration<'_> {
+    /// Has the source decide about a prepared load, and swaps or aborts that.
+    pub(super) async fn decide(&self, from: &Reach, load: u32, cluster: &str, operation: u64) -> Result<(), Failure> {
+        let source = from.target()?;
+        if source.migration().await?.cluster != cluster {
+            return Err(of_other_source(cluster));
+        }
+        if is_handed_over(&source.depart(DepartureAction::Thaw(operation)).await?, operation) {
+            self.target.swap_prepared(load).await?;
+        } else {
+            self.target.prepare(PreparationAction::Abort(load)).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn move_tenant(&self, from: &Reach) -> Result<(), Failure> {
+        let (keyspace, admin) = (&self.reach.keyspace, from.target()?);
+        // The mover that has brought it to the source may have died before its last step.
+        settle_departure(&self.target, &admin).await?;
+        let (there, here) = (supported(&admin).await?, self.target.migration().await?);
+        if there.cluster == here.cluster {
+            return Err(Failure::refusal("source and target are the same cluster"));
+        }
+        let left = there
+            .departure
+            .filter(|departure| departure.phase != DeparturePhase::Frozen);
+        let present = here
+            .tenant
+            .as_ref()
+            .filter(|tenant| tenant.phase != TenantPhase::Dropping);
+        if self.is_in(&here, OrderState::Done)
+            || left
+                .as_ref()
+                .zip(present)
+                .is_some_and(|(left, present)| left.uid == present.uid)
+        {
+            return Ok(tell(
+                self.args.output,
+                &format!("{keyspace} has moved already"),
+                &json!({"keyspace": keyspace, "switched": true}),
+            )?);
+        }
+        let Some(tenant) = there.tenant.filter(|tenant| tenant.phase == TenantPhase::Live) else {
+            let gone = left
+                .map(|left| format!(": it has left for cluster {}", left.to_name))
+                .unwrap_or_default();
+            return Err(Failure::new(format!("the source serves no keyspace {keyspace}{gone}")));
+        };
+        if let Some(other) = present {
+            return Err(Failure::new(format!(
+                "the target has a keyspace {keyspace} already, of tenant {}\n  a move creates it: delete and purge that one, or choose another cluster",
+                other.uid
+            )));
+        }
+        let mut source = from.source().await?;
+        let (head, _) = source.pin_tenant().await?;
+        if (&head.cluster, head.keyspace_id) != (&there.cluster, Some(tenant.keyspace_id)) {
+            return Err(Failure::new(
+                "the source's client and admin endpoints lead to different keyspaces",
+            ));
+        }
+        let (mut request, mut first) = (StageRequest::default(), layout(&admin, self.args.port).await?);
+        if first.client_authorities.is_some() && self.args.members.cacert.is_none() {
+            return Err(Failure::refusal(format!(
+                "{keyspace} has client CAs, so its target needs TLS"
+            )));
+        }
+        // A port that is taken is refused before the copy, unless the switch may still name another.
+        first.port.take_if(|_| self.args.manual);
+        (request.uid, request.is_move, request.layout) = (Some(tenant.uid.clone()), true, Some(first));
+        let switch = async |ReadyCopy {
+                                mut work,
+                                stage,
+                                load,
+                                port,
+                            }: ReadyCopy<'_>| {
+            // A lessor cannot begin its term in a frozen keyspace.
+            source.leases().await?;
+            work.hurry().await?;
+            let name = self.args.target_name.as_ref().or(self.args.members.cluster.as_ref());
+            let freeze = DepartureAction::Freeze {
+                from: state_id(&there.cluster, tenant.keyspace_id),
+                to: state_id(&here.cluster, load),
+                to_name: name.unwrap_or(&here.cluster).clone(),
+            };
+            let operation = admin
+                .depart(freeze)
+                .await?
+                .departure
+                .ok_or_else(freeze_ended)?
+                .operation;
+            let prepare = async {
+                let note = json!(SwitchNote::Cluster {
+                    id: there.cluster.clone(),
+                    operation
+                })
+                .to_string();
+                let layout = Some(Box::new(layout(&admin, port).await?));
+                self.target
+                    .prepare(PreparationAction::Prepare { id: load, note, layout })
+                    .await?;
+                work.hurry().await?;
+                let imported = work.finish_move(Timestamp::now().as_duration().unsigned_abs()).await?;
+                // It has nothing to freeze, and checks all that the swap needs.
+                stage.freeze(FreezeRequest::default()).await?;
+                Ok::<_, Failure>(imported.revision)
+            };
+            let revision = tokio::time::timeout(Duration::from_secs(FREEZE_SECONDS_MAX), prepare)
+                .await
+                .map_err(|_| freeze_ended())??;
+            if !is_handed_over(&admin.depart(DepartureAction::HandOver(operation)).await?, operation) {
+                return Err(freeze_ended());
+            }
+            stage.swap(revision).await?;
+            admin.depart(DepartureAction::Confirm(operation)).await?;
+            Ok(revision)
+        };
+        let (revision, progress) = self.copy(&source, request, false, switch).await?;
+        let sentence = format!(
+            "{keyspace} has moved, and goes on from revision {revision}; {} keys were the same in both clusters",
+            HumanCount(progress.compared)
+        );
+        let fields = json!({
+            "keyspace": keyspace, "switched": true, "revision": revision.0, "changes": progress.changes, "bytes": progress.bytes,
+            "compared": progress.compared,
+        });
+        Ok(tell(self.args.output, &sentence, &fields)?)
+    }
+}

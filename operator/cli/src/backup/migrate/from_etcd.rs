@@ -1,0 +1,123 @@
+//! Moves a tenant in from an etcd. Its keyspace refuses clients until the switch, and the load's note has the fence.
+
+use std::time::Duration;
+
+use althing_admin::migration::{MigrationProgress, PreparationAction};
+use althing_admin::staging::{FreezeRequest, StageRequest};
+use althing_admin::tenants::OrderState;
+use althing_backup::source::etcd::EtcdSource;
+use althing_backup::source::fence::{EtcdFence, FenceRecord};
+use althing_backup::target::admin::settings;
+use althing_backup::{Revision, Source};
+use serde_json::json;
+
+use super::copy::ReadyCopy;
+use super::{Migration, SwitchNote, of_other_source};
+use crate::backup::failure::Failure;
+use crate::backup::import::cutover::{raise_checked, report_later_writes};
+use crate::backup::reach::Reach;
+use crate::backup::stages::swap_unsaved;
+use crate::backup::tell;
+
+impl Migration<'_> {
+    async fn etcd(&self, from: &Reach) -> Result<EtcdSource, Failure> {
+        Ok(from
+            .source()
+            .await?
+            .with_prefix(self.args.prefix.clone().unwrap_or_default().into()))
+    }
+
+    /// Aborts a prepared load, and lifts its fence, unless it is swapped in.
+    pub(super) async fn lift(&self, from: &Reach, load: u32, cluster: &str, fence: FenceRecord) -> Result<(), Failure> {
+        let state = self.target.prepare(PreparationAction::Abort(load)).await?;
+        if state.load.is_some_and(|aborted| aborted.id == load) && fence != FenceRecord::default() {
+            let source = self.etcd(from).await?;
+            if source.head().await?.cluster != cluster {
+                return Err(of_other_source(cluster));
+            }
+            EtcdFence::recorded(&source, fence).lift().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn import(&self, from: &Reach) -> Result<(), Failure> {
+        let (keyspace, state, source) = (
+            &self.reach.keyspace,
+            self.target.migration().await?,
+            self.etcd(from).await?,
+        );
+        let (revision, progress) = if self.is_in(&state, OrderState::Done) {
+            (Revision(state.loaded_revision), None)
+        } else {
+            self.take_over(&source)
+                .await
+                .map(|(revision, progress)| (revision, Some(progress)))?
+        };
+        if self.args.watch_source > 0 {
+            eprintln!(
+                "{keyspace} serves; the etcd is watched for {} s",
+                self.args.watch_source
+            );
+        }
+        let until = tokio::time::sleep(Duration::from_secs(self.args.watch_source));
+        let fields = json!({
+            "keyspace": keyspace, "switched": true, "revision": revision.0, "fenced": self.args.fence,
+            "changes": progress.map(|progress| progress.changes), "bytes": progress.map(|progress| progress.bytes),
+            "compared": progress.map(|progress| progress.compared),
+            "laterWrites": report_later_writes(&source, revision, until, true).await,
+        });
+        let sentence = format!(
+            "{keyspace} has the keys and leases of the etcd, but not its users, and goes on from revision {revision}"
+        );
+        Ok(tell(self.args.output, &sentence, &fields)?)
+    }
+
+    async fn take_over(&self, source: &EtcdSource) -> Result<(Revision, MigrationProgress), Failure> {
+        let (keyspace, head) = (&self.reach.keyspace, source.preflight().await?);
+        if head.keyspace_id.is_some() {
+            return Err(Failure::refusal(
+                "the source is no etcd, but a keyspace of Althing\n  name its cluster, with --from-cluster or --from-admin",
+            ));
+        }
+        let plan_fence = async || {
+            if self.args.fence {
+                EtcdFence::plan(source).await
+            } else {
+                Ok(EtcdFence::recorded(source, FenceRecord::default()))
+            }
+        };
+        plan_fence().await?;
+        let mut layout = self
+            .target
+            .status()
+            .await?
+            .map_or_else(|| self.target.request.clone(), settings);
+        layout.port = self.args.port.or(layout.port);
+        let mut request = StageRequest::default();
+        request.replaces = Some(self.target.close(layout).await?.id);
+        let switch = async |ReadyCopy {
+                                mut work, stage, load, ..
+                            }: ReadyCopy<'_>| {
+            let fence = plan_fence().await?;
+            let note = json!(SwitchNote::Etcd {
+                id: head.cluster.clone(),
+                fence: fence.record()
+            })
+            .to_string();
+            self.target
+                .prepare(PreparationAction::Prepare {
+                    id: load,
+                    note,
+                    layout: None,
+                })
+                .await?;
+            raise_checked(&fence).await?;
+            work.hurry().await?;
+            work.finish().await?;
+            let mut freeze = FreezeRequest::default();
+            freeze.keep_users = true;
+            swap_unsaved(stage, freeze, keyspace).await
+        };
+        self.copy(source, request, !self.args.fence, switch).await
+    }
+}

@@ -1,0 +1,329 @@
+//! Plans one `KeyspaceMigration`. Its order in the target cluster says whether it has switched, so the status may be lost at any time.
+
+use althing_admin::migration::{DeparturePhase, IncomingLoad, MigrationState, MoverPhase};
+use althing_admin::tenants::{OrderState, parse_state_id, state_id};
+use althing_crds::MigrationPhase;
+
+use crate::backup::run::JobSeen;
+use crate::layout::Obstacle;
+use crate::{ConditionKind, ConditionState, ConditionStatus, Reason};
+
+/// The observed state.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct MigrationObserved {
+    /// The id of its order.
+    pub order: String,
+    /// Whether it is being deleted.
+    pub deleting: bool,
+    /// Whether it may switch.
+    pub may_switch: bool,
+    /// Why it can neither begin nor switch.
+    pub obstacle: Option<Obstacle>,
+    /// What the target knows; `None` if it does not answer.
+    pub target: Option<MigrationState>,
+    /// The same for a source that is a cluster.
+    pub source: Option<MigrationState>,
+    /// Whether the layout still means the source.
+    pub is_layout_at_source: bool,
+    /// `None`: there is none.
+    pub job: Option<JobSeen>,
+    /// What the Job has reported of an etcd.
+    pub later_writes: Option<i64>,
+}
+
+/// A step. Each is safe to repeat.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum MigrationStep {
+    /// Have a Job that copies.
+    Copy,
+    /// The same, and let it switch.
+    Switch,
+    /// Swap in this load, whose tenant the source has handed over.
+    Swap(u32),
+    /// Have the layout follow its tenant.
+    Redirect,
+    /// Tell the source that the tenant of this freeze has arrived.
+    Confirm(u64),
+    /// Have a Job that finishes or undoes a switch that has begun.
+    Undo,
+    /// Spend the order, which drops its load.
+    SpendOrder,
+    /// Delete the Job, and remove the finalizer.
+    Release,
+}
+
+/// What to do now, and what to say.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct MigrationPlan {
+    /// The next step.
+    pub step: Option<MigrationStep>,
+    /// `None`: it is unknown.
+    pub phase: Option<MigrationPhase>,
+    /// The reason of its conditions.
+    pub state: Obstacle,
+}
+
+/// A state that passes, or with `stuck` needs a person.
+#[must_use]
+pub fn state(reason: Reason, message: impl Into<String>, stuck: bool) -> Obstacle {
+    Obstacle {
+        reason: reason.word(),
+        message: message.into(),
+        stuck,
+    }
+}
+
+impl MigrationPlan {
+    /// One without a step.
+    #[must_use]
+    pub fn new(phase: Option<MigrationPhase>, state: Obstacle) -> Self {
+        Self {
+            step: None,
+            phase,
+            state,
+        }
+    }
+
+    /// Ready, Progressing and Degraded.
+    #[must_use]
+    pub fn conditions(&self) -> Vec<ConditionState> {
+        let (is_complete, Obstacle { reason, message, stuck }) =
+            (self.phase == Some(MigrationPhase::Complete), &self.state);
+        let kinds = [
+            (ConditionKind::Ready, is_complete),
+            (ConditionKind::Progressing, !is_complete && !stuck),
+            (ConditionKind::Degraded, *stuck),
+        ];
+        Vec::from(kinds.map(|(kind, holds)| ConditionState {
+            kind,
+            status: if holds {
+                ConditionStatus::True
+            } else {
+                ConditionStatus::False
+            },
+            reason: (*reason).to_owned(),
+            message: message.clone(),
+        }))
+    }
+}
+
+impl MigrationObserved {
+    /// Its own load.
+    #[must_use]
+    pub fn load(&self) -> Option<&IncomingLoad> {
+        self.target
+            .as_ref()?
+            .load
+            .as_ref()
+            .filter(|load| load.order.as_ref() == Some(&self.order))
+    }
+
+    /// Its order's state, once that is recorded.
+    #[must_use]
+    pub fn outcome(&self) -> Option<OrderState> {
+        Some(
+            self.target
+                .as_ref()?
+                .orders
+                .iter()
+                .find(|order| order.id == self.order)?
+                .state,
+        )
+    }
+
+    fn trouble(&self) -> Option<Obstacle> {
+        let (JobSeen::Running { trouble: Some(message) } | JobSeen::Failed { message }) = self.job.as_ref()? else {
+            return None;
+        };
+        Some(state(Reason::JobFailing, message, true))
+    }
+
+    /// The plan once the target serves the tenant's clients.
+    #[must_use]
+    pub fn completed(&self) -> MigrationPlan {
+        let later = self.later_writes.filter(|count| *count > 0).map(|_| {
+            let message = "the target serves, but keys have changed in the etcd after the switch, and those changes stay behind. The Job's log names the first; unless a lease has expired, stop its writer";
+            state(Reason::LaterWrites, message, true)
+        });
+        MigrationPlan {
+            step: self.deleting.then_some(MigrationStep::Release),
+            phase: Some(MigrationPhase::Complete),
+            state: later.unwrap_or_else(|| state(Reason::Complete, "the target serves", false)),
+        }
+    }
+
+    /// Decides what to do now.
+    #[must_use]
+    pub fn plan(&self) -> MigrationPlan {
+        let plan = |step, phase, state| MigrationPlan {
+            step,
+            phase: Some(phase),
+            state,
+        };
+        let running = |message: &str| state(Reason::Running, message, false);
+        let Some(target) = &self.target else {
+            let silent = || {
+                state(
+                    Reason::NoLeader,
+                    "the target does not answer: see its conditions",
+                    false,
+                )
+            };
+            return MigrationPlan::new(None, self.obstacle.clone().unwrap_or_else(silent));
+        };
+        let departure = self.source.as_ref().and_then(|source| source.departure.as_ref());
+        let handed = departure.filter(|departure| departure.phase == DeparturePhase::HandedOver);
+        match self.outcome() {
+            Some(OrderState::Done) => {
+                let has_arrived = |to: &str| {
+                    parse_state_id(to).is_some_and(|(cluster, id)| {
+                        cluster == target.cluster && target.load.as_ref().is_none_or(|load| load.id != id)
+                    })
+                };
+                // A later migration may have brought the tenant back.
+                let step = if self.is_layout_at_source && target.departure.is_none() && target.tenant.is_some() {
+                    MigrationStep::Redirect
+                } else if let Some(handed) = handed.filter(|handed| has_arrived(&handed.to)) {
+                    MigrationStep::Confirm(handed.operation)
+                } else {
+                    return self.completed();
+                };
+                return plan(
+                    Some(step),
+                    MigrationPhase::Switching,
+                    running("the target has the tenant, and its Service follows"),
+                );
+            }
+            None | Some(OrderState::Open) => {}
+            Some(_) => {
+                return plan(
+                    Some(MigrationStep::Release),
+                    MigrationPhase::Failed,
+                    state(
+                        Reason::Failed,
+                        "it was cancelled, and has changed nothing; make another",
+                        true,
+                    ),
+                );
+            }
+        }
+        if let Some(load) = self.load().filter(|load| load.note.is_some()) {
+            let step = if handed.is_some_and(|handed| handed.to == state_id(&target.cluster, load.id)) {
+                MigrationStep::Swap(load.id)
+            } else if self.deleting {
+                MigrationStep::Undo
+            } else {
+                MigrationStep::Copy
+            };
+            return plan(
+                Some(step),
+                MigrationPhase::Switching,
+                self.trouble()
+                    .unwrap_or_else(|| running("the source's writes may be stopped")),
+            );
+        }
+        if self.deleting {
+            return plan(
+                Some(MigrationStep::SpendOrder),
+                MigrationPhase::Pending,
+                running("it is being cancelled"),
+            );
+        }
+        let switch = if self.may_switch {
+            MigrationStep::Switch
+        } else {
+            MigrationStep::Copy
+        };
+        let (step, phase, told) = match self.load().and_then(|load| Some(load.progress?.phase)) {
+            None => (
+                MigrationStep::Copy,
+                MigrationPhase::Pending,
+                state(Reason::Waiting, "its Job starts, or tries to reach the source", false),
+            ),
+            Some(MoverPhase::Copying) => (
+                MigrationStep::Copy,
+                MigrationPhase::Copying,
+                running("the keys are copied"),
+            ),
+            Some(MoverPhase::Comparing) => (
+                MigrationStep::Copy,
+                MigrationPhase::Comparing,
+                running("the keys are compared"),
+            ),
+            Some(MoverPhase::Following | MoverPhase::AwaitingQuiet) if !self.may_switch => (
+                switch,
+                MigrationPhase::Following,
+                state(
+                    Reason::AwaitingSwitch,
+                    "all keys are the same, and changes follow; to switch, set spec.switch: Automatic",
+                    false,
+                ),
+            ),
+            Some(MoverPhase::Following) => (
+                switch,
+                MigrationPhase::Following,
+                running("it switches once it has caught up"),
+            ),
+            Some(MoverPhase::AwaitingQuiet) => (
+                switch,
+                MigrationPhase::Following,
+                state(
+                    Reason::SourceInUse,
+                    "the etcd is still written to; stop its clients, or set spec.fromEtcd.fence",
+                    false,
+                ),
+            ),
+            Some(_) => (
+                MigrationStep::Copy,
+                MigrationPhase::Switching,
+                running("the switch begins"),
+            ),
+        };
+        match &self.obstacle {
+            Some(obstacle) => plan(None, phase, obstacle.clone()),
+            None => plan(Some(step), phase, self.trouble().unwrap_or(told)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::MigrationStep::*;
+    use super::*;
+    use serde_json::{Value, from_value, json};
+
+    const TARGET: &str = "00000000000000b2";
+
+    #[test]
+    fn a_deleted_migration_stays_until_its_switch_is_finished_or_undone() {
+        let (copying, prepared) = (
+            json!({"id": 5, "order": "o"}),
+            json!({"id": 5, "order": "o", "note": ""}),
+        );
+        for (order, load, departure, to, step) in [
+            ("Open", &copying, "Frozen", 5, SpendOrder),
+            ("Open", &prepared, "Frozen", 5, Undo),
+            ("Open", &prepared, "HandedOver", 4, Undo),
+            ("Open", &prepared, "HandedOver", 5, Swap(5)),
+            ("Done", &Value::Null, "HandedOver", 5, Confirm(9)),
+            ("Done", &Value::Null, "Moved", 5, Release),
+            ("Failed", &Value::Null, "Frozen", 5, Release),
+        ] {
+            let orders = [json!({"keyspace": "blue", "id": "o", "holder": "o", "state": order})];
+            let left = json!({"keyspace": "blue", "uid": "", "to": state_id(TARGET, to), "toName": "", "operation": 9, "phase": departure});
+            let mut observed = MigrationObserved {
+                order: "o".to_owned(),
+                deleting: true,
+                target: from_value(json!({"cluster": TARGET, "orders": orders, "load": load})).unwrap(),
+                source: from_value(json!({"departure": left})).unwrap(),
+                ..MigrationObserved::default()
+            };
+            assert_eq!(observed.plan().step, Some(step));
+            observed.target = None;
+            assert_eq!(observed.plan().step, None);
+        }
+    }
+}

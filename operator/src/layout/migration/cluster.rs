@@ -1,0 +1,184 @@
+//! The two ends of a migration, and whether a tenant can move between them.
+
+use std::sync::Arc;
+
+use althing_admin::migration::MigrationState;
+use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, TlsMode, names};
+use althing_plan::Reason;
+use althing_plan::layout::Obstacle;
+use althing_plan::migration::state;
+use kube::ResourceExt;
+
+use crate::admin::AdminError;
+use crate::apply::namespace_of;
+use crate::certificates::authority_digests;
+use crate::context::Context;
+use crate::error::Error;
+use crate::layout::cache::SharedRecord;
+use crate::layout::snapshot::ClusterSnapshot;
+
+pub(in crate::layout) struct MigrationCluster {
+    pub(super) name: String,
+    pub(super) shared: Arc<SharedRecord>,
+    pub(in crate::layout) snapshot: Arc<ClusterSnapshot>,
+    /// As of now, unlike the snapshot. `None` if no leader answers.
+    pub(in crate::layout) state: Option<MigrationState>,
+}
+
+impl MigrationCluster {
+    pub(in crate::layout) async fn observe(
+        context: &Context,
+        namespace: &str,
+        name: &str,
+        keyspace: &str,
+    ) -> Result<Self, Error> {
+        let shared = context.layout_cache.shared(&format!("{namespace}/{name}"));
+        let snapshot = shared.snapshot.get(context, namespace, name).await?;
+        let mut cluster = Self {
+            name: name.to_owned(),
+            shared,
+            snapshot,
+            state: None,
+        };
+        cluster.state = cluster.read(keyspace).await;
+        Ok(cluster)
+    }
+
+    pub(super) async fn read(&self, keyspace: &str) -> Option<MigrationState> {
+        match self.snapshot.admin.migration(self.leader().ok()?, keyspace).await {
+            // A leader of an earlier release.
+            Err(AdminError::Strange { status: 404, .. }) => Some(MigrationState::default()),
+            state => state.ok(),
+        }
+    }
+
+    pub(super) fn leader(&self) -> Result<&str, Error> {
+        self.snapshot
+            .listeners
+            .leader
+            .as_deref()
+            .ok_or_else(|| Error::Stale("there is no leader to ask".into()))
+    }
+
+    /// Unless it is gone, or being deleted.
+    pub(super) fn raw(&self) -> Option<&RaftCluster> {
+        self.snapshot
+            .cluster
+            .as_ref()
+            .filter(|cluster| cluster.metadata.deletion_timestamp.is_none())
+    }
+
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        let name = &self.name;
+        Some(match (self.raw(), &self.state) {
+            (None, _) => state(
+                Reason::ClusterNotFound,
+                format!("there is no RaftCluster {name} in this namespace, or it is being deleted"),
+                true,
+            ),
+            (Some(raw), _) if raw.spec.paused => state(
+                Reason::Paused,
+                format!("spec.paused of RaftCluster {name} is true"),
+                false,
+            ),
+            _ if self.snapshot.anothers => state(
+                Reason::NotSupported,
+                format!("another installation of the operator has RaftCluster {name}"),
+                true,
+            ),
+            (_, None) => state(
+                Reason::NoLeader,
+                format!("no member of RaftCluster {name} leads its meta group: see its conditions"),
+                false,
+            ),
+            (_, Some(known)) if !known.is_supported => state(
+                Reason::NotSupported,
+                format!("not all members of RaftCluster {name} know migrations; if that lasts, raise its spec.version"),
+                false,
+            ),
+            _ => return None,
+        })
+    }
+
+    /// Digests of its members' CAs; `None` without TLS.
+    fn authorities(&self, context: &Context) -> Option<Vec<String>> {
+        let raw = self.raw().filter(|raw| raw.spec.tls.mode != TlsMode::Disabled)?;
+        let standings = context.standings();
+        let standing = standings.get(&format!("{}/{}", namespace_of(raw), self.name));
+        Some(
+            standing
+                .map(|standing| authority_digests(&standing.trusted))
+                .unwrap_or_default(),
+        )
+    }
+
+    /// Why the tenant of a layout cannot move here.
+    pub(super) fn refusal(&self, context: &Context, layout: &ShardLayout, source: &Self) -> Option<Obstacle> {
+        let (from, to, name, keyspace) = (&source.name, &self.name, layout.name_any(), &layout.spec.keyspace);
+        let is_trusted = match (source.authorities(context), self.authorities(context)) {
+            (Some(trusted), Some(own)) => !own.is_empty() && own.iter().all(|authority| trusted.contains(authority)),
+            (trusted, own) => trusted == own,
+        };
+        let port = layout.spec.port.and_then(|port| u16::try_from(port).ok());
+        let others = context.layouts.of(&namespace_of(layout), to).unwrap_or_default();
+        let rival = others.values().map(|other| &other.claim).find(|claim| {
+            claim.layout != name && (claim.keyspace == *keyspace || (port.is_some() && claim.port == port))
+        });
+        let holder = self
+            .snapshot
+            .tenants
+            .tenants
+            .iter()
+            .find(|tenant| port.is_some() && tenant.port == port && tenant.name != *keyspace);
+        let (reason, message) = if layout.cluster_name() != from {
+            (
+                Reason::Moved,
+                format!(
+                    "the tenant has left {from} for {} by another migration; delete this one",
+                    layout.cluster_name()
+                ),
+            )
+        } else if layout.spec.service.is_none() {
+            (
+                Reason::Invalid,
+                format!(
+                    "the clients of ShardLayout {name} use the address of {from}; add `service: {{}}` to it, and point them at that Service first"
+                ),
+            )
+        } else if !is_trusted {
+            (
+                Reason::NoCommonCA,
+                format!(
+                    "the clients of {from} would not accept the members of {to}: both need the same CA, or no TLS. A new RaftCluster gets it by the annotation {}: {from}",
+                    names::ANNOTATION_CA_FROM
+                ),
+            )
+        } else if let Some(rival) = rival {
+            (
+                Reason::KeyspaceTaken,
+                format!("ShardLayout {} has the keyspace's name or port in {to}", rival.layout),
+            )
+        } else {
+            (
+                Reason::PortTaken,
+                format!("keyspace {} has the layout's spec.port in {to}", holder?.name),
+            )
+        };
+        Some(state(reason, message, true))
+    }
+
+    /// The port that a layout gets here.
+    pub(super) fn port_for(&self, context: &Context, layout: &ShardLayout) -> Option<u16> {
+        if let Some(declared) = layout.spec.port {
+            return u16::try_from(declared).ok();
+        }
+        let namespace = namespace_of(layout);
+        let (layouts, services) = (
+            context.layouts.of(&namespace, &self.name)?,
+            context.services.of(&namespace, &self.name)?,
+        );
+        self.shared
+            .free_port(&layout.name_any(), None, &self.snapshot, &layouts, &services)
+    }
+}

@@ -1,0 +1,442 @@
+//! One reconciliation of a `KeyspaceMigration`: observe, plan, execute, update the status. A Job copies, and switches only while the
+//! operator tells it to, because the tenant's Service must follow at once.
+
+mod cluster;
+mod job;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use althing_admin::migration::{DEPARTURE_PATH, DepartureAction, SWITCH_SECONDS};
+use althing_admin::staging::{SWAP_PATH, SwapRequest};
+use althing_admin::tenants::{Order, OrderState};
+use althing_crds::latest::ShardLayout;
+use althing_crds::{KeyspaceMigration, KeyspaceMigrationStatus, MigrationPhase, MigrationSwitch, names};
+use althing_plan::Reason;
+use althing_plan::layout::Obstacle;
+use althing_plan::migration::{MigrationObserved, MigrationPlan, MigrationStep, state};
+use althing_plan::status::conditions;
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::jiff::Timestamp;
+use kube::api::{DeleteParams, PostParams};
+use kube::core::DeserializeGuard;
+use kube::runtime::controller::Action;
+use kube::{Api, ResourceExt};
+
+pub(super) use self::cluster::MigrationCluster;
+use crate::admin::AdminError;
+use crate::apply::namespace_of;
+use crate::apply_status::Unseen;
+use crate::backup::job_state;
+use crate::context::Context;
+use crate::error::{Error, is_not_found};
+use crate::finalizer::set_finalizer;
+use crate::health::RARELY;
+use crate::installation::ELSEWHERE;
+use crate::turn;
+
+/// While the tenant's writes may be stopped.
+const WHILE_SWITCHING: Duration = Duration::from_millis(200);
+const SWITCH_POLL: Duration = Duration::from_millis(50);
+const WHILE_COPYING: Duration = Duration::from_secs(2);
+const WHILE_WAITING: Duration = Duration::from_secs(10);
+
+pub(crate) async fn reconcile(
+    guarded: Arc<DeserializeGuard<KeyspaceMigration>>,
+    context: Arc<Context>,
+) -> Result<Action, Error> {
+    let reconciliation = async {
+        turn::readable(&guarded)?;
+        let Some(raw) = turn::latest(&context, &guarded).await? else {
+            return Ok(Action::requeue(RARELY));
+        };
+        MigrationTurn::read(&context, raw)
+            .await?
+            .run()
+            .await
+            .map(Action::requeue)
+    };
+    turn::run(&context, &guarded, reconciliation).await
+}
+
+/// Forgets one that is gone.
+pub(crate) fn forget(context: &Context, namespace: &str, name: &str) {
+    context.layout_cache.migrations().remove(&format!("{namespace}/{name}"));
+    context.metrics.migrations.set(namespace, name, None);
+}
+
+struct MigrationTurn<'a> {
+    context: &'a Context,
+    raw: KeyspaceMigration,
+    status: KeyspaceMigrationStatus,
+    layout: Option<ShardLayout>,
+    jobs: Api<Job>,
+    job: Option<Job>,
+    observed: MigrationObserved,
+}
+
+impl<'a> MigrationTurn<'a> {
+    async fn read(context: &'a Context, raw: KeyspaceMigration) -> Result<Self, Error> {
+        let (namespace, name) = (namespace_of(&raw), job::name(&raw));
+        let layouts: Api<ShardLayout> = Api::namespaced(context.client.clone(), &namespace);
+        let layout = layouts
+            .get_opt(&raw.spec.layout)
+            .await
+            .map_err(Error::kube(format!("read ShardLayout {}", raw.spec.layout)))?;
+        let (mut observed, mut status) = (MigrationObserved::default(), raw.status.clone().unwrap_or_default());
+        (observed.order, observed.deleting) = (job::order(&raw), raw.metadata.deletion_timestamp.is_some());
+        observed.may_switch = raw.spec.switch == MigrationSwitch::Automatic;
+        let jobs: Api<Job> = Api::namespaced(context.client.clone(), &namespace);
+        let job = jobs
+            .get_opt(&name)
+            .await
+            .map_err(Error::kube(format!("read Job {name}")))?;
+        let job = job.filter(|job| job.annotations().get(job::ANNOTATION_ORDER) == Some(&observed.order));
+        if let Some(job) = &job {
+            let (seen, written) = job_state(context, job, None, None).await?;
+            (observed.job, status.later_writes) = (Some(seen), written.later_writes.or(status.later_writes));
+        }
+        observed.later_writes = status.later_writes;
+        Ok(Self {
+            context,
+            raw,
+            status,
+            layout,
+            jobs,
+            job,
+            observed,
+        })
+    }
+
+    /// Writes down its keyspace and clusters before the first step: the layout may move or go.
+    fn bind(&mut self) -> MigrationPlan {
+        let pending = |state| MigrationPlan::new(Some(MigrationPhase::Pending), state);
+        let layout = match self.usable_layout() {
+            Ok(layout) => layout.clone(),
+            Err(obstacle) => return pending(obstacle),
+        };
+        let (present, to) = (layout.cluster_name().to_owned(), self.raw.spec.to_cluster.clone());
+        self.status.keyspace = Some(layout.spec.keyspace.clone());
+        self.status.source_cluster = to.as_ref().map(|_| present.clone());
+        self.status.target_cluster = to.or(Some(present));
+        if self.status.source_cluster == self.status.target_cluster {
+            return self.observed.completed();
+        }
+        pending(state(Reason::Waiting, "it begins", false))
+    }
+
+    fn usable_layout(&self) -> Result<&ShardLayout, Obstacle> {
+        let name = &self.raw.spec.layout;
+        let is_meant = |layout: &&ShardLayout| {
+            layout.metadata.deletion_timestamp.is_none()
+                && self
+                    .status
+                    .keyspace
+                    .as_ref()
+                    .is_none_or(|keyspace| *keyspace == layout.spec.keyspace)
+        };
+        let Some(layout) = self.layout.as_ref().filter(is_meant) else {
+            return Err(state(
+                Reason::LayoutNotFound,
+                format!("there is no ShardLayout {name} in this namespace, or not the one that this began with"),
+                true,
+            ));
+        };
+        if layout.spec.keyspace == names::DEFAULT_KEYSPACE {
+            return Err(state(
+                Reason::Invalid,
+                "the keyspace default stays with its cluster; name a layout of another keyspace",
+                true,
+            ));
+        }
+        // One that is refused its keyspace must not move or fill another's.
+        let status = layout.status.as_ref().filter(|status| status.refused_tenant.is_none());
+        let ready = status.and_then(|status| status.conditions.iter().find(|condition| condition.type_ == "Ready"));
+        let unbound = [
+            Reason::KeyspaceTaken,
+            Reason::TenantDiffers,
+            Reason::TenantDeleted,
+            Reason::TenantNotFound,
+            Reason::Moved,
+        ];
+        let has_tenant = self.raw.spec.from_etcd.is_some() || status.is_some_and(|status| status.tenant_uid.is_some());
+        if !has_tenant || ready.is_none_or(|ready| Reason::includes(&unbound, &ready.reason)) {
+            return Err(state(
+                Reason::Waiting,
+                format!("ShardLayout {name} has no tenant yet: see its conditions"),
+                false,
+            ));
+        }
+        Ok(layout)
+    }
+
+    async fn run(mut self) -> Result<Duration, Error> {
+        let (context, namespace) = (self.context, namespace_of(&self.raw));
+        let key = format!("{namespace}/{}", self.raw.name_any());
+        let is_complete = self.status.phase == Some(MigrationPhase::Complete);
+        let bound = self.status.keyspace.clone().zip(self.status.target_cluster.clone());
+        if self.observed.deleting && (is_complete || bound.is_none() || !self.has_finalizer()) {
+            return self.release().await;
+        }
+        let Some((keyspace, to)) = bound.filter(|_| !is_complete) else {
+            context.layout_cache.migrations().remove(&key);
+            // A Job that cannot reach a retired etcd would try for ever.
+            let since = self
+                .status
+                .switched_at
+                .as_ref()
+                .map(|at| Timestamp::now().as_second() - at.0.as_second());
+            if since > Some(2 * job::WATCH_SECONDS) && self.status.later_writes.is_none() {
+                self.delete_job().await?;
+            }
+            let plan = if is_complete {
+                self.observed.completed()
+            } else {
+                self.bind()
+            };
+            return self.report(&plan).await;
+        };
+        let target = MigrationCluster::observe(context, &namespace, &to, &keyspace).await?;
+        if target.snapshot.anothers {
+            return Ok(ELSEWHERE);
+        }
+        if self.observed.deleting && target.raw().is_none() {
+            return self.release().await;
+        }
+        let source = match &self.status.source_cluster {
+            Some(from) => Some(MigrationCluster::observe(context, &namespace, from, &keyspace).await?),
+            None => None,
+        };
+        context.layout_cache.migrations().insert(
+            key,
+            source
+                .iter()
+                .chain([&target])
+                .map(|end| Arc::clone(&end.shared))
+                .collect(),
+        );
+        self.observe(source.as_ref(), &target);
+        let mut plan = self.observed.plan();
+        if plan.step == Some(MigrationStep::Release) {
+            self.release().await?;
+            if self.observed.deleting {
+                return Ok(RARELY);
+            }
+        } else if let Some(step) = plan.step {
+            match self.take(step, &keyspace, source.as_ref(), &target).await {
+                Ok(refusal) => plan.state = refusal.unwrap_or(plan.state),
+                Err(error) => plan.state = state(Reason::StepFailed, error.to_string(), error.is_refusal()),
+            }
+        }
+        self.report(&plan).await
+    }
+
+    fn observe(&mut self, source: Option<&MigrationCluster>, target: &MigrationCluster) {
+        let refusal = || match (self.usable_layout(), source) {
+            (Err(obstacle), _) => Some(obstacle),
+            (Ok(layout), Some(source)) => source
+                .obstacle()
+                .or_else(|| target.refusal(self.context, layout, source)),
+            (Ok(_), None) => target
+                .state
+                .as_ref()?
+                .tenant
+                .is_none()
+                .then(|| state(Reason::Waiting, "the layout has not created its keyspace yet", false)),
+        };
+        self.observed.obstacle = target.obstacle().or_else(refusal);
+        (self.observed.target, self.observed.source) =
+            (target.state.clone(), source.and_then(|source| source.state.clone()));
+        self.observed.is_layout_at_source = self.layout.as_ref().zip(source).is_some_and(|(layout, source)| {
+            layout.cluster_name() == source.name && Some(&layout.spec.keyspace) == self.status.keyspace.as_ref()
+        });
+    }
+
+    /// Returns why it cannot be taken.
+    async fn take(
+        &mut self,
+        step: MigrationStep,
+        keyspace: &str,
+        source: Option<&MigrationCluster>,
+        target: &MigrationCluster,
+    ) -> Result<Option<Obstacle>, Error> {
+        let failed = |source: AdminError| Error::Node {
+            doing: format!("migrate keyspace {keyspace}"),
+            source,
+        };
+        let (admin, leader) = (&target.snapshot.admin, target.leader()?);
+        match (step, source) {
+            (MigrationStep::Swap(load), _) => admin
+                .post(
+                    leader,
+                    &SWAP_PATH.replace("{id}", &load.to_string()),
+                    &SwapRequest::default(),
+                )
+                .await
+                .map_err(failed)?,
+            (MigrationStep::Redirect, Some(source)) => self.redirect(source, target),
+            (MigrationStep::Confirm(operation), Some(source)) => {
+                let path = DEPARTURE_PATH.replace("{name}", keyspace);
+                source
+                    .snapshot
+                    .admin
+                    .post(source.leader()?, &path, &DepartureAction::Confirm(operation))
+                    .await
+                    .map_err(failed)?;
+            }
+            (MigrationStep::SpendOrder, _) => {
+                let (id, mut order) = (&self.observed.order, Order::default());
+                (order.keyspace, order.id, order.holder, order.state) =
+                    (keyspace.to_owned(), id.clone(), id.clone(), OrderState::Failed);
+                admin.record_order(leader, &order).await.map_err(failed)?;
+            }
+            _ => {
+                let Some(cluster) = target.raw() else {
+                    return Ok(target.obstacle());
+                };
+                let quota = self.layout.as_ref().and_then(|layout| layout.spec.quota.as_ref());
+                let wanted = match job::build(
+                    &self.raw,
+                    keyspace,
+                    quota,
+                    source.and_then(MigrationCluster::raw),
+                    cluster,
+                    &self.context.settings,
+                ) {
+                    Ok(wanted) => wanted,
+                    Err(why) => return Ok(Some(state(Reason::JobRefused, why, true))),
+                };
+                if self.keep_job(&wanted).await? && step == MigrationStep::Switch {
+                    let port = source
+                        .and(self.layout.as_ref())
+                        .map(|layout| target.port_for(self.context, layout));
+                    if port == Some(None) {
+                        return Ok(Some(state(Reason::PortTaken, "the target has no free port", false)));
+                    }
+                    admin
+                        .request_switch(leader, keyspace, port.flatten())
+                        .await
+                        .map_err(failed)?;
+                    if let Some(source) = source {
+                        self.await_arrival(keyspace, source, target).await;
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stays with a switch for as long as it may begin. The tenant's clients would wait for a whole reconciliation.
+    async fn await_arrival(&self, keyspace: &str, source: &MigrationCluster, target: &MigrationCluster) {
+        let (began, mut observed) = (Instant::now(), self.observed.clone());
+        while began.elapsed().as_secs() < SWITCH_SECONDS {
+            tokio::time::sleep(SWITCH_POLL).await;
+            observed.target = target.read(keyspace).await;
+            if observed.outcome() == Some(OrderState::Done) {
+                return self.redirect(source, target);
+            }
+        }
+    }
+
+    fn redirect(&self, source: &MigrationCluster, target: &MigrationCluster) {
+        let (namespace, layout) = (namespace_of(&self.raw), &self.raw.spec.layout);
+        self.context.layout_cache.arrivals().insert(
+            format!("{namespace}/{layout}"),
+            [source.name.clone(), target.name.clone()],
+        );
+        self.context.secret_watch.wake(&namespace, layout);
+    }
+
+    fn has_finalizer(&self) -> bool {
+        self.raw
+            .finalizers()
+            .iter()
+            .any(|name| name == names::FINALIZER_KEYSPACE)
+    }
+
+    /// Returns whether the Job was as wanted.
+    async fn keep_job(&self, wanted: &Job) -> Result<bool, Error> {
+        if !self.has_finalizer() {
+            set_finalizer(self.context, &self.raw, true).await?;
+        }
+        match &self.job {
+            Some(job)
+                if job.annotations().get(job::ANNOTATION_INPUTS)
+                    == wanted.annotations().get(job::ANNOTATION_INPUTS) =>
+            {
+                return Ok(job.metadata.deletion_timestamp.is_none());
+            }
+            Some(_) => self.delete_job().await?,
+            None => drop(
+                self.jobs
+                    .create(&PostParams::default(), wanted)
+                    .await
+                    .map_err(Error::kube(format!("create Job {}", wanted.name_any())))?,
+            ),
+        }
+        Ok(false)
+    }
+
+    /// In the foreground, so that the next Job waits for the end of its pod.
+    async fn delete_job(&self) -> Result<(), Error> {
+        let Some(job) = self
+            .job
+            .as_ref()
+            .filter(|job| job.metadata.deletion_timestamp.is_none())
+        else {
+            return Ok(());
+        };
+        match self.jobs.delete(&job.name_any(), &DeleteParams::foreground()).await {
+            Err(error) if !is_not_found(&error) => Err(Error::kube(format!("delete Job {}", job.name_any()))(error)),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    async fn release(&self) -> Result<Duration, Error> {
+        self.delete_job().await?;
+        if self.has_finalizer() {
+            set_finalizer(self.context, &self.raw, false).await?;
+        }
+        Ok(RARELY)
+    }
+
+    /// Returns when to look again.
+    async fn report(mut self, plan: &MigrationPlan) -> Result<Duration, Error> {
+        let (old, status, now) = (
+            self.raw.status.clone().unwrap_or_default(),
+            &mut self.status,
+            Time(Timestamp::now()),
+        );
+        let progress = self.observed.load().and_then(|load| load.progress);
+        if let Some(progress) = progress {
+            [status.copied_keys, status.copied_bytes, status.compared_keys] =
+                [progress.changes, progress.bytes, progress.compared].map(|count| Some(count.cast_signed()));
+        }
+        status.lag_revisions = progress.map(|progress| progress.lag.cast_signed());
+        (status.phase, status.observed_generation) = (plan.phase.or(old.phase), self.raw.metadata.generation);
+        status.conditions = conditions(&old.conditions, &plan.conditions(), status.observed_generation, &now);
+        if plan.phase == Some(MigrationPhase::Complete) {
+            status.switched_at.get_or_insert(now);
+        }
+        self.context
+            .metrics
+            .migrations
+            .set(&namespace_of(&self.raw), &self.raw.name_any(), Some(status));
+        turn::write_status(self.context, &self.raw, Unseen::Overwrite, &old, status, |status| {
+            &status.conditions
+        })
+        .await?;
+        Ok(match plan.phase {
+            Some(MigrationPhase::Complete | MigrationPhase::Failed) => RARELY,
+            _ if plan.state.reason == Reason::SourceInUse => WHILE_COPYING / 2,
+            Some(MigrationPhase::Switching) if plan.state.stuck => WHILE_COPYING,
+            _ if plan.state.stuck || plan.state.reason == Reason::AwaitingSwitch => WHILE_WAITING,
+            _ if plan.step.is_some_and(|step| step != MigrationStep::Copy) || old.keyspace != status.keyspace => {
+                WHILE_SWITCHING
+            }
+            Some(MigrationPhase::Switching) => WHILE_SWITCHING,
+            Some(_) | None => WHILE_COPYING,
+        })
+    }
+}
