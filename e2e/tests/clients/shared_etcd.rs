@@ -20,6 +20,8 @@ use tempfile::TempDir;
 
 use crate::control_plane::Import;
 
+mod migrate;
+
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn etcdctl(folder: &Path, line: &str) -> Result<String, String> {
@@ -131,8 +133,13 @@ impl Bed {
     }
 
     fn import(&self, user: &str, flags: &str) -> Command {
+        self.load("import", user, flags)
+    }
+
+    /// `verb` is the command line before the etcd's address.
+    fn load(&self, verb: &str, user: &str, flags: &str) -> Command {
         let line = format!(
-            "import {} --from-cacert=ca.crt --from-cert={user}.crt --from-key={user}.key --endpoint={} --admin={} --output=json {flags}",
+            "{verb} {} --from-cacert=ca.crt --from-cert={user}.crt --from-key={user}.key --endpoint={} --admin={} --output=json {flags}",
             self.url(),
             self.althing.endpoint(),
             self.althing.admin_url()

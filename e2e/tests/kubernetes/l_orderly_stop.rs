@@ -40,7 +40,7 @@ impl Drop for Throttle<'_> {
 
 /// Starts the control plane of the first tenant in a pod, and returns its URL. It compacts so often that a quiet watch which
 /// resumed from its last event would fail.
-fn start_apiserver(cluster: &Cluster<'_>) -> String {
+pub(crate) fn start_apiserver(cluster: &Cluster<'_>) -> String {
     let image = Image {
         name: APISERVER_IMAGE.to_owned(),
         program: Binaries::installed("kubernetes").unwrap().path("kube-apiserver"),

@@ -26,6 +26,7 @@ mod j_storage;
 mod k_certificates;
 mod l_day_two;
 mod l_hosted;
+mod l_migration;
 mod l_orderly_stop;
 mod l_runbooks;
 mod l_tenants;

@@ -7,6 +7,7 @@
 
 mod actions;
 mod bed;
+mod migrations;
 mod model;
 mod nemesis;
 mod sequence;
@@ -14,7 +15,7 @@ mod step;
 mod tenant;
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
@@ -22,7 +23,7 @@ use althing_harness::command::wait_until;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use crate::bed::platform::ApiServer;
+use crate::bed::platform::{ApiServer, Platform};
 use crate::sequence::Sequence;
 use crate::step::{ACTIONS, Action, FAULTS, Fault, Moment, NAMES, Step};
 
@@ -41,6 +42,18 @@ fn eventually<T>(what: &str, probe: impl FnMut() -> Result<T, String>) -> T {
 
 fn setting<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option<T> {
     env::var(name).ok().map(|text| text.parse().expect(name))
+}
+
+fn seeds() -> Vec<u64> {
+    let first: u64 = setting("ALTHING_SIM_BASE").unwrap_or(0);
+    let count = setting("ALTHING_MODEL_SEQUENCES").unwrap_or(FULL_SEQUENCES);
+    match env::var("ALTHING_MODEL_SEEDS") {
+        Ok(seeds) => seeds
+            .split(',')
+            .map(|seed| seed.parse().expect("ALTHING_MODEL_SEEDS"))
+            .collect(),
+        Err(_) => (0..count).map(|index| first.wrapping_add(index)).collect(),
+    }
 }
 
 struct Plan {
@@ -94,7 +107,15 @@ fn blue(action: Action) -> Step {
     Step::new(action, NAMES[0])
 }
 
+type Runner = fn(&Arc<Platform>, &Plan, &Counts) -> Result<(), String>;
+
 fn run(plans: &[Plan], side_by_side: usize) -> BTreeMap<String, usize> {
+    run_with(plans, side_by_side, |platform, plan, counts| {
+        Sequence::run(platform, plan, counts)
+    })
+}
+
+fn run_with(plans: &[Plan], side_by_side: usize, runner: Runner) -> BTreeMap<String, usize> {
     let folder = tempfile::Builder::new()
         .prefix("althing-tenants-")
         .tempdir()
@@ -107,7 +128,7 @@ fn run(plans: &[Plan], side_by_side: usize) -> BTreeMap<String, usize> {
     let work = || {
         while let Some(plan) = next() {
             let began = Instant::now();
-            match Sequence::run(&platform, plan, &counts) {
+            match runner(&platform, plan, &counts) {
                 Ok(()) => println!("{} has passed in {:.0?}", plan.name, began.elapsed()),
                 Err(report) => {
                     println!("{report}");
@@ -177,16 +198,7 @@ fn tenants_keep_their_own_state_in_a_few_sequences() {
 #[test]
 #[ignore = "needs root, etcd and kube-apiserver, and builds a release: cargo xtask long tenants"]
 fn long_tenants_keep_their_own_state_in_drawn_sequences() {
-    let first: u64 = setting("ALTHING_SIM_BASE").unwrap_or(0);
-    let count = setting("ALTHING_MODEL_SEQUENCES").unwrap_or(FULL_SEQUENCES);
-    let steps = setting("ALTHING_MODEL_STEPS").unwrap_or(FULL_STEPS);
-    let seeds: Vec<u64> = match env::var("ALTHING_MODEL_SEEDS") {
-        Ok(seeds) => seeds
-            .split(',')
-            .map(|seed| seed.parse().expect("ALTHING_MODEL_SEEDS"))
-            .collect(),
-        Err(_) => (0..count).map(|index| first.wrapping_add(index)).collect(),
-    };
+    let (seeds, steps) = (seeds(), setting("ALTHING_MODEL_STEPS").unwrap_or(FULL_STEPS));
     let plans: Vec<Plan> = seeds.iter().map(|seed| Plan::drawn(*seed, steps)).collect();
     // A sequence keeps about two fifths of a CPU busy.
     let side_by_side = 5 * thread::available_parallelism().unwrap().get() / 2;

@@ -303,7 +303,7 @@ fn keep(testbed: &Testbed) -> Result<PathBuf> {
             "objects.txt",
             &[
                 "get",
-                "raftclusters,shardlayouts,raftbackups,raftrestores,raftrecoveries,jobs,pods,pvc,pv,services,leases",
+                "raftclusters,shardlayouts,raftbackups,raftrestores,raftrecoveries,keyspacemigrations,jobs,pods,pvc,pv,services,leases",
                 "--all-namespaces",
                 "-o",
                 "wide",
@@ -317,7 +317,7 @@ fn keep(testbed: &Testbed) -> Result<PathBuf> {
             "clusters.yaml",
             &[
                 "get",
-                "raftclusters,shardlayouts,raftbackups,raftrestores,raftrecoveries",
+                "raftclusters,shardlayouts,raftbackups,raftrestores,raftrecoveries,keyspacemigrations",
                 "--all-namespaces",
                 "-o",
                 "yaml",

@@ -19,8 +19,10 @@ pub(crate) const CLUSTER: &str = "RaftCluster";
 pub(crate) const LAYOUT: &str = "ShardLayout";
 pub(crate) const BACKUP: &str = "RaftBackup";
 pub(crate) const RESTORE: &str = "RaftRestore";
+pub(crate) const MIGRATION: &str = "KeyspaceMigration";
 /// All kinds that the operator reads or makes here, with their API versions.
-const KINDS: [(&str, &str); 12] = [
+const KINDS: [(&str, &str); 13] = [
+    (MIGRATION, OURS),
     (CLUSTER, OURS),
     (LAYOUT, OURS),
     (BACKUP, OURS),

@@ -29,6 +29,9 @@ use self::network::Network;
 use self::platform::{Platform, Release};
 
 pub(crate) const CLUSTER_NAME: &str = "db";
+/// A site with [`PAIR_HOSTS`] has both, each on half of them.
+pub(crate) const PAIR: [&str; 2] = [CLUSTER_NAME, "next"];
+pub(crate) const PAIR_HOSTS: usize = 6;
 pub(crate) const BACKUP_CLAIM: &str = "backups";
 pub(crate) const OPERATOR: &str = "operator";
 /// The name of the continuous backup.
@@ -38,16 +41,17 @@ const ADMIN_PORT: u16 = 2381;
 const OPERATOR_PORT: u16 = 8080;
 const TICK: Duration = Duration::from_millis(80);
 
-/// `None` for the pod of a Job.
+/// The host of a member; `None` for the pod of a Job.
 fn ordinal(pod: &Value) -> Option<usize> {
-    name(pod).strip_prefix(CLUSTER_NAME)?.strip_prefix('-')?.parse().ok()
+    let (cluster, ordinal) = name(pod).rsplit_once('-')?;
+    Some(PAIR.iter().position(|one| *one == cluster)? * PAIR_HOSTS / 2 + ordinal.parse::<usize>().ok()?)
 }
 
 pub(crate) fn member_name(ordinal: usize) -> String {
     format!("{CLUSTER_NAME}-{ordinal}")
 }
 
-/// A namespace with an operator, and room for one cluster.
+/// A namespace with an operator, and room for one cluster or two.
 pub(crate) struct Site {
     pub(crate) platform: Arc<Platform>,
     pub(crate) api: Api,
@@ -59,12 +63,25 @@ pub(crate) struct Site {
     installed: Mutex<Option<Release>>,
     /// The last process of each pod.
     processes: Mutex<BTreeMap<String, ProcessId>>,
-    tls: OnceLock<Arc<rustls::ClientConfig>>,
+    tls: [OnceLock<Arc<rustls::ClientConfig>>; 2],
 }
 
 impl Site {
     pub(crate) fn host(&self, service: &str) -> String {
         format!("{service}.{}.svc", self.api.namespace)
+    }
+
+    /// The cluster in [`PAIR`] and the pod of a host.
+    pub(crate) fn member(&self, host: usize) -> (usize, String) {
+        let side = usize::from(self.network.ordinals().len() == PAIR_HOSTS && host >= PAIR_HOSTS / 2);
+        (side, format!("{}-{}", PAIR[side], host - side * PAIR_HOSTS / 2))
+    }
+
+    pub(crate) fn hosts_of(&self, side: usize) -> Vec<usize> {
+        self.network
+            .ordinals()
+            .filter(|host| self.member(*host).0 == side)
+            .collect()
     }
 
     fn operator_address(&self) -> SocketAddr {
@@ -74,13 +91,19 @@ impl Site {
     /// The cluster's Service leads to a member that is ready when the command starts. Its name resolves without one too.
     fn command(&self, host: Option<usize>, folder: &Path) -> Command {
         let line = |ordinal, service: &str| format!("{} {}\n", self.network.address(ordinal), self.host(service));
-        let peer = |ordinal| line(ordinal, &format!("{}.{CLUSTER_NAME}-peers", member_name(ordinal)));
-        let mut hosts: String = self.network.ordinals().map(peer).collect();
-        let mut members = self.endpoints(CLUSTER_NAME);
-        if members.is_empty() {
-            members.extend(self.network.ordinals());
+        let mut hosts = String::new();
+        for (side, cluster) in PAIR.into_iter().enumerate() {
+            let (all, ready) = (self.hosts_of(side), self.endpoints(cluster));
+            hosts.extend(
+                all.iter()
+                    .map(|host| line(*host, &format!("{}.{cluster}-peers", self.member(*host).1))),
+            );
+            hosts.extend(
+                if ready.is_empty() { all } else { ready }
+                    .into_iter()
+                    .map(|host| line(host, cluster)),
+            );
         }
-        hosts.extend(members.into_iter().map(|ordinal| line(ordinal, CLUSTER_NAME)));
         fs::write(folder.join("hosts"), hosts).unwrap();
         self.network.command(host, &folder.join("hosts"))
     }
@@ -172,11 +195,12 @@ impl Site {
         pods.iter().filter_map(|pod| ordinal(pod)).collect()
     }
 
-    fn admin(&self, member: usize, path: &str) -> Result<String, String> {
-        let secret = self.api.get("Secret", &format!("{CLUSTER_NAME}-members"));
-        let tls = secret.map(|secret| self.tls.get_or_init(|| admin::tls_settings(&secret)).clone());
+    pub(crate) fn admin(&self, member: usize, path: &str) -> Result<String, String> {
+        let (side, _) = self.member(member);
+        let secret = self.api.get("Secret", &format!("{}-members", PAIR[side]));
+        let tls = secret.map(|secret| self.tls[side].get_or_init(|| admin::tls_settings(&secret)).clone());
         let address = (self.network.address(member), ADMIN_PORT).into();
-        admin::get(address, self.host(CLUSTER_NAME), tls, path).map_err(|error| error.to_string())
+        admin::get(address, self.host(PAIR[side]), tls, path).map_err(|error| error.to_string())
     }
 
     /// Whether the expression of the alert `AlthingKeyspaceDown` holds.
@@ -205,7 +229,7 @@ impl Site {
             let views = ["/v1/tenants", "/v1/layout", "/v1/status"]
                 .map(|path| self.admin(member, path).unwrap_or_else(|why| why));
             fs::write(
-                self.folder.join(format!("{}.views", member_name(member))),
+                self.folder.join(format!("{}.views", self.member(member).1)),
                 views.join("\n"),
             )
             .unwrap();
@@ -231,7 +255,7 @@ impl Bed {
             folder,
             installed: Mutex::default(),
             processes: Mutex::default(),
-            tls: OnceLock::new(),
+            tls: Default::default(),
         });
         let (stop, stopped) = mpsc::channel();
         let own = site.clone();

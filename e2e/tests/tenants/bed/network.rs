@@ -84,11 +84,11 @@ impl Network {
         0..self.jobs()
     }
 
-    pub(super) fn jobs(&self) -> usize {
+    pub(crate) fn jobs(&self) -> usize {
         self.hosts.len() - 1
     }
 
-    pub(super) fn gateway(&self) -> Ipv4Addr {
+    pub(crate) fn gateway(&self) -> Ipv4Addr {
         let [high, low] = self.subnet.to_be_bytes();
         Ipv4Addr::new(10, high, low, 1)
     }
@@ -121,6 +121,12 @@ impl Network {
             others.join(",")
         );
         minority.iter().for_each(|ordinal| self.hosts[*ordinal].shell(&rule));
+    }
+
+    /// Keeps an address from some ports of these hosts.
+    pub(crate) fn refuse(&self, hosts: &[usize], from: Ipv4Addr, ports: &str) {
+        let rule = format!("iptables -w -A INPUT -s {from} -p tcp --dport {ports} -j REJECT --reject-with tcp-reset");
+        hosts.iter().for_each(|host| self.hosts[*host].shell(&rule));
     }
 
     pub(crate) fn heal(&self, minority: &[usize]) {

@@ -23,6 +23,8 @@ pub(crate) enum Part {
     Upgrades,
     /// The model test of tenants: 100 sequences of deletions, rollbacks and faults
     Tenants,
+    /// The same for 100 sequences of moves between two clusters
+    Migrations,
     /// etcd's clients, flags and data directories, and kube-apiserver's tests of its storage
     Etcd,
     /// Applications that keep their state in etcd
@@ -59,6 +61,7 @@ impl Part {
             Self::Release => RELEASE,
             Self::Upgrades => UPGRADES,
             Self::Tenants => TENANTS,
+            Self::Migrations => MIGRATIONS,
             Self::Etcd => ETCD,
             Self::Applications => APPLICATIONS,
             Self::Search => SEARCH,
@@ -94,7 +97,12 @@ const UPGRADES: &[Check] = &[Check::tests(
 
 const TENANTS: &[Check] = &[Check::tests(
     "tenant-search",
-    Suite::Ignored("binary_id(althing-e2e::tenants) & LONG"),
+    Suite::Ignored("binary_id(althing-e2e::tenants) & LONG - test(/^migrations::/)"),
+)];
+
+const MIGRATIONS: &[Check] = &[Check::tests(
+    "migration-search",
+    Suite::Ignored("binary_id(althing-e2e::tenants) & LONG & test(/^migrations::/)"),
 )];
 
 const ETCD: &[Check] = &[

@@ -1,0 +1,114 @@
+//! `althing migrate`: from a real etcd, on to another cluster, and back.
+
+use std::net::Ipv4Addr;
+use std::process::Command;
+
+use althing_harness::background::Background;
+use althing_harness::command::{run, wait_until};
+use althing_harness::ports::free_addresses;
+use althing_harness::single::Member;
+
+use super::{Bed, LIMIT, etcdctl, keys};
+
+fn await_line(mover: &Background, line: &str) {
+    wait_until(line, LIMIT, || {
+        mover.log().contains(line).then_some(()).ok_or_else(|| mover.log())
+    })
+    .unwrap();
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_each_mistake_has_its_reason_and_the_same_keyspace_takes_the_next_attempt() {
+    let mut bed = Bed::start("etcd");
+    for key in 0..12 {
+        bed.old("a", &format!("put /a/{key} {}", "v".repeat(100_000))).unwrap();
+    }
+    let migrate = |bed: &Bed, flags: &str| bed.load("migrate --keyspace=blue --from", "a", flags);
+    bed.set_quota("blue", 1 << 20);
+    for (flags, cause) in [
+        ("--prefix=/b/", "whether the login may read"),
+        ("--prefix=/a/typo", "no key begins with"),
+        ("--prefix=/a/ --from-user=a:wrong", "invalid user ID or password"),
+        ("--prefix=/a/ --fence", "a login with the role root"),
+        ("--prefix=/a/", "quota"),
+    ] {
+        let refusal = run(&mut migrate(&bed, flags)).unwrap_err().to_string();
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+    bed.set_quota("blue", 1 << 30);
+    let mut mover = Background::start(
+        &mut migrate(&bed, "--prefix=/a/ --manual"),
+        &bed.folder.path().join("mover"),
+    )
+    .unwrap();
+    await_line(&mover, "changes follow");
+    bed.start_etcd("second");
+    bed.old("a", "put /a/second v").unwrap();
+    await_line(&mover, "another etcd answers");
+    mover.kill().unwrap();
+    bed.start_etcd("first");
+    let result = run(&mut migrate(&bed, "--prefix=/a/")).unwrap();
+    assert_eq!(
+        serde_json::from_str::<serde_json::Value>(&result).unwrap()["compared"],
+        12
+    );
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_a_fenced_tenant_moves_on_and_back_with_its_revisions_leases_users_and_backups() {
+    let (bed, next) = (Bed::start("etcd"), Member::start_own().unwrap());
+    let (folder, [here, there, ..]) = (bed.folder.path(), free_addresses(Ipv4Addr::LOCALHOST).unwrap());
+    let lease = bed.put_with_lease("a", "/a/leased");
+    let migrate = |flags: &str| bed.load("migrate --keyspace=blue --prefix=/a/ --fence --from", "root", flags);
+    let mut mover = Background::start(&mut migrate("--manual"), &folder.join("mover")).unwrap();
+    await_line(&mover, "changes follow");
+    mover.kill().unwrap();
+    run(&mut migrate("--cancel")).unwrap();
+    bed.old("a", "put /a/cancelled v").unwrap();
+
+    std::thread::scope(|scope| {
+        let writes = scope.spawn(|| (0..2_000).find_map(|number| bed.old("a", &format!("put /a/{number} v")).err()));
+        run(&mut migrate(&format!("--port={}", here.port()))).unwrap();
+        assert!(writes.join().unwrap().unwrap().contains("permission denied"));
+    });
+    bed.old("b", "put /b/key v").unwrap();
+    let expected = keys(&bed.old("a", "get --prefix /a/ -wjson").unwrap());
+    let ask = |address, line: &str| etcdctl(folder, &format!("--endpoints={address} {line}"));
+    for line in ["user add root:secret", "user grant-role root root", "auth enable"] {
+        ask(here, line).unwrap();
+    }
+    let cli = |member: &Member, line: &str| {
+        let line = format!(
+            "{line} --keyspace=blue --endpoint={} --admin={} --user=root:secret",
+            member.endpoint(),
+            member.admin_url()
+        );
+        run(Command::new(&bed.cli)
+            .args(line.split(' '))
+            .current_dir(folder)
+            .env("XDG_STATE_HOME", folder))
+        .unwrap()
+    };
+    cli(&bed.althing, "backup saved");
+    for (from, to, old, new) in [(&bed.althing, &next, here, there), (&next, &bed.althing, there, here)] {
+        let line = format!(
+            "migrate --from={} --from-admin={} --from-user=root:secret --port={}",
+            from.endpoint(),
+            from.admin_url(),
+            new.port()
+        );
+        cli(to, &line);
+        assert!(cli(to, &line).contains("moved already"));
+        let root = |line: &str| ask(new, &format!("--user=root:secret {line}")).unwrap();
+        assert_eq!(keys(&root("get --prefix /a/ -wjson")), expected);
+        assert!(root(&format!("lease timetolive {lease} --keys")).contains("/a/leased"));
+        assert!(ask(new, "get k").unwrap_err().contains("user name is empty"));
+        assert!(ask(old, "--user=root:secret --dial-timeout=1s --command-timeout=1s get k").is_err());
+        root("put k v");
+        cli(to, "backup saved");
+    }
+    let listed = cli(&bed.althing, "backup saved --list");
+    assert_eq!(listed.matches("all keys").count(), 3, "{listed}");
+}

@@ -1,0 +1,198 @@
+//! A control plane moves to another cluster and back, as docs/operate/move-tenants.md says.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use althing_harness::command::run;
+use althing_harness::scrape::Scrape;
+use serde_json::{Value, json};
+
+use crate::fixtures::{CHANGE_LIMIT, Cluster, insist, install_operator, testbed};
+use crate::l_hosted::ENTRIES;
+use crate::l_orderly_stop::start_apiserver;
+use crate::l_tenants::{address, client, layout};
+use crate::m_whole_cluster::{apply, object};
+
+const BALLAST_OBJECTS: usize = 800;
+const BALLAST_BYTES: usize = 256 << 10;
+const WRITE_INTERVAL: Duration = Duration::from_millis(200);
+/// For how long the writes go on after a change.
+const AFTERMATH: Duration = Duration::from_secs(15);
+const WRITTEN: &str = "/api/v1/namespaces/default/configmaps";
+const BALLAST: &str = "/api/v1/namespaces/kube-public/configmaps";
+
+struct Apiserver {
+    url: String,
+}
+
+fn version(object: &Value) -> (String, Value) {
+    (
+        object["metadata"]["name"].to_string(),
+        object["metadata"]["resourceVersion"].clone(),
+    )
+}
+
+impl Apiserver {
+    fn curl(&self, path: &str) -> Command {
+        let mut curl = Command::new("curl");
+        curl.args("--silent --show-error --fail --insecure --noproxy * --max-time 60 --oauth2-bearer test".split(' '));
+        curl.arg(format!("{}{path}", self.url));
+        curl
+    }
+
+    fn get(&self, path: &str) -> String {
+        insist(path, || run(&mut self.curl(path)))
+    }
+
+    fn lists(&self) -> f64 {
+        self.get("/readyz");
+        Scrape::parse(&self.get("/metrics")).sum("apiserver_watch_cache_initializations_total")
+    }
+
+    /// Creates objects at a fixed rate during a change. Returns the longest time without an acknowledgement.
+    fn write_during(&self, acknowledged: &mut BTreeMap<String, Value>, change: impl FnOnce()) -> Duration {
+        let (running, ended) = mpsc::channel::<()>();
+        let write = || {
+            let created = run(self
+                .curl(WRITTEN)
+                .args(["--json", r#"{"metadata": {"generateName": "w"}}"#]))
+            .ok()?;
+            Some((Instant::now(), version(&serde_json::from_str(&created).unwrap())))
+        };
+        let mut times = vec![Instant::now()];
+        let writes = thread::scope(|scope| {
+            let is_due = move || ended.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout);
+            let writer =
+                scope.spawn(move || Vec::from_iter(std::iter::from_fn(|| is_due().then(|| scope.spawn(write)))));
+            change();
+            thread::sleep(AFTERMATH);
+            drop(running);
+            Vec::from_iter(writer.join().unwrap().into_iter().map(|write| write.join().unwrap()))
+        });
+        println!(
+            "{} of {} writes were acknowledged",
+            writes.iter().flatten().count(),
+            writes.len()
+        );
+        assert!(writes.last().unwrap().is_some(), "the writes have not resumed");
+        for (at, (name, version)) in writes.into_iter().flatten() {
+            times.push(at);
+            acknowledged.insert(name, version);
+        }
+        times.sort_unstable();
+        times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap()
+    }
+}
+
+#[test]
+#[ignore = "needs the bed: cargo xtask e2e"]
+fn a_kube_apiserver_with_200_mib_moves_and_returns_under_writes_and_lists_nothing_again() {
+    const TLS: &str = "  tls: {mode: Auto}\n";
+    let testbed = testbed();
+    install_operator(&testbed, &[]);
+    let (first, mut second) = (
+        Cluster::declare(&testbed, "first", 3, TLS),
+        Cluster::named(&testbed, "second"),
+    );
+    second.namespace.clone_from(&first.namespace);
+    first.apply(
+        &second
+            .manifest(3, TLS)
+            .replace("metadata: {", "metadata: {annotations: {althing.dev/ca-from: first}, "),
+    );
+    apply(&first, [layout(&first, "t0")]);
+    first.wait_layout("t0", 1);
+    let apiserver = Apiserver {
+        url: start_apiserver(&first),
+    };
+    second.wait_ready(3, CHANGE_LIMIT);
+    let lists = apiserver.lists();
+    assert!(lists > 40.0, "one for each resource: {lists}");
+
+    let (address, files) = (address(&first, "t0"), first.secret_files("t0-keyspace", &ENTRIES));
+    let etcdctl = |line: &str| insist(line, || run(client(&first, &address, &files).args(line.split(' '))));
+    let (ballast, body) = (
+        json!({"metadata": {"generateName": "b"}, "data": {"k": "v".repeat(BALLAST_BYTES)}}),
+        files.path().join("body"),
+    );
+    std::fs::write(&body, ballast.to_string()).unwrap();
+    for _ in 0..BALLAST_OBJECTS {
+        insist("an object is created", || {
+            run(apiserver
+                .curl(BALLAST)
+                .args(["--json", &format!("@{}", body.display())]))
+        });
+    }
+    let lease = etcdctl("lease grant 3600").split(' ').nth(1).unwrap().to_owned();
+    etcdctl(&format!("put leased v --lease={lease}"));
+    let kept = || {
+        let keys: Value = serde_json::from_str(&etcdctl(
+            "get --prefix /registry/configmaps/kube-public/ --keys-only -wjson",
+        ))
+        .unwrap();
+        assert!(keys["kvs"].as_array().unwrap().len() >= BALLAST_OBJECTS);
+        assert!(etcdctl(&format!("lease timetolive {lease} --keys")).contains("[leased]"));
+        (
+            keys["kvs"].clone(),
+            first.layout("t0")["status"]["tenantUID"].as_str().unwrap().to_owned(),
+        )
+    };
+    let (before, mut acknowledged) = (kept(), BTreeMap::new());
+
+    let pauses = ["second", "first"].map(|to| {
+        let spec = json!({"layout": "t0", "toCluster": to, "switch": "Automatic"});
+        let pause = apiserver.write_during(&mut acknowledged, || {
+            apply(&first, [object(&first, "KeyspaceMigration", to, &spec)]);
+            first.kubectl(&[
+                "wait",
+                "keyspacemigration",
+                to,
+                "--for=condition=Ready",
+                "--timeout=400s",
+            ]);
+        });
+        println!(
+            "to {to}: writes have paused for {pause:.2?}\n{}",
+            first.kubectl(&["get", "keyspacemigrations"])
+        );
+        apply(&first, [layout(&first, "t0")]);
+        first.wait_layout("t0", 1);
+        assert_eq!(first.layout("t0")["status"]["movedTo"], to);
+        assert!(kept() == before, "keys or the UID have changed");
+        let again = apiserver.lists() - lists;
+        assert!(again < 1.0, "{again} caches were filled again");
+        pause
+    });
+    first.kubectl(&["delete", "raftcluster", "second", "--timeout=120s"]);
+    let leader = first.layout("t0")["status"]["shards"][0]["leader"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    let killed = apiserver.write_during(&mut acknowledged, || {
+        testbed.kill_container(&first.namespace, &leader, "member").unwrap()
+    });
+    println!(
+        "a killed leader: {killed:.2?}; the moves against that: {:.2?}",
+        pauses.map(|pause| pause.div_duration_f64(killed))
+    );
+
+    let stored: Value = serde_json::from_str(&etcdctl(
+        "get --prefix /registry/configmaps/default/ --keys-only -wjson",
+    ))
+    .unwrap();
+    let revisions = Vec::from_iter(
+        stored["kvs"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|key| json!(key["mod_revision"].to_string())),
+    );
+    let listed: Value = serde_json::from_str(&apiserver.get(WRITTEN)).unwrap();
+    let cached = BTreeMap::from_iter(listed["items"].as_array().unwrap().iter().map(version));
+    acknowledged.retain(|name, version| cached.get(name) != Some(version) || !revisions.contains(version));
+    assert!(acknowledged.is_empty(), "lost: {acknowledged:?}");
+    first.delete();
+}
