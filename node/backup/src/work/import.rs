@@ -10,9 +10,10 @@ use super::{BEHIND_MAX, Clients, Leases, Progress, Report, load, load_users, new
 use crate::source::snapshot::Snapshot;
 use crate::source::{ChangeStream, Changes, ENDED_TTL};
 use crate::target::stage::Stage;
-use crate::{BackupError, Change, LoadBatch, Revision, Source, Target};
+use crate::{BATCH_BYTES, BackupError, Change, LoadBatch, Revision, Source, Target};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
+use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 use std::io::{Read, Seek};
 use std::sync::{Mutex, PoisonError};
@@ -30,6 +31,24 @@ const COMPARISON_LAG_MAX: Duration = Duration::from_secs(5);
 
 /// More than the sequencer of a frozen keyspace gives out, with a new leader every second.
 const FROZEN_REVISIONS_MAX: i64 = 2_000_000;
+
+/// Adds the changes that have arrived already. With a commit for each response, the target would never catch up with a busy source.
+fn with_backlog(mut all: Changes, stream: &mut dyn ChangeStream) -> Result<Changes, BackupError> {
+    let mut added = Progress::default();
+    added.add(&all.batch);
+    while added.bytes < BATCH_BYTES as u64
+        && let Some(next) = stream.next().now_or_never().transpose()?
+    {
+        all.through = all.through.max(next.through);
+        if next.batch.is_empty() {
+            break;
+        }
+        added.add(&next.batch);
+        all.batch.leases.extend(next.batch.leases);
+        all.batch.changes.extend(next.batch.changes);
+    }
+    Ok(all)
+}
 
 /// Is told where an import could go on.
 pub type Note<'a> = &'a (dyn Fn(&Place) + Send + Sync);
@@ -322,7 +341,8 @@ impl<'a> Import<'a> {
         self.load(batch).await
     }
 
-    async fn take(&mut self, changes: Changes) -> Result<(), BackupError> {
+    async fn take(&mut self, first: Changes) -> Result<(), BackupError> {
+        let changes = with_backlog(first, &mut *self.changes)?;
         self.leases.add(&changes.batch.leases);
         self.load(changes.batch).await?;
         self.place.through = self.place.through.max(changes.through.0);
@@ -425,4 +445,42 @@ pub async fn snapshot<F: Read + Seek>(
         progress,
         clients,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Backlog(std::ops::RangeInclusive<i64>);
+
+    #[async_trait::async_trait]
+    impl ChangeStream for Backlog {
+        fn repeat_leases(&mut self) {}
+
+        async fn next(&mut self) -> Result<Changes, BackupError> {
+            let Some(revision) = self.0.next().map(Revision) else {
+                return std::future::pending().await;
+            };
+            let changes = vec![Change::Delete {
+                key: vec![b'k'; BATCH_BYTES / 10].into(),
+                revision,
+            }];
+            Ok(Changes {
+                batch: LoadBatch {
+                    leases: Vec::new(),
+                    changes,
+                },
+                through: revision,
+            })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_backlog_is_loaded_in_full_batches() {
+        let mut stream = Backlog(1..=25);
+        for expected in [(10, 10), (10, 20), (5, 25)] {
+            let taken = with_backlog(stream.next().await.unwrap(), &mut stream).unwrap();
+            assert_eq!((taken.batch.changes.len(), taken.through.0), expected);
+        }
+    }
 }
