@@ -479,8 +479,8 @@ spec:
                 type: integer
               laterWrites:
                 description: >-
-                  Changes that have stayed behind in the etcd. It is watched until the first, for
-                  an hour at most.
+                  Changes that have stayed behind in the etcd, other than deletions of keys with
+                  a lease. It is watched until the first, for an hour at most.
                 format: int64
                 nullable: true
                 type: integer
@@ -522,6 +522,8 @@ spec:
         x-kubernetes-validations:
         - message: "metadata.name must be at most 55 characters: a Job is named after it"
           rule: size(self.metadata.name) <= 55
+    selectableFields:
+    - jsonPath: .spec.layout
     served: true
     storage: true
     subresources:

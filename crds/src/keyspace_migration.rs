@@ -23,6 +23,7 @@ use crate::JobPodTemplate;
     category = "althing",
     namespaced,
     status = "KeyspaceMigrationStatus",
+    selectable = ".spec.layout",
     derive = "PartialEq",
     doc = "Moves the tenant of a ShardLayout in from etcd, or to another RaftCluster, while it serves.",
     printcolumn(name = "Layout", type_ = "string", json_path = ".spec.layout"),
@@ -142,7 +143,7 @@ pub struct KeyspaceMigrationStatus {
     /// When the switch was seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub switched_at: Option<Time>,
-    /// Changes that have stayed behind in the etcd. It is watched until the first, for an hour at most.
+    /// Changes that have stayed behind in the etcd, other than deletions of keys with a lease. It is watched until the first, for an hour at most.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub later_writes: Option<i64>,
     /// The generation that this status describes.

@@ -91,10 +91,15 @@ fn the_latest_layout_has_every_field_and_rule_of_the_released_one() {
             _ => old == new,
         }
     }
-    let [old, new] = [
+    let [mut old, new] = [
         althing_crds::ShardLayout::crd(),
         althing_crds::latest::ShardLayout::crd(),
     ]
     .map(|crd| serde_json::json!(crd));
+    // One rule has got an alternative.
+    let rules = "/spec/versions/0/schema/openAPIV3Schema/x-kubernetes-validations";
+    let strict = old.pointer_mut(rules).unwrap().as_array_mut().unwrap().pop().unwrap();
+    let relaxed = format!("\"{} || ", strict["rule"].as_str().unwrap());
+    assert!(new.pointer(rules).unwrap().to_string().contains(&relaxed));
     assert!(is_within(&old, &new) && !is_within(&new, &old));
 }

@@ -116,6 +116,7 @@ sections:
       BackupFailed FollowFailed TestFailed: The schedule's full backup, continuous backup or restore test failed.
   - title: KeyspaceMigration
     names:
+      AnotherMigration: It waits for an earlier migration of its layout, or for one of eight into its target.
       LayoutNotFound: The ShardLayout is missing, or being deleted.
       NoCommonCA: The tenant's clients would not accept the target's certificates.
       AwaitingSwitch: "The copy follows its source, and waits for `spec.switch: Automatic`."

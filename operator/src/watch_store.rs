@@ -86,6 +86,13 @@ impl<T: Summary> WatchStore<T> {
         is_synced.then(|| found.cloned().unwrap_or_default())
     }
 
+    /// An object's cluster and summary.
+    pub(crate) fn find(&self, namespace: &str, name: &str) -> Option<(String, T)> {
+        let state = self.state();
+        let mut clusters = state.clusters.iter().filter(|(cluster, _)| cluster.0 == namespace);
+        clusters.find_map(|(cluster, summaries)| Some((cluster.1.clone(), summaries.get(name)?.clone())))
+    }
+
     /// Takes an event of the watch of a namespace, or of all. Returns the clusters whose summaries have changed.
     pub(crate) fn apply(&self, scope: Option<&str>, event: &Event<T::Object>) -> Vec<ClusterName> {
         let (mut state, scope) = (self.state(), scope.map(str::to_owned));

@@ -208,10 +208,10 @@ fn a_prefix_moves(family: &str) {
         keys(&bed.old("a", "get --prefix /a/ -wjson").unwrap())
     );
     for (lease, expected) in [
-        (early, "TTL(600s)"),
-        (late, "TTL(600s)"),
-        (detached, "TTL(600s)"),
-        (foreign, "already expired"),
+        (&early, "TTL(600s)"),
+        (&late, "TTL(600s)"),
+        (&detached, "TTL(600s)"),
+        (&foreign, "already expired"),
     ] {
         let found = bed.imported(&format!("lease timetolive {lease}"));
         assert!(found.contains(expected), "{found}");
@@ -222,6 +222,7 @@ fn a_prefix_moves(family: &str) {
     bed.old("a", "put /a/behind v").unwrap();
     bed.old("b", "put /b/last v").unwrap();
     bed.old("root", "compact 9").unwrap();
+    bed.old("root", &format!("lease revoke {early}")).unwrap();
     assert_eq!(import.switch()["laterWrites"], 1);
 }
 

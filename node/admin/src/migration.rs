@@ -135,6 +135,8 @@ pub struct IncomingLoad {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum PreparationAction {
+    /// Cancels it if it does not fit its quota. Its mover loads nothing meanwhile.
+    CheckQuota(u32),
     /// It neither expires nor can be cancelled from now on.
     Prepare {
         /// The load.

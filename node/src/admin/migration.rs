@@ -259,6 +259,16 @@ pub(super) async fn prepare_load(
     Json(action): Json<PreparationAction>,
 ) -> StateResponse {
     let updated = match action {
+        PreparationAction::CheckQuota(id) => {
+            check_leads(&context)?;
+            check_quota(
+                &context,
+                context.tenants(&*context.present_map().await?),
+                KeyspaceId(id),
+            )
+            .await?;
+            return with_message(&context, &name, |_, _| {}).await;
+        }
         PreparationAction::Prepare { id, note, layout } => {
             check_leads(&context)?;
             let (id, layout) = (KeyspaceId(id), layout.map(|layout| spec(*layout)).transpose()?);

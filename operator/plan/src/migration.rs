@@ -16,6 +16,10 @@ pub struct MigrationObserved {
     pub order: String,
     /// Whether it is being deleted.
     pub deleting: bool,
+    /// Whether its source is a cluster.
+    pub is_move: bool,
+    /// Whether an earlier object of its name has switched. Git, or a restore of Kubernetes' objects, may have brought it back.
+    pub is_repeated: bool,
     /// Whether it may switch.
     pub may_switch: bool,
     /// Why it can neither begin nor switch.
@@ -145,13 +149,18 @@ impl MigrationObserved {
     #[must_use]
     pub fn completed(&self) -> MigrationPlan {
         let later = self.later_writes.filter(|count| *count > 0).map(|_| {
-            let message = "the target serves, but keys have changed in the etcd after the switch, and those changes stay behind. The Job's log names the first; unless a lease has expired, stop its writer";
+            let message = "the target serves, but keys have changed in the etcd after the switch, and those changes stay behind. The Job's log names the first; stop its writer, and copy them";
             state(Reason::LaterWrites, message, true)
         });
+        let done = if self.is_move {
+            "the tenant has moved; check that a backup schedule of its new cluster covers it, set the layout's spec.clusterRef.name, and delete this migration"
+        } else {
+            "the keys have arrived; start the clients with the layout's Secret"
+        };
         MigrationPlan {
             step: self.deleting.then_some(MigrationStep::Release),
             phase: Some(MigrationPhase::Complete),
-            state: later.unwrap_or_else(|| state(Reason::Complete, "the target serves", false)),
+            state: later.unwrap_or_else(|| state(Reason::Complete, done, false)),
         }
     }
 
@@ -197,6 +206,15 @@ impl MigrationObserved {
                     running("the target has the tenant, and its Service follows"),
                 );
             }
+            None if self.is_repeated && self.is_move => {
+                let message = "a migration of this name has been carried out before; delete this one, and to move the tenant again, choose another name";
+                return plan(
+                    Some(MigrationStep::Release),
+                    MigrationPhase::Failed,
+                    state(Reason::Failed, message, true),
+                );
+            }
+            None if self.is_repeated && target.loaded_revision > 0 => return self.completed(),
             None | Some(OrderState::Open) => {}
             Some(_) => {
                 return plan(
@@ -222,6 +240,7 @@ impl MigrationObserved {
                 Some(step),
                 MigrationPhase::Switching,
                 self.trouble()
+                    .or_else(|| self.obstacle.clone())
                     .unwrap_or_else(|| running("the source's writes may be stopped")),
             );
         }
@@ -296,6 +315,28 @@ mod tests {
     use serde_json::{Value, from_value, json};
 
     const TARGET: &str = "00000000000000b2";
+
+    #[test]
+    fn an_object_that_is_created_again_moves_nothing_and_fills_only_a_new_keyspace() {
+        for (is_move, loaded, phase) in [
+            (true, 0, MigrationPhase::Failed),
+            (false, 7, MigrationPhase::Complete),
+            (false, 0, MigrationPhase::Pending),
+        ] {
+            let target = from_value(json!({"loadedRevision": loaded})).unwrap();
+            let plan = MigrationObserved {
+                is_move,
+                is_repeated: true,
+                target,
+                ..MigrationObserved::default()
+            }
+            .plan();
+            assert_eq!(
+                (plan.phase, plan.step == Some(Copy)),
+                (Some(phase), phase == MigrationPhase::Pending)
+            );
+        }
+    }
 
     #[test]
     fn a_deleted_migration_stays_until_its_switch_is_finished_or_undone() {

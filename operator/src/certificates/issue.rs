@@ -308,7 +308,7 @@ mod tests {
     fn an_authority_that_another_program_has_made_signs_nothing() {
         let cluster = build::fixtures::cluster();
         let mut other = cluster.clone();
-        other.name = "events".into();
+        other.namespace = Some("events".into());
         let mut authority = authority(&other, NOW).unwrap();
         let signs = |authority: &Pair| {
             certificate(&cluster, Holder::Operator, authority, NOW)

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use althing_crds::ValidatedLayout;
 
+use super::migration::MigrationQueue;
 use super::snapshot::SnapshotSlot;
 use crate::certificates::KeyspaceCredentials;
 
@@ -75,8 +76,7 @@ pub(crate) struct LayoutCache {
     clusters: Mutex<BTreeMap<String, std::sync::Weak<SharedRecord>>>,
     /// By `namespace/layout`: the cluster that its tenant has left, and the one that a migration has seen it arrive at.
     arrivals: Mutex<BTreeMap<String, [String; 2]>>,
-    /// By `namespace/migration`: the records of its clusters, which may have no layout.
-    migrations: Mutex<BTreeMap<String, Vec<Arc<SharedRecord>>>>,
+    migrations: Mutex<MigrationQueue>,
     started: Instant,
 }
 
@@ -109,7 +109,7 @@ impl LayoutCache {
         lock(&self.arrivals)
     }
 
-    pub(super) fn migrations(&self) -> MutexGuard<'_, BTreeMap<String, Vec<Arc<SharedRecord>>>> {
+    pub(super) fn migrations(&self) -> MutexGuard<'_, MigrationQueue> {
         lock(&self.migrations)
     }
 

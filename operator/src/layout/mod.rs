@@ -180,6 +180,22 @@ async fn run_stages(
     if is_unbound && snapshot.began < first_read && snapshot.tenants.named(&layout.keyspace).is_some() {
         return Ok(NextTurn::Soon);
     }
+    // It would create an empty twin of a tenant that has moved.
+    if raw.spec.service.is_some()
+        && !layout.deleting
+        && snapshot.tenants.named(&layout.keyspace).is_none()
+        && let Some(message) = relocation::tenant_elsewhere(context, &raw).filter(|_| is_unbound)
+    {
+        status::write(
+            context,
+            &raw,
+            record,
+            None,
+            &status::blocked(Reason::NameTaken, &message),
+        )
+        .await?;
+        return Ok(NextTurn::Regular);
+    }
     let Some(mut turn) = LayoutTurn::new(context, raw, layout, snapshot).filter(|turn| !turn.binding().is_torn())
     else {
         return Ok(NextTurn::Soon);
@@ -360,7 +376,7 @@ impl<'a> LayoutTurn<'a> {
                 },
                 None,
             ),
-            None => self.plan().await?,
+            None => self.plan(record.first_read(self.raw.uid())).await?,
         };
         let has_steps = !planned.steps.is_empty() || tenant_step.is_some();
         if has_steps {
@@ -436,7 +452,7 @@ impl<'a> LayoutTurn<'a> {
         })
     }
 
-    async fn plan(&self) -> Result<(LayoutPlan, Option<TenantStep>), Error> {
+    async fn plan(&self, first_read: Instant) -> Result<(LayoutPlan, Option<TenantStep>), Error> {
         let (context, raw, snapshot) = (self.context, &self.raw, &self.snapshot);
         let mut planned = plan(&self.layout, &self.observed);
         if self.is_in_charge() && planned.obstacle.is_none() && self.keyspace().is_none() {
@@ -446,10 +462,9 @@ impl<'a> LayoutTurn<'a> {
             hold_for_legacy_rollback(raw, rollbacks, &mut planned);
             // Clients that come early must not find it empty.
             if let [(LayoutStep::Put(request), _)] = &mut planned.steps[..] {
-                request.loading = snapshot
-                    .imports(context, &namespace_of(raw))
-                    .await?
-                    .contains(&self.layout.name);
+                request.loading |= snapshot
+                    .awaits_import(context, &namespace_of(raw), &self.layout.name, first_read)
+                    .await?;
             }
         }
         let planned = restore_layout(context, raw, snapshot.cluster.as_ref(), &self.observed.layout, planned).await;

@@ -105,6 +105,15 @@ pub(super) async fn follow(
     Ok(NextTurn::Soon)
 }
 
+/// What to say if the layout's Service leads to a keyspace of the same name in another cluster.
+pub(super) fn tenant_elsewhere(context: &Context, raw: &ShardLayout) -> Option<String> {
+    let name = names::keyspace_service(&raw.name_any());
+    let (cluster, service) = context.services.find(&namespace_of(raw), &name)?;
+    (cluster != raw.cluster_name() && service.mark?.keyspace == raw.spec.keyspace).then(|| format!(
+        "Service {name} leads to a tenant in RaftCluster {cluster}. For that tenant, delete this layout, and declare it with spec.clusterRef.name: {cluster}; for a new one, under another name"
+    ))
+}
+
 /// The patch that gives an object of the tenant to its new cluster; `None` if it is another's, or that cluster's already.
 fn adoption(found: &ObjectMeta, mark: &TenantMark, cluster: &ValidatedCluster) -> Option<Value> {
     let former = found.labels.as_ref()?.get(names::LABEL_KEYSPACE_OF)?;

@@ -54,7 +54,7 @@ pub(super) struct ClusterSnapshot {
     /// The ports of all keyspaces, and of deleted tenants.
     pub(super) ports: BTreeSet<u16>,
     rollbacks: OnceCell<Vec<RaftRestore>>,
-    imports: OnceCell<BTreeSet<String>>,
+    imports: Mutex<Option<(Instant, BTreeSet<String>)>>,
 }
 
 /// The newest snapshot of a cluster. Layouts that ask while one is made wait for it.
@@ -148,7 +148,7 @@ impl ClusterSnapshot {
             members,
             ports,
             rollbacks: OnceCell::new(),
-            imports: OnceCell::new(),
+            imports: Mutex::default(),
         })
     }
 
@@ -185,31 +185,32 @@ impl ClusterSnapshot {
         })
     }
 
-    /// The layouts whose keys are still to come from an etcd.
-    pub(super) async fn imports(&self, context: &Context, namespace: &str) -> Result<&BTreeSet<String>, Error> {
-        let list = async || {
-            let migrations: Api<DeserializeGuard<KeyspaceMigration>> =
-                Api::namespaced(context.client.clone(), namespace);
-            let listed = match migrations.list(&ListParams::default()).await {
-                // The definitions are not upgraded yet.
-                Err(error) if is_not_found(&error) => Vec::new(),
-                listed => listed.map_err(Error::kube("list each KeyspaceMigration"))?.items,
-            };
-            let is_open = |one: &KeyspaceMigration| {
-                let phase = one.status.as_ref().and_then(|status| status.phase);
-                one.spec.from_etcd.is_some()
-                    && !matches!(phase, Some(MigrationPhase::Complete | MigrationPhase::Failed))
-            };
-            Ok::<_, Error>(
-                listed
-                    .into_iter()
-                    .filter_map(|one| one.0.ok())
-                    .filter(is_open)
-                    .map(|one| one.spec.layout)
-                    .collect(),
-            )
+    /// Whether the keys of a layout are still to come from an etcd, by a list that is younger than the layout.
+    pub(super) async fn awaits_import(
+        &self,
+        context: &Context,
+        namespace: &str,
+        layout: &str,
+        first_read: Instant,
+    ) -> Result<bool, Error> {
+        let mut imports = self.imports.lock().await;
+        if let Some((_, layouts)) = imports.as_ref().filter(|(listed, _)| *listed >= first_read) {
+            return Ok(layouts.contains(layout));
+        }
+        let migrations: Api<DeserializeGuard<KeyspaceMigration>> = Api::namespaced(context.client.clone(), namespace);
+        let began = Instant::now();
+        let listed = match migrations.list(&ListParams::default()).await {
+            // The definitions are not upgraded yet.
+            Err(error) if is_not_found(&error) => Vec::new(),
+            listed => listed.map_err(Error::kube("list each KeyspaceMigration"))?.items,
         };
-        self.imports.get_or_try_init(list).await
+        let is_open = |one: &KeyspaceMigration| {
+            let phase = one.status.as_ref().and_then(|status| status.phase);
+            one.spec.from_etcd.is_some() && !matches!(phase, Some(MigrationPhase::Complete | MigrationPhase::Failed))
+        };
+        let open = listed.into_iter().filter_map(|one| one.0.ok()).filter(is_open);
+        let (_, layouts) = imports.insert((began, open.map(|one| one.spec.layout).collect()));
+        Ok(layouts.contains(layout))
     }
 
     /// The cluster's restores that replace a keyspace. They are listed after the map was read, so one that has dropped its keyspace

@@ -285,3 +285,24 @@ async fn the_secret_of_a_thousand_members_has_ten_of_their_certificates() {
     assert_eq!(data.as_object().expect("entries").len(), 2 * (10 + 1) + 1);
     assert!(data.to_string().len() < 64 << 10);
 }
+
+#[tokio::test]
+async fn the_keyspace_of_a_migration_from_etcd_is_created_closed_also_right_behind_another() {
+    let mut harness = Harness::new(254, spec(1)).await;
+    harness.settle().await;
+    harness.declare("plain", 0, json!({"keyspace": "plain"}));
+    rounds(&mut harness, 3).await;
+    for name in ["amber", "blue"] {
+        let spec = json!({"layout": name, "fromEtcd": {"endpoints": ["http://127.0.0.1:1"]}});
+        let metadata = json!({"name": name, "namespace": "shop"});
+        harness.foreign("keyspacemigrations", json!({"apiVersion": "althing.dev/v1alpha1", "kind": "KeyspaceMigration", "metadata": metadata, "spec": spec}));
+        harness.declare(name, 1, json!({"keyspace": name}));
+
+        harness.reconcile_layout_at_once(name).await;
+    }
+    let members = harness.members.0.lock().expect("not poisoned");
+    assert_eq!(
+        ["plain", "amber", "blue"].map(|name| members.layout.keyspaces[name].request.loading),
+        [false, true, true]
+    );
+}

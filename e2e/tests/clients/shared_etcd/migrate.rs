@@ -2,11 +2,13 @@
 
 use std::net::Ipv4Addr;
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use althing_harness::background::Background;
 use althing_harness::command::{run, wait_until};
 use althing_harness::ports::free_addresses;
 use althing_harness::single::Member;
+use serde_json::{Value, json};
 
 use super::{Bed, LIMIT, etcdctl, keys};
 
@@ -31,7 +33,7 @@ fn kept_each_mistake_has_its_reason_and_the_same_keyspace_takes_the_next_attempt
         ("--prefix=/a/typo", "no key begins with"),
         ("--prefix=/a/ --from-user=a:wrong", "invalid user ID or password"),
         ("--prefix=/a/ --fence", "a login with the role root"),
-        ("--prefix=/a/", "quota"),
+        ("--prefix=/a/ --manual", "quota"),
     ] {
         let refusal = run(&mut migrate(&bed, flags)).unwrap_err().to_string();
         assert!(refusal.contains(cause), "{refusal}");
@@ -49,10 +51,7 @@ fn kept_each_mistake_has_its_reason_and_the_same_keyspace_takes_the_next_attempt
     mover.kill().unwrap();
     bed.start_etcd("first");
     let result = run(&mut migrate(&bed, "--prefix=/a/")).unwrap();
-    assert_eq!(
-        serde_json::from_str::<serde_json::Value>(&result).unwrap()["compared"],
-        12
-    );
+    assert_eq!(serde_json::from_str::<Value>(&result).unwrap()["compared"], 12);
 }
 
 #[test]
@@ -111,4 +110,57 @@ fn kept_a_fenced_tenant_moves_on_and_back_with_its_revisions_leases_users_and_ba
     }
     let listed = cli(&bed.althing, "backup saved --list");
     assert_eq!(listed.matches("all keys").count(), 3, "{listed}");
+}
+
+/// As in docs/operate/move-tenants.md.
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_a_copy_whose_source_is_lost_in_the_switch_can_be_accepted() {
+    let (bed, next) = (Bed::start("etcd"), Member::start_own().unwrap());
+    let (folder, [address, ..]) = (bed.folder.path(), free_addresses(Ipv4Addr::LOCALHOST).unwrap());
+    bed.old("a", "put /a/key kept").unwrap();
+    run(&mut bed.import("a", "--keyspace=blue --prefix=/a/")).unwrap();
+    let line = format!(
+        "migrate --manual --keyspace=blue --from={} --from-admin={} --admin={}",
+        bed.althing.endpoint(),
+        bed.althing.admin_url(),
+        next.admin_url()
+    );
+    let mut mover = Background::start(Command::new(&bed.cli).args(line.split(' ')), &folder.join("mover")).unwrap();
+    await_line(&mover, "changes follow");
+    mover.kill().unwrap();
+
+    let admin = |path: &str, body: Option<Value>| {
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--fail-with-body", "--noproxy", "*"])
+            .arg(format!("{}/v1/{path}", next.admin_url()));
+        run(curl.args(body.iter().flat_map(|body| ["--json".to_owned(), body.to_string()])))
+    };
+    let state: Value = serde_json::from_str(&admin("keyspaces/blue/migration", None).unwrap()).unwrap();
+    let (id, revision) = (
+        &state["load"]["id"],
+        (UNIX_EPOCH.elapsed().unwrap().as_secs() - 1_757_225_600) * 100_000,
+    );
+    let layout = json!({"shards": 1, "replicas": 1, "port": address.port()});
+    admin(
+        "keyspaces/blue/preparation",
+        Some(json!({"prepare": {"id": id, "note": "", "layout": layout}})),
+    )
+    .unwrap();
+    let swap = || admin(&format!("loads/{id}/swap"), Some(json!({})));
+    assert!(swap().is_err());
+    admin(
+        &format!("loads/{id}/end"),
+        Some(json!({"revision": revision, "compacted": revision})),
+    )
+    .unwrap();
+    swap().unwrap();
+    assert!(
+        etcdctl(
+            folder,
+            &format!("--endpoints={address} --dial-timeout=30s --command-timeout=30s get /a/key")
+        )
+        .unwrap()
+        .contains("kept")
+    );
 }

@@ -107,7 +107,8 @@ impl MoveFault {
             ];
             match signs.iter().rposition(|holds| *holds).map(|at| STEPS[at]) {
                 Some(step) if step >= self.step => break step,
-                Some(_) if load["switch"].is_object() => {}
+                Some(step) if step >= MoveStep::Frozen => {}
+                Some(_) if load["switch"].is_object() => sleep(Duration::from_millis(15)),
                 Some(_) | None => sleep(Duration::from_millis(80)),
             }
             assert!(began.elapsed() < LIMIT, "{self:?} waits in vain: {source} {target}");

@@ -7,7 +7,7 @@ use althing_harness::binaries::Binaries;
 use althing_harness::command::run;
 use serde_json::{Value, json};
 
-use super::{NAME, await_object, await_reason, cluster};
+use super::{NAME, await_object, await_reason, cluster, remove};
 use crate::bed::api::{LAYOUT, MIGRATION, condition, is_ready, manifest, text};
 use crate::bed::{PAIR, Site};
 use crate::tenant::{Access, Tenant};
@@ -67,6 +67,11 @@ pub(super) fn story(site: &Site, plan: &Plan) {
     eventually("the tenant serves", || tenant.read(0));
     put("0/102").unwrap();
     await_reason(site, MIGRATION, "in", "LaterWrites");
+
+    let spec = site.api.get(MIGRATION, "in").unwrap()["spec"].clone();
+    remove(site, MIGRATION, "in");
+    site.api.create(&manifest(MIGRATION, "in", spec));
+    await_reason(site, MIGRATION, "in", "Complete");
 
     site.api.create(&manifest(
         MIGRATION,

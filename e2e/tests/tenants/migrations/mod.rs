@@ -231,6 +231,8 @@ fn git_is_applied_again(site: &Site, plan: &Plan) {
         ),
         (&json!(1), &json!(0))
     );
+    moving.order("rival", "Automatic");
+    await_reason(site, MIGRATION, "rival", "AnotherMigration");
     site.api.patch(&migration, json!({"spec": {"switch": "Automatic"}}));
     moving.with_client(|| drop(await_object(site, MIGRATION, "same-name", is_ready)));
     remove(site, MIGRATION, "same-name");
@@ -241,6 +243,17 @@ fn git_is_applied_again(site: &Site, plan: &Plan) {
     moving.side = 1;
     moving.check();
 
+    await_object(site, MIGRATION, "rival", is_ready);
+
+    for name in ["back", "again"] {
+        moving.order(name, "Automatic");
+        await_object(site, MIGRATION, name, is_ready);
+        moving.side = 1 - moving.side;
+    }
+    remove(site, MIGRATION, "back");
+    moving.order("back", "Automatic");
+    await_reason(site, MIGRATION, "back", "Failed");
+
     remove(site, CLUSTER, PAIR[0]);
     site.api.patch(
         &site.api.get(LAYOUT, NAME).unwrap(),
@@ -248,6 +261,11 @@ fn git_is_applied_again(site: &Site, plan: &Plan) {
     );
     await_object(site, LAYOUT, NAME, |layout| layout["status"]["observedGeneration"] == 2);
     moving.check();
+
+    remove(site, LAYOUT, NAME);
+    site.api.create(&moving.tenant.layout);
+    let stale = await_reason(site, LAYOUT, NAME, "NameTaken");
+    assert!(summary(&stale).contains("spec.clusterRef.name: next"));
 }
 
 #[test]

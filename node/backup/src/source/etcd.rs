@@ -6,7 +6,7 @@ use super::watch::Watching;
 use super::{ChangeStream, Head, Page, Source};
 use crate::target::members::Members;
 use crate::work::{Progress, Report};
-use crate::{BATCH_BYTES, BackupError, LeaseId, LeaseRow, Revision, Row, Users};
+use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LeaseRow, Revision, Row, Users};
 use althing_admin::load::USERS_BYTES_MAX;
 use althing_admin::tenants::{parse_state_id, state_id};
 use althing_proto::etcdserverpb::auth_client::AuthClient;
@@ -129,6 +129,14 @@ impl EtcdSource {
     /// The id of the keyspace that answers, if it tells that at the first try.
     pub async fn answering_keyspace(&self) -> Option<u32> {
         self.ids().await.ok()?.0
+    }
+
+    /// Whether a change is known to delete a key with a lease, as that lease's expiry does.
+    pub async fn is_expiry(&self, change: &Change) -> bool {
+        let Change::Delete { key, revision } = change else {
+            return false;
+        };
+        matches!(self.get(key.clone(), Revision(revision.0 - 1)).await, Ok(Some(row)) if row.lease != 0)
     }
 
     /// A key as it was at a revision.

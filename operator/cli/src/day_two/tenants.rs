@@ -72,7 +72,7 @@ pub(super) async fn purge(args: &Purge, place: Where<'_>, cluster: &RaftCluster)
     if let Some(left) = listed.departures.iter().find(|left| left.uid == *uid) {
         leader.forget(left).await.map_err(Error::DayTwo)?;
         return print_lines(&[format!(
-            "the name {} is free in {cluster}; tenant {uid} stays in {}",
+            "the name {} is free in {cluster}; tenant {uid} stays in {}, which its layout must name from now on",
             left.keyspace, left.to_name
         )]);
     }

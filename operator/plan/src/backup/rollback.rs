@@ -199,6 +199,12 @@ impl Rollback {
                 "this rollback was declared before the restore of RaftCluster {cluster} ended"
             ));
         }
+        if let Some(left) = tenants.departure(name) {
+            return Some(format!(
+                "keyspace {name} has moved to RaftCluster {}, so name that cluster",
+                left.to_name
+            ));
+        }
         let tenant = tenants.named(name);
         let Some(tenant) = tenant.filter(|one| !matches!(one.phase, TenantPhase::Deleted | TenantPhase::Dropping))
         else {

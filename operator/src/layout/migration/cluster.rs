@@ -89,7 +89,7 @@ impl MigrationCluster {
             ),
             (_, None) => state(
                 Reason::NoLeader,
-                format!("no member of RaftCluster {name} leads its meta group: see its conditions"),
+                format!("no leader of RaftCluster {name} has answered; if that lasts, see its conditions"),
                 false,
             ),
             (_, Some(known)) if !known.is_supported => state(

@@ -29,8 +29,13 @@ pub(super) fn name(raw: &KeyspaceMigration) -> String {
     format!("{}-migrate", raw.name_any())
 }
 
+/// What the orders of all objects of its name begin with.
+pub(super) fn order_prefix(raw: &KeyspaceMigration) -> String {
+    format!("migration:{}:", raw.name_any())
+}
+
 pub(super) fn order(raw: &KeyspaceMigration) -> String {
-    format!("migration-{}", raw.uid().unwrap_or_default())
+    order_prefix(raw) + &raw.uid().unwrap_or_default()
 }
 
 /// Returns the URL of its clients' port.

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod job;
+mod queue;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,6 +26,7 @@ use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
 pub(super) use self::cluster::MigrationCluster;
+pub(super) use self::queue::MigrationQueue;
 use crate::admin::AdminError;
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
@@ -62,7 +64,7 @@ pub(crate) async fn reconcile(
 
 /// Forgets one that is gone.
 pub(crate) fn forget(context: &Context, namespace: &str, name: &str) {
-    context.layout_cache.migrations().remove(&format!("{namespace}/{name}"));
+    context.layout_cache.migrations().leave(&format!("{namespace}/{name}"));
     context.metrics.migrations.set(namespace, name, None);
 }
 
@@ -86,6 +88,7 @@ impl<'a> MigrationTurn<'a> {
             .map_err(Error::kube(format!("read ShardLayout {}", raw.spec.layout)))?;
         let (mut observed, mut status) = (MigrationObserved::default(), raw.status.clone().unwrap_or_default());
         (observed.order, observed.deleting) = (job::order(&raw), raw.metadata.deletion_timestamp.is_some());
+        observed.is_move = raw.spec.to_cluster.is_some();
         observed.may_switch = raw.spec.switch == MigrationSwitch::Automatic;
         let jobs: Api<Job> = Api::namespaced(context.client.clone(), &namespace);
         let job = jobs
@@ -139,7 +142,9 @@ impl<'a> MigrationTurn<'a> {
         let Some(layout) = self.layout.as_ref().filter(is_meant) else {
             return Err(state(
                 Reason::LayoutNotFound,
-                format!("there is no ShardLayout {name} in this namespace, or not the one that this began with"),
+                format!(
+                    "there is no ShardLayout {name} in this namespace, or it has another keyspace now; declare it, or delete this migration"
+                ),
                 true,
             ));
         };
@@ -173,14 +178,13 @@ impl<'a> MigrationTurn<'a> {
 
     async fn run(mut self) -> Result<Duration, Error> {
         let (context, namespace) = (self.context, namespace_of(&self.raw));
-        let key = format!("{namespace}/{}", self.raw.name_any());
+
         let is_complete = self.status.phase == Some(MigrationPhase::Complete);
         let bound = self.status.keyspace.clone().zip(self.status.target_cluster.clone());
         if self.observed.deleting && (is_complete || bound.is_none() || !self.has_finalizer()) {
             return self.release().await;
         }
         let Some((keyspace, to)) = bound.filter(|_| !is_complete) else {
-            context.layout_cache.migrations().remove(&key);
             // A Job that cannot reach a retired etcd would try for ever.
             let since = self
                 .status
@@ -192,6 +196,8 @@ impl<'a> MigrationTurn<'a> {
             }
             let plan = if is_complete {
                 self.observed.completed()
+            } else if let Some(waiting) = queue::predecessor(context, &self.raw).await? {
+                MigrationPlan::new(Some(MigrationPhase::Pending), waiting)
             } else {
                 self.bind()
             };
@@ -208,13 +214,11 @@ impl<'a> MigrationTurn<'a> {
             Some(from) => Some(MigrationCluster::observe(context, &namespace, from, &keyspace).await?),
             None => None,
         };
-        context.layout_cache.migrations().insert(
-            key,
-            source
-                .iter()
-                .chain([&target])
-                .map(|end| Arc::clone(&end.shared))
-                .collect(),
+        context.layout_cache.migrations().enter(
+            self.key(),
+            source.as_ref().map(|source| Arc::clone(&source.shared)),
+            Arc::clone(&target.shared),
+            self.has_finalizer(),
         );
         self.observe(source.as_ref(), &target);
         let mut plan = self.observed.plan();
@@ -248,6 +252,12 @@ impl<'a> MigrationTurn<'a> {
         self.observed.obstacle = target.obstacle().or_else(refusal);
         (self.observed.target, self.observed.source) =
             (target.state.clone(), source.and_then(|source| source.state.clone()));
+        let (mut orders, prefix) = (
+            target.state.iter().flat_map(|state| &state.orders),
+            job::order_prefix(&self.raw),
+        );
+        self.observed.is_repeated =
+            orders.any(|order| order.state == OrderState::Done && order.id.starts_with(&prefix));
         self.observed.is_layout_at_source = self.layout.as_ref().zip(source).is_some_and(|(layout, source)| {
             layout.cluster_name() == source.name && Some(&layout.spec.keyspace) == self.status.keyspace.as_ref()
         });
@@ -295,6 +305,9 @@ impl<'a> MigrationTurn<'a> {
                 let Some(cluster) = target.raw() else {
                     return Ok(target.obstacle());
                 };
+                if let Some(waiting) = self.context.layout_cache.migrations().take_turn(&self.key()) {
+                    return Ok(Some(waiting));
+                }
                 let quota = self.layout.as_ref().and_then(|layout| layout.spec.quota.as_ref());
                 let wanted = match job::build(
                     &self.raw,
@@ -348,6 +361,10 @@ impl<'a> MigrationTurn<'a> {
         self.context.secret_watch.wake(&namespace, layout);
     }
 
+    fn key(&self) -> String {
+        format!("{}/{}", namespace_of(&self.raw), self.raw.name_any())
+    }
+
     fn has_finalizer(&self) -> bool {
         self.raw
             .finalizers()
@@ -394,6 +411,7 @@ impl<'a> MigrationTurn<'a> {
     }
 
     async fn release(&self) -> Result<Duration, Error> {
+        self.context.layout_cache.migrations().leave(&self.key());
         self.delete_job().await?;
         if self.has_finalizer() {
             set_finalizer(self.context, &self.raw, false).await?;
@@ -403,6 +421,9 @@ impl<'a> MigrationTurn<'a> {
 
     /// Returns when to look again.
     async fn report(mut self, plan: &MigrationPlan) -> Result<Duration, Error> {
+        if plan.phase == Some(MigrationPhase::Complete) {
+            self.context.layout_cache.migrations().leave(&self.key());
+        }
         let (old, status, now) = (
             self.raw.status.clone().unwrap_or_default(),
             &mut self.status,
@@ -431,7 +452,11 @@ impl<'a> MigrationTurn<'a> {
             Some(MigrationPhase::Complete | MigrationPhase::Failed) => RARELY,
             _ if plan.state.reason == Reason::SourceInUse => WHILE_COPYING / 2,
             Some(MigrationPhase::Switching) if plan.state.stuck => WHILE_COPYING,
-            _ if plan.state.stuck || plan.state.reason == Reason::AwaitingSwitch => WHILE_WAITING,
+            _ if plan.state.stuck
+                || Reason::includes(&[Reason::AwaitingSwitch, Reason::AnotherMigration], plan.state.reason) =>
+            {
+                WHILE_WAITING
+            }
             _ if plan.step.is_some_and(|step| step != MigrationStep::Copy) || old.keyspace != status.keyspace => {
                 WHILE_SWITCHING
             }

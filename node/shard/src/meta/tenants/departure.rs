@@ -3,7 +3,7 @@
 use super::orders::check_text;
 use super::rows::MIGRATIONS;
 use super::{TenantChange, TenantError, TenantMap, TenantState};
-use crate::map::KeyspaceId;
+use crate::map::{KeyspaceId, KeyspaceState};
 use crate::meta::rows;
 use althing_store::FREEZE_BIT;
 use bytes::Bytes;
@@ -234,7 +234,7 @@ impl TenantMap<'_> {
             return self.check_stays(name).map(|()| change);
         };
         if self.record(moved.id).is_some() {
-            change.keyspace(self.state, moved.id).state = crate::map::KeyspaceState::Dropping;
+            change.keyspace(self.state, moved.id).state = KeyspaceState::Dropping;
         }
         self.end_departure(name, &mut change);
         Ok(change)

@@ -1,6 +1,6 @@
 //! Orders are recorded under the keyspace's name, so that one that is given again finds itself spent, also by a former tenant.
 
-use super::{OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantState};
+use super::{DepartureState, OrderOutcome, OrderRecord, TenantChange, TenantError, TenantMap, TenantState};
 use crate::map::KeyspaceId;
 use crate::meta::intent::check_name;
 
@@ -41,12 +41,16 @@ impl TenantMap<'_> {
                 {
                     change.remove_order(oldest);
                 }
+                // The keys of a tenant that has left stay for a while, and its return does not replace them.
+                let has_left = self
+                    .departure(keyspace)?
+                    .is_some_and(|left| left.state != DepartureState::Frozen);
                 change.put_order(&OrderRecord {
                     keyspace: keyspace.to_owned(),
                     id: id.to_owned(),
                     holder: holder.to_owned(),
                     outcome,
-                    replaces: self.state.keyspace(keyspace).map(|(id, _)| id),
+                    replaces: self.state.keyspace(keyspace).map(|(id, _)| id).filter(|_| !has_left),
                     version: self.state.version,
                 });
             }

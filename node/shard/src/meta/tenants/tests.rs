@@ -266,10 +266,11 @@ fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_
     );
 
     meta.run(|map| Ok(map.confirm_departure("blue", operation, 0)));
+    meta.run(|map| map.put_order("blue", "return", "mover", None));
     meta.run(|map| Ok(map.advance_deletion(BLUE, None, 60)));
     let back = |is_move| LoadSpec {
         replaces: None,
-        order: None,
+        order: Some(("return".to_owned(), "mover".to_owned())),
         layout: layout(),
         uid: Some(UID.to_owned()),
         is_move,

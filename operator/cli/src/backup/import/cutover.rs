@@ -120,8 +120,12 @@ pub(in crate::backup) async fn report_later_writes(
         let mut changes = source.changes(imported).await.ok()?;
         loop {
             let next = changes.next().await.ok()?;
-            count += next.batch.changes.len() as u64;
-            first = first.take().or(next.batch.changes.into_iter().next());
+            for change in next.batch.changes {
+                if !source.is_expiry(&change).await {
+                    count += 1;
+                    first.get_or_insert(change);
+                }
+            }
             report.send_replace(next.through);
             if ends_at_first && count > 0 {
                 return Some(());
@@ -141,7 +145,7 @@ pub(in crate::backup) async fn report_later_writes(
     if let Some(first) = &first {
         eprintln!(
             "warning: changes that stay behind in the etcd after revision {imported}: {count}; the first is of the key {}\n  \
-             unless they are deletions by expired leases, stop their writer, and copy them",
+             stop their writer, and copy them",
             first.key().escape_ascii()
         );
     } else if !is_whole {

@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use althing_admin::migration::{MigrationProgress, MoverPhase, SwitchRequest};
+use althing_admin::migration::{MigrationProgress, MoverPhase, PreparationAction, SwitchRequest};
 use althing_admin::staging::StageRequest;
 use althing_admin::tenants::OrderState;
 use althing_backup::source::etcd::EtcdSource;
@@ -87,6 +87,9 @@ impl Migration<'_> {
             let mut work = Import::begin(source, &stage, None, &report, &|_| {}).await?;
             work.keep_witness(&witness);
             work.keys().await?;
+            if !request.is_move {
+                self.target.prepare(PreparationAction::CheckQuota(load)).await?;
+            }
             enter(MoverPhase::Comparing);
             let compared = work
                 .compare(&stage, |found| {

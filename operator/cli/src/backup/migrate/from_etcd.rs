@@ -18,13 +18,17 @@ use crate::backup::import::cutover::{raise_checked, report_later_writes};
 use crate::backup::reach::Reach;
 use crate::backup::stages::swap_unsaved;
 use crate::backup::tell;
+use crate::error::Error;
 
 impl Migration<'_> {
     async fn etcd(&self, from: &Reach) -> Result<EtcdSource, Failure> {
-        Ok(from
-            .source()
-            .await?
-            .with_prefix(self.args.prefix.clone().unwrap_or_default().into()))
+        match from.source().await {
+            Err(Error::Unreachable { causes }) => Err(Failure::new(format!(
+                "the etcd accepts no connection; check its address and CA: {}",
+                causes.join("; ")
+            ))),
+            source => Ok(source?.with_prefix(self.args.prefix.clone().unwrap_or_default().into())),
+        }
     }
 
     /// Aborts a prepared load, and lifts its fence, unless it is swapped in.
@@ -41,11 +45,12 @@ impl Migration<'_> {
     }
 
     pub(super) async fn import(&self, from: &Reach) -> Result<(), Failure> {
-        let (keyspace, state, source) = (
-            &self.reach.keyspace,
-            self.target.migration().await?,
-            self.etcd(from).await?,
-        );
+        let (keyspace, state) = (&self.reach.keyspace, self.target.migration().await?);
+        // An order is tried until its mistakes are corrected, and no client may write meanwhile.
+        if self.args.order.is_some() && !self.is_in(&state, OrderState::Done) {
+            self.close().await?;
+        }
+        let source = self.etcd(from).await?;
         let (revision, progress) = if self.is_in(&state, OrderState::Done) {
             (Revision(state.loaded_revision), None)
         } else {
@@ -72,6 +77,17 @@ impl Migration<'_> {
         Ok(tell(self.args.output, &sentence, &fields)?)
     }
 
+    /// Returns the id of the keyspace, which now refuses clients.
+    async fn close(&self) -> Result<u32, Failure> {
+        let mut layout = self
+            .target
+            .status()
+            .await?
+            .map_or_else(|| self.target.request.clone(), settings);
+        layout.port = self.args.port.or(layout.port);
+        Ok(self.target.close(layout).await?.id)
+    }
+
     async fn take_over(&self, source: &EtcdSource) -> Result<(Revision, MigrationProgress), Failure> {
         let (keyspace, head) = (&self.reach.keyspace, source.preflight().await?);
         if head.keyspace_id.is_some() {
@@ -87,14 +103,9 @@ impl Migration<'_> {
             }
         };
         plan_fence().await?;
-        let mut layout = self
-            .target
-            .status()
-            .await?
-            .map_or_else(|| self.target.request.clone(), settings);
-        layout.port = self.args.port.or(layout.port);
+
         let mut request = StageRequest::default();
-        request.replaces = Some(self.target.close(layout).await?.id);
+        request.replaces = Some(self.close().await?);
         let switch = async |ReadyCopy {
                                 mut work, stage, load, ..
                             }: ReadyCopy<'_>| {
