@@ -251,11 +251,7 @@ impl MigrationObserved {
                 running("it is being cancelled"),
             );
         }
-        let switch = if self.may_switch {
-            MigrationStep::Switch
-        } else {
-            MigrationStep::Copy
-        };
+
         let (step, phase, told) = match self.load().and_then(|load| Some(load.progress?.phase)) {
             None => (
                 MigrationStep::Copy,
@@ -273,7 +269,7 @@ impl MigrationObserved {
                 running("the keys are compared"),
             ),
             Some(MoverPhase::Following | MoverPhase::AwaitingQuiet) if !self.may_switch => (
-                switch,
+                MigrationStep::Copy,
                 MigrationPhase::Following,
                 state(
                     Reason::AwaitingSwitch,
@@ -282,12 +278,12 @@ impl MigrationObserved {
                 ),
             ),
             Some(MoverPhase::Following) => (
-                switch,
+                MigrationStep::Switch,
                 MigrationPhase::Following,
                 running("it switches once it has caught up"),
             ),
             Some(MoverPhase::AwaitingQuiet) => (
-                switch,
+                MigrationStep::Switch,
                 MigrationPhase::Following,
                 state(
                     Reason::SourceInUse,

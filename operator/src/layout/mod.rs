@@ -181,10 +181,11 @@ async fn run_stages(
         return Ok(NextTurn::Soon);
     }
     // It would create an empty twin of a tenant that has moved.
-    if raw.spec.service.is_some()
+    if is_unbound
+        && raw.spec.service.is_some()
         && !layout.deleting
         && snapshot.tenants.named(&layout.keyspace).is_none()
-        && let Some(message) = relocation::tenant_elsewhere(context, &raw).filter(|_| is_unbound)
+        && let Some(message) = relocation::tenant_elsewhere(context, &raw)
     {
         status::write(
             context,
@@ -376,7 +377,7 @@ impl<'a> LayoutTurn<'a> {
                 },
                 None,
             ),
-            None => self.plan(record.first_read(self.raw.uid())).await?,
+            None => self.plan().await?,
         };
         let has_steps = !planned.steps.is_empty() || tenant_step.is_some();
         if has_steps {
@@ -452,7 +453,7 @@ impl<'a> LayoutTurn<'a> {
         })
     }
 
-    async fn plan(&self, first_read: Instant) -> Result<(LayoutPlan, Option<TenantStep>), Error> {
+    async fn plan(&self) -> Result<(LayoutPlan, Option<TenantStep>), Error> {
         let (context, raw, snapshot) = (self.context, &self.raw, &self.snapshot);
         let mut planned = plan(&self.layout, &self.observed);
         if self.is_in_charge() && planned.obstacle.is_none() && self.keyspace().is_none() {
@@ -462,9 +463,8 @@ impl<'a> LayoutTurn<'a> {
             hold_for_legacy_rollback(raw, rollbacks, &mut planned);
             // Clients that come early must not find it empty.
             if let [(LayoutStep::Put(request), _)] = &mut planned.steps[..] {
-                request.loading |= snapshot
-                    .awaits_import(context, &namespace_of(raw), &self.layout.name, first_read)
-                    .await?;
+                let open = migration::open_migrations(context, &namespace_of(raw), &self.layout.name).await?;
+                request.loading |= open.iter().any(|one| one.spec.from_etcd.is_some());
             }
         }
         let planned = restore_layout(context, raw, snapshot.cluster.as_ref(), &self.observed.layout, planned).await;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use althing_admin::conditions::Conditions;
 use althing_admin::tenants::TenantList;
 use althing_admin::{LayoutMember, LayoutStatus, MemberState};
-use althing_crds::{KeyspaceMigration, MigrationPhase, RaftCluster, RaftRestore, ValidatedCluster, names};
+use althing_crds::{RaftCluster, RaftRestore, ValidatedCluster, names};
 use althing_plan::layout::{ClusterSeen, Seen};
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::core::v1::Pod;
@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, OnceCell};
 
 use crate::admin::{AdminClient, AdminError};
 use crate::context::Context;
-use crate::error::{Error, is_not_found};
+use crate::error::Error;
 use crate::installation::is_anothers;
 use crate::observe::{Listeners, Objects, has_tls, listeners, made_by_another, read};
 
@@ -54,7 +54,6 @@ pub(super) struct ClusterSnapshot {
     /// The ports of all keyspaces, and of deleted tenants.
     pub(super) ports: BTreeSet<u16>,
     rollbacks: OnceCell<Vec<RaftRestore>>,
-    imports: Mutex<Option<(Instant, BTreeSet<String>)>>,
 }
 
 /// The newest snapshot of a cluster. Layouts that ask while one is made wait for it.
@@ -148,7 +147,6 @@ impl ClusterSnapshot {
             members,
             ports,
             rollbacks: OnceCell::new(),
-            imports: Mutex::default(),
         })
     }
 
@@ -183,34 +181,6 @@ impl ClusterSnapshot {
                 .cloned()
                 .collect(),
         })
-    }
-
-    /// Whether the keys of a layout are still to come from an etcd, by a list that is younger than the layout.
-    pub(super) async fn awaits_import(
-        &self,
-        context: &Context,
-        namespace: &str,
-        layout: &str,
-        first_read: Instant,
-    ) -> Result<bool, Error> {
-        let mut imports = self.imports.lock().await;
-        if let Some((_, layouts)) = imports.as_ref().filter(|(listed, _)| *listed >= first_read) {
-            return Ok(layouts.contains(layout));
-        }
-        let migrations: Api<DeserializeGuard<KeyspaceMigration>> = Api::namespaced(context.client.clone(), namespace);
-        let began = Instant::now();
-        let listed = match migrations.list(&ListParams::default()).await {
-            // The definitions are not upgraded yet.
-            Err(error) if is_not_found(&error) => Vec::new(),
-            listed => listed.map_err(Error::kube("list each KeyspaceMigration"))?.items,
-        };
-        let is_open = |one: &KeyspaceMigration| {
-            let phase = one.status.as_ref().and_then(|status| status.phase);
-            one.spec.from_etcd.is_some() && !matches!(phase, Some(MigrationPhase::Complete | MigrationPhase::Failed))
-        };
-        let open = listed.into_iter().filter_map(|one| one.0.ok()).filter(is_open);
-        let (_, layouts) = imports.insert((began, open.map(|one| one.spec.layout).collect()));
-        Ok(layouts.contains(layout))
     }
 
     /// The cluster's restores that replace a keyspace. They are listed after the map was read, so one that has dropped its keyspace

@@ -15,12 +15,12 @@ use althing_backup::target::admin::AdminTarget;
 use althing_crds::names::DEFAULT_KEYSPACE;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::args::{Members, Migrate};
 use super::destination::{FEATURE_WAIT, LIST_PAUSE};
 use super::failure::Failure;
 use super::reach::{Here, Purpose, Reach};
+use super::stages::run_interruptibly;
 use super::tell;
 use crate::error::Error;
 
@@ -119,15 +119,8 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
     if args.cancel {
         return migration.cancel(&source).await;
     }
-    let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("cannot handle signals: {error}")));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-    let mut failure = tokio::select! {
-        ended = Box::pin(migration.migrate(&source)) => match ended {
-            Err(failure) if !matches!(*failure.error, Error::Print(_)) => failure,
-            ended => return ended,
-        },
-        _ = interrupt.recv() => Failure::new("the command was interrupted"),
-        _ = terminate.recv() => Failure::new("the command was terminated"),
+    let Some((_, mut failure)) = run_interruptibly(Box::pin(migration.migrate(&source))).await? else {
+        return Ok(());
     };
     if let Some(id) = migration.load.get() {
         failure.add_line(

@@ -66,16 +66,8 @@ impl Stages {
 
     /// Runs a command. After Ctrl-C or the loss of its source, a load that can be resumed stays.
     pub(super) async fn guard(&self, command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-        let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("cannot handle signals: {error}")));
-        let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
-        let (may_resume, mut failure) = tokio::select! {
-            ended = command => match ended {
-                Ok(()) => return Ok(()),
-                Err(failure) if matches!(*failure.error, Error::Print(_)) => return Err(failure),
-                Err(failure) => (matches!(*failure.error, Error::Backup(BackupError::Read { .. })), failure),
-            },
-            _ = interrupt.recv() => (true, Failure::new("the command was interrupted")),
-            _ = terminate.recv() => (false, Failure::new("the command was terminated")),
+        let Some((may_resume, mut failure)) = run_interruptibly(command).await? else {
+            return Ok(());
         };
         let entries = self.0.take();
         failure.is_final |= entries.values().any(|entry| entry.stage.is_refused());
@@ -95,6 +87,24 @@ impl Stages {
             entry.end(keyspace, false).await;
         }
     }
+}
+
+/// Runs a command until it ends or a signal comes. If there is work to undo, returns whether that may be resumed instead, and the cause.
+pub(super) async fn run_interruptibly(
+    command: impl Future<Output = Result<(), Failure>>,
+) -> Result<Option<(bool, Failure)>, Failure> {
+    let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("cannot handle signals: {error}")));
+    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let stopped = tokio::select! {
+        ended = command => match ended {
+            Ok(()) => return Ok(None),
+            Err(failure) if matches!(*failure.error, Error::Print(_)) => return Err(failure),
+            Err(failure) => (matches!(*failure.error, Error::Backup(BackupError::Read { .. })), failure),
+        },
+        _ = interrupt.recv() => (true, Failure::new("the command was interrupted")),
+        _ = terminate.recv() => (false, Failure::new("the command was terminated")),
+    };
+    Ok(Some(stopped))
 }
 
 impl Entry {

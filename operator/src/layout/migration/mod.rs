@@ -26,7 +26,7 @@ use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
 pub(super) use self::cluster::MigrationCluster;
-pub(super) use self::queue::MigrationQueue;
+pub(super) use self::queue::{MigrationQueue, open_migrations};
 use crate::admin::AdminError;
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;

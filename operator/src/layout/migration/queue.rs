@@ -8,11 +8,12 @@ use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
 use althing_plan::migration::state;
 use kube::api::ListParams;
+use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 
 use crate::apply::namespace_of;
 use crate::context::Context;
-use crate::error::Error;
+use crate::error::{Error, is_not_found};
 use crate::layout::cache::SharedRecord;
 
 /// Half of the loads that a cluster takes. Rollbacks need them too.
@@ -69,20 +70,36 @@ impl MigrationQueue {
     }
 }
 
+/// The migrations of a layout that have not ended.
+pub(in crate::layout) async fn open_migrations(
+    context: &Context,
+    namespace: &str,
+    layout: &str,
+) -> Result<Vec<KeyspaceMigration>, Error> {
+    let migrations: Api<DeserializeGuard<KeyspaceMigration>> = Api::namespaced(context.client.clone(), namespace);
+    let of_layout = ListParams::default().fields(&format!("spec.layout={layout}"));
+    let listed = match migrations.list(&of_layout).await {
+        // The definitions are not upgraded yet.
+        Err(error) if is_not_found(&error) => Vec::new(),
+        listed => listed.map_err(Error::kube("list each KeyspaceMigration"))?.items,
+    };
+    let is_open = |one: &KeyspaceMigration| {
+        let phase = one.status.as_ref().and_then(|status| status.phase);
+        !matches!(phase, Some(MigrationPhase::Complete | MigrationPhase::Failed))
+    };
+    Ok(listed
+        .into_iter()
+        .filter_map(|one| one.0.ok())
+        .filter(is_open)
+        .collect())
+}
+
 /// Names a migration of the same layout that has begun, or is older, and has not ended.
 pub(super) async fn predecessor(context: &Context, raw: &KeyspaceMigration) -> Result<Option<Obstacle>, Error> {
-    let migrations: Api<KeyspaceMigration> = Api::namespaced(context.client.clone(), &namespace_of(raw));
-    let of_layout = ListParams::default().fields(&format!("spec.layout={}", raw.spec.layout));
-    let listed = migrations
-        .list(&of_layout)
-        .await
-        .map_err(Error::kube("list each KeyspaceMigration"))?;
+    let open = open_migrations(context, &namespace_of(raw), &raw.spec.layout).await?;
     let rank = |one: &KeyspaceMigration| (one.creation_timestamp(), one.name_any());
-    let first = listed.iter().find(|other| {
-        let status = other.status.clone().unwrap_or_default();
-        let has_ended = matches!(status.phase, Some(MigrationPhase::Complete | MigrationPhase::Failed));
-        !has_ended && (status.keyspace.is_some() || rank(other) < rank(raw))
-    });
+    let has_begun = |one: &KeyspaceMigration| one.status.as_ref().is_some_and(|status| status.keyspace.is_some());
+    let first = open.iter().find(|other| has_begun(other) || rank(other) < rank(raw));
     Ok(first.map(|first| {
         let message = format!(
             "it waits until KeyspaceMigration {} of the same layout has switched, or is deleted",

@@ -162,8 +162,12 @@ impl<'a> TenantMap<'a> {
     /// Whether all members hide staged and deleted keyspaces, and know the floors of terms.
     #[must_use]
     pub fn is_upgraded(self) -> bool {
+        self.all_members_know(FeatureLevel::TENANTS)
+    }
+
+    fn all_members_know(self, level: FeatureLevel) -> bool {
         let mut members = self.state.members.values();
-        self.state.version > 0 && members.all(|member| member.features >= FeatureLevel::TENANTS)
+        self.state.version > 0 && members.all(|member| member.features >= level)
     }
 
     fn check_upgraded(self) -> Result<(), TenantError> {
@@ -177,8 +181,7 @@ impl<'a> TenantMap<'a> {
     /// Whether all members know departures and prepared loads.
     #[must_use]
     pub fn supports_migrations(self) -> bool {
-        let mut members = self.state.members.values();
-        self.state.version > 0 && members.all(|member| member.features >= FeatureLevel::MIGRATIONS)
+        self.all_members_know(FeatureLevel::MIGRATIONS)
     }
 
     fn check_migrations(self) -> Result<(), TenantError> {
