@@ -6,6 +6,7 @@ mod loads;
 mod search;
 mod shares;
 mod tenants;
+mod unread;
 
 use crate::support::requests::put;
 use crate::support::{Node, eventually};

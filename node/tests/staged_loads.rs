@@ -360,6 +360,8 @@ async fn a_deleted_tenant_comes_back_by_its_uid_and_its_successor_has_another_an
     let deletion = |method| format!("{method} tenants/{CLUSTER}-2/deletion");
     call(&nodes, &deletion("PUT"), json!({"graceSeconds": 600}), 200).await;
     keys(&blue).await.unwrap_err();
+    let listed = nodes[0].admin().tenants().await.unwrap();
+    assert!(listed.tenants.iter().all(|tenant| !tenant.closing));
     nodes[0].kill();
     nodes[0].run();
     nodes[0].ready().await;

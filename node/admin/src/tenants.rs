@@ -102,6 +102,9 @@ pub struct TenantInfo {
     /// Whether it exists only for a restore test, and needs no backup.
     #[serde(default)]
     pub temporary: bool,
+    /// Whether it is deleted, but a shard has not confirmed that. Holders that are cut off may still serve it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closing: bool,
 }
 
 /// Whether a tenant serves, by the shard map.
@@ -229,6 +232,7 @@ pub mod legacy {
             port: keyspace.port,
             purge_at: None,
             temporary: keyspace.name.starts_with(TEST_PREFIX),
+            closing: false,
         };
         TenantList {
             cluster: cluster.to_owned(),

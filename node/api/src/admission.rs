@@ -3,6 +3,7 @@
 
 use crate::errors::status_of;
 use crate::keyspace::Admission;
+use crate::response_place::ResponsePlace;
 use crate::unsent::{EncodedHold, ResponseCopies, UNCOUNTED_BYTES, UnsentPieces, guarded};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -95,6 +96,7 @@ pub struct Metered<B> {
     pub(crate) unsent: Option<Arc<UnsentPieces>>,
     _copies: Option<ResponseCopies>,
     pub(crate) encoded: Option<EncodedHold>,
+    pub(crate) place: Option<ResponsePlace>,
     /// Whether frames are lines of JSON, which some clients expect in one chunk each. Only a rate limit divides them.
     has_lines: bool,
 }
@@ -127,6 +129,7 @@ impl<B> Metered<B> {
             unsent: None,
             _copies: None,
             encoded: None,
+            place: None,
             has_lines: false,
         }
     }
@@ -136,6 +139,10 @@ impl<B> Metered<B> {
             _copies: copies,
             ..self
         }
+    }
+
+    pub(crate) fn with_place(self, place: Option<ResponsePlace>) -> Self {
+        Self { place, ..self }
     }
 
     pub(crate) fn with_lines(self, has_lines: bool) -> Self {
@@ -167,6 +174,9 @@ impl<B> Metered<B> {
         if is_counted && let (Some(unsent), Some(memory)) = (&self.unsent, self.admission.memory()) {
             piece = unsent.add(piece, memory);
         }
+        if let Some(place) = &self.place {
+            piece = place.attach(piece);
+        }
         let more = !self.rest.is_empty();
         let wait = self.admission.transfer(piece.len(), more);
         self.pause = if more { Pause::of(wait) } else { None };
@@ -196,6 +206,9 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Metered<B> {
             // A dropped sender means the same.
             let _ = ready!(Pin::new(turn).poll(context));
             this.bulk_turn = None;
+        }
+        if let Some(place) = &this.place {
+            ready!(place.poll_room(context));
         }
         if !this.rest.is_empty() {
             return Poll::Ready(Some(Ok(this.piece())));

@@ -18,6 +18,7 @@ use crate::keyspace::{Admission, ResponseMemory};
 use crate::observe::Observed;
 use crate::request_body::{RequestBody, pass_over};
 use crate::request_room::{ARRIVAL_TIMEOUT, OPERATION_BYTES, RequestRoom, SMALL_MESSAGE_BYTES};
+use crate::response_place::ResponsePlace;
 use crate::services::until;
 use crate::unary;
 use axum::body::BodyDataStream;
@@ -99,6 +100,7 @@ pub(crate) async fn answer(
         Err(status) => return refusal(&status, false),
     };
     let streams = method.descriptor.is_server_streaming();
+    let mut place = None;
     let answered = async {
         let wait = match request.extensions_mut().insert(Entered) {
             Some(Entered) => Duration::ZERO,
@@ -109,9 +111,13 @@ pub(crate) async fn answer(
         } else {
             RequestRoom::of_call(memory)?
         };
-        translate(grpc, method, request, bytes_max, room, wait).await
+        translate(grpc, method, request, bytes_max, room, wait, &mut place).await
     };
-    answered.await.unwrap_or_else(|status| refusal(&status, streams))
+    let mut response = answered.await.unwrap_or_else(|status| refusal(&status, streams));
+    if let Some(place) = place {
+        response.extensions_mut().insert(place);
+    }
+    response
 }
 
 async fn translate(
@@ -121,6 +127,7 @@ async fn translate(
     bytes_max: usize,
     room: RequestRoom,
     wait: Duration,
+    place: &mut Option<ResponsePlace>,
 ) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     // grpc-gateway calls a malformed deadline an invalid request, and gRPC an internal error.
@@ -147,7 +154,7 @@ async fn translate(
         }
         deadline_passed()
     };
-    let mut answers = call(grpc, method, parts, requests).await?;
+    let mut answers = call(grpc, method, parts, requests, place).await?;
     let kind = method.descriptor.output();
     if !method.descriptor.is_server_streaming() {
         let answer = answers.next().await.transpose()?;
@@ -166,12 +173,13 @@ async fn translate(
     Ok(respond(StatusCode::OK, axum::body::Body::from_stream(lines)))
 }
 
-/// Calls a method of this member as a client of gRPC would.
+/// Calls a method of this member as a client of gRPC would. `place` gets that of its response, also if it fails.
 async fn call(
     mut grpc: Observed<Routes>,
     method: &Method,
     parts: Parts,
     requests: BoxStream<'static, Result<DynamicMessage, Status>>,
+    place: &mut Option<ResponsePlace>,
 ) -> Result<BoxStream<'static, Result<Bytes, Status>>, Status> {
     let encoder = ProstEncoder::<DynamicMessage>::default();
     let mut request = Request::new(Body::new(EncodeBody::new_client(encoder, requests, None, None)));
@@ -180,7 +188,8 @@ async fn call(
     *request.headers_mut() = metadata(&parts.headers);
     // One of them says when the connection is about to close.
     *request.extensions_mut() = parts.extensions;
-    let Ok(response) = grpc.call(request).await;
+    let Ok(mut response) = grpc.call(request).await;
+    *place = response.extensions_mut().remove();
     if let Some(status) = Status::from_header_map(response.headers())
         && status.code() != Code::Ok
     {

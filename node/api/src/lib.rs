@@ -38,6 +38,7 @@ mod read_turns;
 pub mod render;
 mod request_body;
 mod request_room;
+mod response_place;
 mod root_user;
 mod scheduling;
 pub mod server;

@@ -6,6 +6,7 @@ use crate::errors::message_too_large;
 use crate::keyspace::{Admission, MemoryHold};
 use crate::observation::RequestObservation;
 use crate::request_room::RequestRoom;
+use crate::response_place::ResponsePlace;
 use crate::{stream_backlog, unary};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -135,7 +136,6 @@ struct ObservedStream {
     body: tonic::body::Body,
     method: &'static str,
     observer: Arc<dyn Observer>,
-    _hold: Option<MemoryHold>,
 }
 
 impl Drop for ObservedStream {
@@ -231,7 +231,7 @@ where
         Box::pin(
             async move {
                 let observation = RequestObservation::begin(&*observer, method, &observed_span, &timeout);
-                let mut hold = None;
+                let mut place = None;
                 let work = async {
                     let wait = if entered {
                         Duration::ZERO
@@ -240,7 +240,7 @@ where
                     };
                     let (stream, room) = take_room(&*admission, method)?;
                     let room = Arc::new(Mutex::new(room));
-                    hold = Some(Box::new((stream, Arc::clone(&room))) as MemoryHold);
+                    place = (method != "other").then(|| ResponsePlace::new(Box::new((stream, Arc::clone(&room)))));
                     let (parts, body) = request.into_parts();
                     let mut body = axum::body::Body::new(body);
                     if let ("etcdserverpb.Watch/Watch" | "etcdserverpb.Lease/LeaseKeepAlive", Some(memory)) =
@@ -256,7 +256,10 @@ where
                     Ok(response) => response?,
                     Err(status) => status.into_http(),
                 };
-                let response = reword(response, path.path());
+                let mut response = reword(response, path.path());
+                if let Some(place) = place {
+                    response.extensions_mut().insert(place);
+                }
                 // A refusal has its status in the headers. Other answers have it in the trailers, which are not there
                 // yet.
                 let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
@@ -264,14 +267,7 @@ where
                 if code != Code::Ok || !is_stream(method) {
                     return Ok(response);
                 }
-                Ok(response.map(|body| {
-                    tonic::body::Body::new(ObservedStream {
-                        body,
-                        method,
-                        observer,
-                        _hold: hold,
-                    })
-                }))
+                Ok(response.map(|body| tonic::body::Body::new(ObservedStream { body, method, observer })))
             }
             .instrument(span),
         )

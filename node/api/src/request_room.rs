@@ -3,6 +3,7 @@
 use crate::admission::beyond_share;
 use crate::errors::status_of;
 use crate::keyspace::{KeyspaceError, MemoryHold, ResponseMemory};
+use crate::response_place::ResponsePlace;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +52,11 @@ impl RequestRoom {
             .map(|memory| memory.hold_call(CALL_BYTES).ok_or_else(too_many))
             .transpose()?;
         Ok(room)
+    }
+
+    /// Gives back the room of the message, and keeps that of the call for its response.
+    pub(crate) fn into_place(self) -> Option<ResponsePlace> {
+        self.call.map(ResponsePlace::new)
     }
 
     /// Makes it enough for a message that takes so many bytes.

@@ -19,6 +19,7 @@ use crate::pb::v3lockpb::lock_server::LockServer;
 use crate::read_turns::YieldingSocket;
 use crate::request_body::RequestBody;
 use crate::request_room::RequestRoom;
+use crate::response_place::ResponsePlace;
 use crate::scheduling::{ConnectionKeyspace, ConnectionScheduler, RequestExecutor, RuntimeScheduler};
 use crate::services::{
     AuthService, Closing, ClusterService, ElectionService, KvService, LeaseService, LockService, MaintenanceService,
@@ -101,7 +102,7 @@ pub(crate) const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 /// Flow-control window of a connection in bytes, and so the most that one connection makes us buffer.
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 
-/// Unsent bytes of a stream from which on it gets no further response. No budget counts small responses, and hyper's default is 400 KiB.
+/// Unsent bytes of a stream from which on it gets no further response. hyper's default is 400 KiB.
 const SEND_BUFFER_BYTES: usize = 32 << 10;
 
 /// Streams that a client may reset before we have read them; beyond it the connection is closed (CVE-2023-44487).
@@ -251,8 +252,17 @@ impl Future for ConnectionResponse {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut polled = self.response.as_mut().poll(context);
-        if let Poll::Ready(Ok(response)) = &mut polled {
-            response.body_mut().unsent = self.unsent.take();
+        if let Poll::Ready(Ok(response)) = &mut polled
+            && let Some(unsent) = self.unsent.take()
+        {
+            let place = response.body_mut().place.take().or_else(|| unsent.spare_place());
+            if let Some(place) = &place
+                && http_body::Body::is_end_stream(response.body())
+            {
+                place.attach_to_headers(response.headers_mut());
+            }
+            response.body_mut().place = place;
+            response.body_mut().unsent = Some(unsent);
             response.body_mut().encoded = response.extensions_mut().remove();
         }
         polled
@@ -514,7 +524,7 @@ impl ClientServer {
             request.extensions_mut().insert(copies.clone());
         }
         Box::pin(async move {
-            let response = if !is_admitted && gateway::is_from_page(&request) {
+            let mut response = if !is_admitted && gateway::is_from_page(&request) {
                 gateway::refuse_page()
             } else if gateway::serves(request.uri().path()) {
                 let services = &*server.0;
@@ -533,8 +543,10 @@ impl ClientServer {
                 unary::plain_text(response.headers_mut());
                 response
             };
+            let place = response.extensions_mut().remove();
             Ok(response.map(|body| {
                 Metered::new(Answer::Other(body), admission)
+                    .with_place(place)
                     .with_copies(copies)
                     .with_lines(has_lines)
             }))
@@ -599,13 +611,13 @@ impl ClientServer {
                     }
                 }
             });
-            let (response, code) = if span.is_none() {
+            let (response, code, place) = if span.is_none() {
                 work.await
             } else {
                 work.instrument(span.clone()).await
             };
             observation.end(code);
-            Ok(response.map(|answer| Metered::new(answer, Arc::clone(&services.admission))))
+            Ok(response.map(|answer| Metered::new(answer, Arc::clone(&services.admission)).with_place(place)))
         })
     }
 }
@@ -632,34 +644,40 @@ async fn run<In, Out, F>(
     timeout: Result<Option<Duration>, Status>,
     rule: Option<spared::Rule<In>>,
     work: impl FnOnce(tonic::Request<In>) -> F,
-) -> (http::Response<Answer>, Code)
+) -> (http::Response<Answer>, Code, Option<ResponsePlace>)
 where
     In: prost::Message + Default + 'static,
     Out: prost::Message + 'static,
     F: Future<Output = Result<tonic::Response<Out>, Status>>,
 {
-    let work = pin!(async {
-        let admission = &*services.admission;
-        let mut room = RequestRoom::of_call(admission.memory())?;
-        let ((request, bytes), wait) = match (turn(admission), rule) {
-            (Ok(wait), _) => (
-                unary::read(request, services.decoding_bytes_max, method, &mut room).await?,
-                wait,
-            ),
-            (Err(refused), Some(rule)) => {
-                // Boxed, because it is rare: otherwise the futures of all requests would have room for it.
-                let spared = Box::pin(read_spared(request, admission, method, &mut room, rule)).await;
-                spared.ok_or(refused)?
-            }
-            (Err(refused), None) => return Err(refused),
-        };
-        pause(wait).await;
-        admission.transfer(bytes, false);
-        work(request).await
-    });
-    let outcome = unary::in_time(timeout, work).await;
+    let admission = &*services.admission;
+    let mut room = match RequestRoom::of_call(admission.memory()) {
+        Ok(room) => room,
+        Err(refused) => return (unary::refusal(&refused), refused.code(), None),
+    };
+    let outcome = {
+        let work = pin!(async {
+            let ((request, bytes), wait) = match (turn(admission), rule) {
+                (Ok(wait), _) => (
+                    unary::read(request, services.decoding_bytes_max, method, &mut room).await?,
+                    wait,
+                ),
+                (Err(refused), Some(rule)) => {
+                    // Boxed, because it is rare: otherwise the futures of all requests would have room for it.
+                    let spared = Box::pin(read_spared(request, admission, method, &mut room, rule)).await;
+                    spared.ok_or(refused)?
+                }
+                (Err(refused), None) => return Err(refused),
+            };
+            pause(wait).await;
+            admission.transfer(bytes, false);
+            work(request).await
+        });
+        unary::in_time(timeout, work).await
+    };
+    let place = room.into_place();
     let code = outcome.as_ref().err().map_or(Code::Ok, Status::code);
-    (unary::answer_soon(outcome, &*services.admission).await, code)
+    (unary::answer_soon(outcome, admission).await, code, place)
 }
 
 impl hyper::service::Service<Request<Incoming>> for ClientServer {

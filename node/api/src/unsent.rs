@@ -5,18 +5,19 @@
 
 use crate::errors::status_of;
 use crate::keyspace::{MemoryHold, ResponseMemory};
+use crate::response_place::{ResponsePlace, SparePlaces};
 use crate::scheduling::ConnectionScheduler;
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use prost::Message;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::task::AbortHandle;
 use tonic::{Request, Status};
 
-/// A frame up to this size is not counted: its stream takes as much.
+/// A frame up to this size is not counted: its [`ResponsePlace`] has room for it.
 pub(crate) const UNCOUNTED_BYTES: usize = 4 << 10;
 /// Time between two looks at a connection with unsent pieces.
 const LOOK: Duration = Duration::from_millis(500);
@@ -55,6 +56,8 @@ pub(crate) struct UnsentPieces {
     /// Bytes of all its streams.
     pub(crate) written: Arc<AtomicU64>,
     pub(crate) connection: OnceLock<AbortHandle>,
+    is_closed: AtomicBool,
+    spare_places: SparePlaces,
 }
 
 #[derive(Default)]
@@ -98,6 +101,26 @@ impl UnsentPieces {
             numbers: Mutex::default(),
             written: Arc::default(),
             connection: OnceLock::new(),
+            is_closed: AtomicBool::new(false),
+            spare_places: SparePlaces::default(),
+        }
+    }
+
+    /// For a response that has no place. Without one left, the connection is closed.
+    pub(crate) fn spare_place(&self) -> Option<ResponsePlace> {
+        let place = self.spare_places.take();
+        if place.is_none() {
+            self.close();
+        }
+        place
+    }
+
+    fn close(&self) {
+        if let Some(connection) = self.connection.get()
+            && !self.is_closed.swap(true, Ordering::Relaxed)
+        {
+            tracing::info!("closing a client connection: it does not read, and other requests wait for memory");
+            connection.abort();
         }
     }
 
@@ -132,10 +155,7 @@ impl UnsentPieces {
                 break;
             }
         }
-        if let Some(connection) = self.connection.get() {
-            tracing::info!("closing a client connection: it does not read, and other requests wait for memory");
-            connection.abort();
-        }
+        self.close();
     }
 }
 

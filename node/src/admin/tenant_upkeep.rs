@@ -129,7 +129,9 @@ async fn finish_deletions(context: &Context) {
         let finish = |id: KeyspaceId| async move {
             let closed = close_deleted(context, id).await;
             update(context, &|map| {
-                map.advance_deletion_without(&context.silent_members(map), id, closed, wall_seconds())
+                // A closed tenant serves nobody, and may wait for days.
+                let silent = map.awaited_close(id).map(|_| context.silent_members(map));
+                map.advance_deletion_without(&silent.unwrap_or_default(), id, closed, wall_seconds())
             })
             .await;
         };

@@ -127,6 +127,7 @@ pub(super) fn info(map: TenantMap<'_>, id: KeyspaceId) -> TenantInfo {
     }
     (info.name, info.keyspace_id, info.port) = (record.name.clone(), id.0, record.port);
     (info.uid, info.temporary) = (tenant.uid, tenant.temporary);
+    info.closing = map.awaited_close(id).is_some();
     info
 }
 

@@ -5,7 +5,7 @@ use super::loads::assert_names_limit;
 use crate::keyspaces::{asked, channel, put};
 use crate::many_tenants::create_as;
 use crate::support::requests::{self, changes_of, next};
-use crate::support::{Node, PATIENCE, eventually};
+use crate::support::{Node, PATIENCE, eventually, http2};
 use althing_admin::{KeyspaceLimits, KeyspaceRequest};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
@@ -23,14 +23,14 @@ use tonic::codec::CompressionEncoding;
 
 const TOO_MANY: &str = "etcdserver: too many requests";
 
-async fn loud_and_quiet(limits: KeyspaceLimits) -> LimitedCluster {
+pub(super) async fn loud_and_quiet(limits: KeyspaceLimits) -> LimitedCluster {
     let cluster = LimitedCluster::start(Scale::Quick, 1).await;
     create_as(&cluster.nodes, "loud", &KeyspaceRequest { limits, ..asked(1) }).await;
     create_as(&cluster.nodes, "quiet", &asked(1)).await;
     cluster
 }
 
-async fn neighbour_is_served(node: &Node) {
+pub(super) async fn neighbour_is_served(node: &Node) {
     let (quiet, large) = (channel(node, 2379, "quiet").await, "x".repeat(200_000));
     put(&quiet, "k", &large).await;
     let endpoint = node.endpoint().origin("http://quiet".parse().unwrap());
@@ -42,25 +42,11 @@ async fn neighbour_is_served(node: &Node) {
 
 /// Begins calls on one connection. Each announces a message of this length, and never sends it.
 pub(super) async fn stall(node: &Node, tenant: &str, path: &str, calls: usize, length: usize) -> TcpStream {
-    const DATA: [u8; 2] = [0, 0];
-    const HEADERS: [u8; 2] = [1, 4];
-    let number = |number: usize| u32::try_from(number).unwrap().to_be_bytes();
-    let frame = |kind: [u8; 2], stream, body: &[u8]| [&number(body.len())[1..], &kind, &number(stream), body].concat();
-    let text = |text: &str| [&number(text.len())[3..], text.as_bytes()].concat();
-    let fields = [
-        (":method", "POST"),
-        (":scheme", "http"),
-        (":path", path),
-        (":authority", tenant),
-        ("content-type", "application/grpc"),
-    ];
-    let headers = fields
-        .map(|(name, value)| [vec![0], text(name), text(value)].concat())
-        .concat();
-    let mut sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0".to_vec();
+    let headers = http2::headers("POST", tenant, path);
+    let mut sent = http2::preface(http2::DEFAULT_WINDOW);
     for stream in (1..2 * calls).step_by(2) {
-        sent.extend(frame(HEADERS, stream, &headers));
-        sent.extend(frame(DATA, stream, &[&[0][..], &number(length)].concat()));
+        sent.extend(http2::frame(http2::HEADERS, stream, &headers));
+        sent.extend(http2::frame(http2::DATA, stream, &http2::message_prefix(length)));
     }
     let mut socket = TcpStream::connect(node.client_address()).await.unwrap();
     socket.write_all(&sent).await.unwrap();

@@ -220,7 +220,8 @@ async fn no_revocation_or_drop_is_acknowledged_while_holders_that_are_cut_off_st
             .await
             .map(|list| list.tenants.iter().any(|tenant| tenant.name == "blue"))
     };
-    assert!(is_listed().await.unwrap());
+    let deleted = leader.admin().tenants().await.unwrap().tenants.remove(0);
+    assert_eq!((deleted.name.as_str(), deleted.closing), ("blue", true));
     links.cut(&[], &[]);
     eventually("the drop ends", || async {
         matches!(is_listed().await, Ok(false))

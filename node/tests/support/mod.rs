@@ -2,6 +2,7 @@
 //! synchronise.
 
 pub(crate) mod http1;
+pub(crate) mod http2;
 pub(crate) mod logs;
 pub(crate) mod lost;
 pub(crate) mod proxy;

@@ -47,10 +47,11 @@ pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster
             let purge_at = tenant
                 .purge_at
                 .and_then(|at| Timestamp::from_second(at.cast_signed()).ok());
+            let note = if tenant.closing { ", may still serve" } else { "" };
             vec![
                 plain(&tenant.name),
                 plain(&tenant.uid),
-                plain(format!("{:?}", tenant.phase)),
+                plain(format!("{:?}{note}", tenant.phase)),
                 plain(state_id(&listed.cluster, tenant.keyspace_id)),
                 plain(tenant.port.map(|port| port.to_string()).unwrap_or_default()),
                 plain(purge_at.map(|at| at.to_string()).unwrap_or_default()),
