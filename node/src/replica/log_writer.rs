@@ -23,8 +23,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// How often to look whether what the log keeps for other members still has room.
+/// How often to look whether what the log can do without still has room.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
+/// For how long one such look copies entries, unless writes come.
+const SHRINK_TIME_MAX: Duration = Duration::from_millis(250);
 /// A sync that takes longer is an event: half of the usual election timeout, while disks take milliseconds.
 const SLOW_SYNC: Duration = Duration::from_millis(500);
 
@@ -69,14 +71,14 @@ impl Writer {
         let mut look_at = self.clock.instant();
         loop {
             let now = self.clock.instant();
-            if look_at <= now && self.wal.keeps() {
+            if look_at <= now && self.has_extras() {
                 look_at = now + ROOM_INTERVAL;
                 self.wait.begin(self.clock);
                 self.make_room();
                 self.wait.end();
             }
             let retry = self.wal.wants_space().then(|| now + RETRY_INTERVAL);
-            let look = self.wal.keeps().then_some(look_at);
+            let look = self.has_extras().then_some(look_at);
             let Some(jobs) = self.mailbox.take(retry.into_iter().chain(look).min()) else {
                 return;
             };
@@ -189,16 +191,33 @@ impl Writer {
         }
     }
 
-    /// What is kept for other members goes before clients are refused anything.
+    fn has_extras(&self) -> bool {
+        self.wal.keeps() || self.wal.may_shrink()
+    }
+
+    /// What is kept for other members, and old segments, go before clients are refused anything.
     fn make_room(&mut self) {
         let Ok(volume) = self.disk_space.measure() else { return };
-        if volume.free < self.reserve * SPARE_RESERVES {
+        let is_cramped = volume.free < self.reserve * SPARE_RESERVES;
+        if let Err(error) = self.wal.set_cramped(is_cramped) {
+            die("the log cannot remove a spare segment", &error);
+        }
+        if !is_cramped {
+            return;
+        }
+        if self.wal.keeps() {
             tracing::warn!(
                 free = volume.free,
                 "the volume is filling: the log keeps nothing more for members that are behind"
             );
             self.wal.let_go();
+        }
+        let end = self.clock.instant() + SHRINK_TIME_MAX;
+        loop {
             self.sync(self.clock.instant(), LastWrites::default(), Vec::new());
+            if !self.wal.has_garbage() || !self.mailbox.is_empty() || self.clock.instant() >= end {
+                return;
+            }
         }
     }
 

@@ -121,6 +121,8 @@ pub struct Wal {
     garbage: bool,
     /// Whether copying entries may have become worthwhile since that was last decided.
     may_rewrite: bool,
+    /// See [`Wal::set_cramped`].
+    is_cramped: bool,
     /// The groups with kept entries.
     keeping: BTreeSet<GroupId>,
     /// See [`WalStats::let_go`].
@@ -275,6 +277,7 @@ impl Wal {
             next_seq,
             durable_seq: next_seq - 1,
             spares: Vec::new(),
+            is_cramped: false,
             next_spare: 0,
             filling: None,
             out_of_space: false,

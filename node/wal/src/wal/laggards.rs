@@ -25,6 +25,39 @@ const LIVE_SHARE: u64 = 2;
 const COPY_BYTES_MAX: usize = 1 << 20;
 
 impl Wal {
+    /// While its volume is short of space, the log keeps one spare, and copies entries to free every segment but the active one.
+    ///
+    /// # Errors
+    /// Any failure is final.
+    pub fn set_cramped(&mut self, is_cramped: bool) -> Result<(), WalError> {
+        self.check_usable()?;
+        self.is_cramped = is_cramped;
+        self.may_rewrite |= is_cramped;
+        while self.spares.len() > self.spares_max()
+            && let Some(spare) = self.spares.pop()
+        {
+            let removed = self.disk.remove(&spare).map_err(io_error("remove", &spare));
+            self.latch(removed)?;
+        }
+        Ok(())
+    }
+
+    /// Whether it has more segments than a cramped log aims at.
+    #[must_use]
+    pub fn may_shrink(&self) -> bool {
+        self.segments.len() > 1 || self.spares.len() > 1
+    }
+
+    /// Whether the next `sync` may free a segment, or copy entries.
+    #[must_use]
+    pub fn has_garbage(&self) -> bool {
+        self.garbage
+    }
+
+    fn spares_max(&self) -> usize {
+        if self.is_cramped { 1 } else { super::SPARES_MAX }
+    }
+
     /// The oldest segment with a live entry, and the group of that entry.
     pub(super) fn oldest_live(&self) -> Option<(u64, GroupId)> {
         let first = |(group, log): (&GroupId, &super::GroupLog)| {
@@ -58,7 +91,7 @@ impl Wal {
         }
         while let Some((number, bytes)) = self.segments.front().copied().filter(|(number, _)| *number < keep_from) {
             let path = self.dir.join(segment_name(number));
-            if self.spares.len() < super::SPARES_MAX && bytes == self.options.segment_bytes {
+            if self.spares.len() < self.spares_max() && bytes == self.options.segment_bytes {
                 let spare = self.next_spare_path("spare");
                 self.disk.rename(&path, &spare).map_err(io_error("set aside", &path))?;
                 self.spares.push(spare);
@@ -76,7 +109,8 @@ impl Wal {
     /// the copies durable, and after it the segment can be freed.
     pub(super) fn rewrite_laggards(&mut self) -> Result<(), WalError> {
         // Appends alone add no garbage, and deciding takes a look at all groups.
-        if !std::mem::take(&mut self.may_rewrite) || self.segments.len() <= LAGGARD_SEGMENTS {
+        let segments_max = if self.is_cramped { 1 } else { LAGGARD_SEGMENTS };
+        if !std::mem::take(&mut self.may_rewrite) || self.segments.len() <= segments_max {
             return Ok(());
         }
         let in_use: u64 = self.segments.iter().map(|(_, bytes)| bytes).sum();

@@ -79,6 +79,37 @@ fn a_group_that_never_compacts_does_not_keep_old_segments_for_ever() {
 }
 
 #[test]
+fn a_cramped_log_shrinks_to_one_segment_and_a_spare_without_a_write() {
+    let disk = SimDisk::new(1);
+    let (mut wal, _) = open(&disk);
+    let (slow, mut last) = (GroupId(2), 0);
+    let mut fill = |wal: &mut Wal, segments: u64| {
+        while wal.stats().segments < segments {
+            last += 1;
+            commit(wal, entries(1, last..=last));
+        }
+        wal.compact(G, position(1, last)).unwrap();
+    };
+    let settle = |wal: &mut Wal| {
+        (0..10).for_each(|_| wal.sync().unwrap());
+        (wal.stats().segments, wal.stats().spares)
+    };
+    fill(&mut wal, 4);
+    assert_eq!(settle(&mut wal), (1, 2));
+    wal.set_cramped(true).unwrap();
+    assert_eq!(settle(&mut wal), (1, 1));
+
+    wal.set_cramped(false).unwrap();
+    wal.append(&[write(slow, entries(1, 1..=4))]).unwrap();
+    fill(&mut wal, 3);
+    assert_eq!(settle(&mut wal), (3, 0));
+    wal.set_cramped(true).unwrap();
+    assert_eq!(settle(&mut wal), (1, 1));
+    disk.crash();
+    assert_eq!(open(&disk).1.groups[&slow].entries, entries(1, 1..=4));
+}
+
+#[test]
 fn a_crash_at_any_operation_while_a_laggard_is_copied_loses_nothing() {
     let run = |disk: &SimDisk| -> Result<u64, WalError> {
         let (mut wal, _) = Wal::open(Arc::new(disk.clone()), Path::new(DIR), OPTIONS)?;
