@@ -578,11 +578,13 @@ impl Node {
         }
         // Then leadership, while requests still come in: the new leaders take them, and no client waits for an election.
         self.replicas.hand_over().await;
+        self.replicas.decline_leadership();
         // Then no new requests or connections, and the end of those there are.
         self.clients.dismiss().await;
         self.member.replicas.stop();
         self.clients.finish(self.clock).await;
         self.layer.cross_shard.drain().await;
+        self.replicas.finish_commands().await;
         // The admin port is among these tasks, so an operator could watch until now.
         self.tasks.abort();
         self.transport.close();

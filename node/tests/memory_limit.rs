@@ -4,7 +4,7 @@ mod admission;
 pub(crate) mod cluster;
 mod loads;
 mod search;
-mod shares;
+pub(crate) mod shares;
 mod tenants;
 mod unread;
 

@@ -176,3 +176,23 @@ async fn without_a_quorum_nothing_is_promised_and_the_member_says_why() {
     let error = survivor.put("k", "v").await.unwrap_err();
     assert_eq!(error.code(), tonic::Code::Unavailable, "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_waits_for_a_stuck_client_while_it_stops_takes_no_leadership_back() {
+    let nodes = three().await;
+    let all: Vec<_> = nodes.iter().collect();
+    let stopping = leader_of(&all, 0).await;
+    let to = Some(stopping.status().await.member_id);
+    let _stuck = crate::memory_limit::shares::stall(stopping, "default", "/etcdserverpb.KV/Put", 1, 100).await;
+    stopping.put("k", "v").await.unwrap();
+    stopping.signal(rustix::process::Signal::TERM);
+    eventually("it has closed its port", || async {
+        let connected = tokio::net::TcpStream::connect(stopping.client_address()).await;
+        connected.err().ok_or("it is open".to_owned())
+    })
+    .await;
+    let others = Vec::from_iter(nodes.iter().filter(|node| node.name != stopping.name));
+    let leader = leader_of(&others, 0).await.admin();
+    let transfer = leader.transfer_leader(0, &TransferLeaderRequest { to }).await;
+    assert!(transfer.is_err());
+}

@@ -75,6 +75,7 @@ pub(crate) async fn run(
                 Job::LostEntries => multi_raft.volume_lost_entries(now),
                 Job::CampaignAmong(group, survivors) => multi_raft.campaign_among(now, group, survivors),
                 Job::Participation(group, participation) => multi_raft.set_participation(now, group, participation),
+                Job::Leave => multi_raft.leave(now),
                 Job::Start(start) => multi_raft.add_group(now, *start),
                 Job::Views(reply) => views.push(reply),
             }

@@ -22,6 +22,8 @@ pub(crate) enum Job {
     /// Campaign among the survivors of a lost quorum.
     CampaignAmong(GroupId, BTreeSet<MemberId>),
     Participation(GroupId, Participation),
+    /// The member stops.
+    Leave,
     /// Start a group.
     Start(Box<GroupStart>),
     /// Say how the groups are.

@@ -159,6 +159,11 @@ impl PendingRequests {
         (request, receiver)
     }
 
+    /// Whether no command waits for its result.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+
     /// Removes one whose request never got to the event loop.
     pub(crate) fn forget(&self, request: RequestId) {
         self.lock().remove(&request);

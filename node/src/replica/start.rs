@@ -3,6 +3,7 @@
 use crate::replica::apply::{Applier, Birth};
 use crate::replica::handle::ReplicaHandle;
 use crate::replica::membership::Membership;
+use crate::replica::message::Job;
 use crate::replica::outbound::Outbound;
 use crate::replica::shared::Shared;
 use crate::replica::steps::ReplicaSteps;
@@ -35,6 +36,9 @@ use tokio::task::JoinSet;
 
 /// How long a leader waits for its successor when it goes down.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long it then waits for commands under way.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+const FINISH_POLL: Duration = Duration::from_millis(20);
 
 /// What other folders have of this node's replicas, by purpose. Each user keeps what it needs. Requests that come before the event loop runs
 /// wait in its mailbox.
@@ -218,6 +222,25 @@ impl ReplicaThreads {
             });
         }
         while handing.join_next().await.is_some() {}
+    }
+
+    /// The scheduler would give leaderships back to a member that has none, and that will take no more requests.
+    pub(crate) fn decline_leadership(&self) {
+        for mailbox in self.shared.event_loops.all() {
+            mailbox.push(Job::Leave);
+        }
+    }
+
+    /// Waits for the results of commands that other members have forwarded, and gives them time to be sent.
+    pub(crate) async fn finish_commands(&self) {
+        let finished = async {
+            while !self.shared.pending_requests.is_empty() {
+                tokio::time::sleep(FINISH_POLL).await;
+            }
+        };
+        // Without a quorum they have none.
+        let _ = tokio::time::timeout(FINISH_TIMEOUT, finished).await;
+        tokio::time::sleep(FINISH_POLL).await;
     }
 
     /// Ends them once everything that was handed over is written, applied and durable. A mailbox closes when the thread that writes into it

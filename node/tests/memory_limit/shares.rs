@@ -41,7 +41,7 @@ pub(super) async fn neighbour_is_served(node: &Node) {
 }
 
 /// Begins calls on one connection. Each announces a message of this length, and never sends it.
-pub(super) async fn stall(node: &Node, tenant: &str, path: &str, calls: usize, length: usize) -> TcpStream {
+pub(crate) async fn stall(node: &Node, tenant: &str, path: &str, calls: usize, length: usize) -> TcpStream {
     let headers = http2::headers("POST", tenant, path);
     let mut sent = http2::preface(http2::DEFAULT_WINDOW);
     for stream in (1..2 * calls).step_by(2) {

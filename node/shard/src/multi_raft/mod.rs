@@ -167,6 +167,8 @@ pub struct MultiRaft {
     store_stands: bool,
     /// The oldest log write takes longer than [`LOG_STALL_HEARTBEATS`].
     log_stands: bool,
+    /// See [`MultiRaft::leave`].
+    is_leaving: bool,
     /// See [`MultiRaft::serving_without_vote`].
     serves_without_vote: bool,
     /// See [`MultiRaft::with_quiescence`].
@@ -196,6 +198,7 @@ impl MultiRaft {
             lost_entries: false,
             store_stands: false,
             log_stands: false,
+            is_leaving: false,
             serves_without_vote: false,
             quiesces: false,
             is_busy: false,
@@ -256,7 +259,7 @@ impl MultiRaft {
         if self.lost_entries {
             self.step(now, id, Input::VolumeLostEntries);
         }
-        if self.store_stands || self.log_stands {
+        if self.yields_all() {
             self.step(now, id, Input::StoreStands(true));
         }
     }

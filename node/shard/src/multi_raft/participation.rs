@@ -37,17 +37,23 @@ impl MultiRaft {
         }
     }
 
+    /// Has all replicas decline leadership from now on, because the member stops.
+    pub fn leave(&mut self, now: Now) {
+        self.is_leaving = true;
+        self.tell_stalls(now);
+    }
+
+    pub(super) fn yields_all(&self) -> bool {
+        self.store_stands || self.log_stands || self.is_leaving
+    }
+
     /// Tells a group whether it should leave leadership to others.
     fn tell_stall(&mut self, now: Now, id: GroupId) {
         let yields = self
             .groups
             .get(&id)
             .is_some_and(|group| group.participation != Participation::Full);
-        self.step(
-            now,
-            id,
-            Input::StoreStands(yields || self.store_stands || self.log_stands),
-        );
+        self.step(now, id, Input::StoreStands(yields || self.yields_all()));
     }
 
     pub(super) fn tell_stalls(&mut self, now: Now) {
