@@ -17,6 +17,11 @@ pub enum ClientPool {
     WatchKeys,
 }
 
+/// What a keyspace gets also from a pool that several floods have filled: some small calls.
+const FLOOR_BYTES: u64 = 64 << 10;
+/// For that, a pool may be exceeded by one part in so many.
+const OVERDRAFT_PARTS: u64 = 4;
+
 /// By [`ClientPool`].
 pub(super) type HeldBytes = [AtomicU64; 3];
 
@@ -49,8 +54,12 @@ impl Tenant {
         let is_shared = self.member.is_shared.load(Ordering::Relaxed);
         // Checked before they count: a neighbour must not be refused for bytes that nobody gets. Threads that race may
         // exceed a share by one request each.
-        let free = capacity.checked_sub(all.load(Ordering::Relaxed) + bytes);
-        if free.is_none_or(|free| is_shared && own.load(Ordering::Relaxed) + bytes > share_of(free)) {
+        let [own_after, all_after] = [own, all].map(|held| held.load(Ordering::Relaxed) + bytes);
+        let is_in_share = capacity
+            .checked_sub(all_after)
+            .is_some_and(|free| !is_shared || own_after <= share_of(free));
+        let is_in_floor = own_after <= FLOOR_BYTES && all_after <= capacity.saturating_add(capacity / OVERDRAFT_PARTS);
+        if !is_in_share && !is_in_floor {
             self.refuse();
             return None;
         }

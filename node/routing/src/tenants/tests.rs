@@ -266,3 +266,20 @@ fn only_the_tenant_with_a_large_key_index_is_beyond_its_share_until_it_has_freed
         assert_eq!(tenants.is_over_share(|| ORDERS), is_over);
     }
 }
+
+#[test]
+fn a_quiet_keyspace_gets_some_calls_beside_many_floods_and_the_pool_stays_bounded() {
+    const CAPACITY: u64 = 32 << 20;
+    const CALL_BYTES: u64 = 8 << 10;
+    let tenants = Tenants::default();
+    tenants.update(&map(KeyspaceLimits::default()));
+    let flood = |id| {
+        let tenant = tenants.get(KeyspaceId(id));
+        Vec::from_iter(std::iter::from_fn(|| {
+            tenant.hold(ClientPool::Calls, CAPACITY, CALL_BYTES)
+        }))
+    };
+    let floods = Vec::from_iter((2..1_002).map(flood));
+    assert_eq!(floods[100].len(), 8);
+    assert!(floods.iter().map(|calls| calls.len() as u64).sum::<u64>() * CALL_BYTES <= CAPACITY / 4 * 5);
+}
