@@ -642,6 +642,10 @@ impl Keyspace for Guarded {
     fn tenant_uid(&self) -> Option<String> {
         self.0.keyspace.tenant_uid()
     }
+
+    fn moved_in(&self) -> Option<i64> {
+        self.0.keyspace.moved_in()
+    }
 }
 
 impl Watch for Guarded {

@@ -532,4 +532,9 @@ pub trait Keyspace: Kv + Watch + Lease + Cluster + Maintenance + Auth + Admissio
     fn tenant_uid(&self) -> Option<String> {
         None
     }
+
+    /// The revision at which its tenant has arrived, if a move from another cluster has made it.
+    fn moved_in(&self) -> Option<i64> {
+        None
+    }
 }

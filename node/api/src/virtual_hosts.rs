@@ -216,7 +216,7 @@ impl VirtualHosts {
                 .await
                 .map_err(|_| Status::unavailable(format!("this member does not serve the keyspace {name:?} yet"))),
             NameStatus::Dropped => Err(Status::failed_precondition(format!(
-                "the keyspace {name:?} was dropped: create it again, or use another host name for the default one"
+                "the keyspace {name:?} was dropped, or has moved to another cluster; `althing tenants` says which. For the default one, use another host name"
             ))),
             NameStatus::Unknown => Err(unavailable()),
         }

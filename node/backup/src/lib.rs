@@ -45,6 +45,7 @@ pub mod format;
 pub mod fuzz;
 pub mod history;
 pub mod manifest;
+pub mod moves;
 pub mod owners;
 pub mod source;
 pub mod storage;

@@ -47,7 +47,7 @@ impl BackupWriter {
     #[must_use]
     pub fn of_keyspace(cluster: String, name: &str) -> Self {
         Self {
-            scope: name.replace('/', "_"),
+            scope: scope_of(name),
             ..Self::of_all(cluster, [name.to_owned()])
         }
     }
@@ -83,7 +83,7 @@ impl BackupWriter {
             scope == self.scope || cluster != self.cluster && [scope, &self.scope].contains(&ALL)
         };
         let records = read(storage, is_relevant).await?;
-        let path = format!("{DIRECTORY}/{}-{}.json", self.cluster, self.scope);
+        let path = record_path(&self.cluster, &self.scope);
         let before = records
             .iter()
             .find(|(other, _)| *other == path)
@@ -107,12 +107,30 @@ impl BackupWriter {
         Ok(records.iter().map(|(_, record)| record).find(conflicts).map(|other| {
             format!(
                 "cluster {} writes to this location too, last at {}; this is cluster {}. Both keep their backups, and a restore \
-                 has to name one. Give the copy another location, and delete its history here",
+                 has to name one. Give one of them another location. Delete its history here only if it is a copy, and no tenant \
+                 has moved to it",
                 other.cluster,
                 date(other.last),
                 own.cluster
             )
         }))
+    }
+}
+
+fn scope_of(name: &str) -> String {
+    name.replace('/', "_")
+}
+
+fn record_path(cluster: &str, scope: &str) -> String {
+    format!("{DIRECTORY}/{cluster}-{scope}.json")
+}
+
+/// Has a cluster begin anew as the writer of a keyspace that returns to it. Whoever has written in between was no rival.
+pub(crate) async fn forget(storage: &Storage, cluster: &str, name: &str) -> Result<(), BackupError> {
+    let path = record_path(cluster, &scope_of(name));
+    match storage.find(&path).await? {
+        Some(_) => storage.remove(&path).await,
+        None => Ok(()),
     }
 }
 

@@ -25,7 +25,7 @@ use althing_routing::local::failed;
 use althing_routing::platform::{Env as _, Replicas as _};
 use althing_routing::tenants::Tenant;
 use althing_shard::map::{KeyspaceId, RouteTable};
-use althing_shard::meta::tenants::TenantMap;
+use althing_shard::meta::tenants::{TenantMap, TenantRecord};
 use althing_shard::route::ReadConsistency;
 use althing_store::AccessError;
 use althing_store::ops::{Command, OpResult, Range, RangeResult, Revision, Txn};
@@ -427,6 +427,14 @@ impl Admission for RoutedKeyspace {
     }
 }
 
+impl RoutedKeyspace {
+    fn tenant_record(&self) -> Option<TenantRecord> {
+        let map = self.layer.shard_maps.latest().ok()?;
+        map.state.keyspaces.get(&self.id)?;
+        Some(TenantMap::new(&map.state, &map.tenants, self.member.node.cluster()?).tenant(self.id))
+    }
+}
+
 impl Keyspace for RoutedKeyspace {
     fn header(&self) -> Header {
         self.header_at(self.router.present_revision())
@@ -465,13 +473,12 @@ impl Keyspace for RoutedKeyspace {
     }
 
     fn tenant_uid(&self) -> Option<String> {
-        let map = self.layer.shard_maps.latest().ok()?;
-        map.state.keyspaces.get(&self.id)?;
-        Some(
-            TenantMap::new(&map.state, &map.tenants, self.member.node.cluster()?)
-                .tenant(self.id)
-                .uid,
-        )
+        Some(self.tenant_record()?.uid)
+    }
+
+    fn moved_in(&self) -> Option<i64> {
+        let tenant = self.tenant_record()?;
+        tenant.has_moved_in.then_some(tenant.loaded_revision)
     }
 
     fn is_learner(&self) -> bool {

@@ -107,6 +107,18 @@ fn kept_a_fenced_tenant_moves_on_and_back_with_its_revisions_leases_users_and_ba
         assert!(ask(old, "--user=root:secret --dial-timeout=1s --command-timeout=1s get k").is_err());
         root("put k v");
         cli(to, "backup saved");
+        // The former cluster goes on with its other keyspaces.
+        let seconds = || UNIX_EPOCH.elapsed().unwrap().as_secs();
+        let moved = seconds();
+        wait_until("a second has passed", LIMIT, || {
+            (seconds() > moved).then_some(()).ok_or_else(String::new)
+        })
+        .unwrap();
+        let line = format!("backup saved --name=rest-{} --endpoint={}", new.port(), from.endpoint());
+        run(Command::new(&bed.cli).args(line.split(' ')).current_dir(folder)).unwrap();
+        let head: Value = serde_json::from_str(&root("get k -wjson")).unwrap();
+        let checked = cli(to, "backup saved --check");
+        assert!(checked.contains(&head["header"]["revision"].to_string()), "{checked}");
     }
     let listed = cli(&bed.althing, "backup saved --list");
     assert_eq!(listed.matches("all keys").count(), 3, "{listed}");

@@ -14,6 +14,8 @@ pub mod metadata {
     pub const KEYSPACE_ID: &str = "althing-keyspace-id";
     /// Beside [`KEYSPACE_ID`]: the UID of the tenant. Members of 0.1.0 send none.
     pub const TENANT: &str = "althing-tenant";
+    /// Beside [`KEYSPACE_ID`], if a move has made the keyspace: the revision at which the tenant has arrived.
+    pub const MOVED_IN: &str = "althing-moved-in";
     /// A token from the admin API, which exempts a call from its keyspace's limits.
     pub const PLATFORM_TOKEN: &str = "althing-platform-token";
     /// In an error: the key whose value is lost.

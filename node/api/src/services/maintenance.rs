@@ -6,7 +6,7 @@ use crate::access::Gate;
 use crate::errors::{status_of, unsupported};
 use crate::keyspace::{Alarm, Consistency, HashQuery, HistoryHash, Keyspace};
 use crate::pb::etcdserverpb as pb;
-use crate::pb::metadata::{KEYSPACE_ID, TENANT};
+use crate::pb::metadata::{KEYSPACE_ID, MOVED_IN, TENANT};
 use crate::render;
 use althing_auth::Request as Asked;
 use althing_kv::ops::Revision;
@@ -121,6 +121,9 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
         }
         if let Some(uid) = keyspace.tenant_uid().and_then(|uid| uid.parse().ok()) {
             response.metadata_mut().insert(TENANT, uid);
+        }
+        if let Some(revision) = keyspace.moved_in() {
+            response.metadata_mut().insert(MOVED_IN, revision.into());
         }
         Ok(response)
     }

@@ -202,7 +202,7 @@ impl Calls {
     /// A failure for a person, with the next step.
     pub(super) fn failed(&self, status: &Status) -> BackupError {
         let next = if status.code() == Code::Unauthenticated || status.message().contains("user name is empty") {
-            "; name a user with the role root (--user), or for the source of an import one who may read it (--from-user)"
+            "; name a user with the role root (--user), or that of the source of an import or a migration (--from-user)"
         } else if status.code() == Code::PermissionDenied && !self.prefix.0.is_empty() {
             "; check the prefix, and whether the login may read all of it"
         } else if status.code() == Code::PermissionDenied {

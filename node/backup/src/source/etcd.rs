@@ -16,7 +16,7 @@ use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_proto::etcdserverpb::{
     AuthUserListRequest, LeaseLeasesRequest, RangeRequest, RangeResponse, SnapshotRequest, StatusRequest,
 };
-use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, PART, TENANT, USERS};
+use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, MOVED_IN, PART, TENANT, USERS};
 use althing_proto::mvccpb::KeyValue;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use tonic::metadata::AsciiMetadataValue;
+use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -124,6 +124,17 @@ impl EtcdSource {
     /// Whether the server knows UIDs.
     pub async fn tells_tenant(&self) -> bool {
         self.ids().await.is_ok_and(|(_, tenant)| tenant.is_some())
+    }
+
+    /// The revision at which the tenant has arrived, if this keyspace was made by a move from another cluster.
+    ///
+    /// # Errors
+    /// If the keyspace does not tell its status.
+    pub async fn moved_in(&self) -> Result<Option<Revision>, BackupError> {
+        let status = self.calls.patiently(|| self.status_metadata()).await;
+        let metadata = status.map_err(|status| self.calls.failed(&status))?;
+        let revision = metadata.get(MOVED_IN).and_then(|text| text.to_str().ok()?.parse().ok());
+        Ok(revision.map(Revision))
     }
 
     /// The id of the keyspace that answers, if it tells that at the first try.
@@ -256,17 +267,21 @@ impl EtcdSource {
         self.calls.patiently(call).await
     }
 
-    /// Asks for the id of the keyspace and the UID of its tenant. An etcd has neither.
-    async fn ids(&self) -> Result<(Option<u32>, Option<String>), Status> {
+    async fn status_metadata(&self) -> Result<MetadataMap, Status> {
         let mut client = MaintenanceClient::new(self.calls.channel.clone());
-        let answer = match client.status(self.calls.request(StatusRequest {})).await {
+        match client.status(self.calls.request(StatusRequest {})).await {
             // Althing tells each user its status. An etcd may tell only root, and a proxy may lack the call.
             Err(status) if [Code::PermissionDenied, Code::Unimplemented].contains(&status.code()) => {
-                return Ok((None, None));
+                Ok(MetadataMap::new())
             }
-            answer => answer?,
-        };
-        let text = |name: &str| answer.metadata().get(name)?.to_str().ok();
+            response => Ok(response?.into_parts().0),
+        }
+    }
+
+    /// Asks for the id of the keyspace and the UID of its tenant. An etcd has neither.
+    async fn ids(&self) -> Result<(Option<u32>, Option<String>), Status> {
+        let metadata = self.status_metadata().await?;
+        let text = |name: &str| metadata.get(name)?.to_str().ok();
         let tenant = text(TENANT).filter(|uid| parse_state_id(uid).is_some());
         Ok((
             text(KEYSPACE_ID).and_then(|id| id.parse().ok()),

@@ -113,6 +113,9 @@ impl Restore<'_> {
                 .clusters
                 .is_none_or(|clusters| clusters.contains(&backup.cluster))
         });
+        if options.history.is_none() {
+            crate::moves::narrow(self.storage, self.keyspace, &mut all, point).await?;
+        }
         let of = |cluster: &str| Vec::from_iter(all.iter().filter(|backup| backup.cluster == cluster).cloned());
         let resumed = place.and_then(|place| all.iter().find(|backup| backup.folder() == place.full));
         let mut histories = Histories::of(&all);

@@ -240,6 +240,11 @@ impl BackupRun<'_> {
             Some(uid) => owners::claim(self.storage, name, uid, &head).await?,
             None => name.to_owned(),
         };
+        if uid.is_some()
+            && let Some(revision) = source.moved_in().await?
+        {
+            althing_backup::moves::record(self.storage, name, &folder, &head.cluster, revision).await?;
+        }
         Ok(Connected {
             source,
             head,

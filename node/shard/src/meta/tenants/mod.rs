@@ -138,6 +138,7 @@ impl<'a> TenantMap<'a> {
             temporary: false,
             state: TenantState::Live,
             loaded_revision: 0,
+            has_moved_in: false,
         })
     }
 

@@ -183,6 +183,7 @@ impl<'a> TenantMap<'a> {
         if let Some(uid) = &spec.uid {
             tenant.adopt(uid, spec.replaces.is_some());
         }
+        tenant.has_moved_in = spec.is_move;
         self.check_uid(&tenant.uid, spec.replaces)?;
         let hidden = KeyspaceRecord {
             name: load_name(id),

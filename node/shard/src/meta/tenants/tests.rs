@@ -287,6 +287,7 @@ fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_
         (meta.map().find(UID), meta.map().departure("blue")),
         (Ok(LOAD), Ok(None))
     );
+    assert!(meta.map().tenant(LOAD).has_moved_in);
 }
 
 #[test]
