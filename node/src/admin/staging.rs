@@ -71,7 +71,8 @@ fn reported_revision(context: &Context, state: &MetaState, id: KeyspaceId) -> Re
 }
 
 fn has_had_keys() -> TenantError {
-    let why = "it has had keys, and stays as it is; load a new one (--keyspace NAME), or roll it back (--replace)";
+    let why =
+        "it has had keys, and stays as it is; load a new one (--keyspace NAME), or roll it back (restore --replace)";
     TenantError::Invalid(why.to_owned())
 }
 

@@ -498,7 +498,7 @@ impl Supervised {
             Command::DayTwo(command) => {
                 let name = command.of_members().ok_or_else(day_two::only_in_kubernetes)?;
                 let name = name.to_owned();
-                day_two::run_here(*command, async || Ok(self.cluster_of(&name).await?.0)).await
+                day_two::run_here(*command, async || self.cluster_of(&name).await).await
             }
             Command::Down => self.down().await,
             #[cfg(feature = "backup")]

@@ -636,3 +636,29 @@ fn a_deleted_tenant_comes_back_by_its_uid_until_it_is_purged() {
     harness.refuses(&read, "there is no key");
     harness.refuses(&["purge", "t", uid], "has no tenant");
 }
+
+#[test]
+#[cfg(all(feature = "kubernetes", feature = "backup"))]
+fn a_moved_tenant_takes_no_port_of_another_and_leaves_no_empty_twin_unasked() {
+    let layout = |name: &str, port: u16| {
+        let head = format!("---\napiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {{name: {name}}}");
+        format!("{head}\nspec: {{clusterRef: {{name: t}}, keyspace: {name}, port: {port}}}\n")
+    };
+    let next = yaml(1).replace("name: t", "name: next");
+    let (mut harness, layouts) = (Harness::new(), layout("blue", 18_579) + &layout("green", 18_580));
+    harness.up(18_379, Some(&format!("{}---\n{next}{layouts}", yaml(1))));
+    harness.ready_with(1);
+    let get = ["get", "shardlayouts", "blue", "-o", "json"];
+    harness.comes_to_print(&get, "keyspace blue serves");
+    harness.comes_to_print(&["get", "raftclusters", "next"], "True");
+    let declared: Value = serde_json::from_str(&harness.ok(&get)).unwrap();
+    let uid = declared["status"]["tenantUID"].as_str().unwrap();
+
+    let migrate = |port| ["migrate", "--keyspace=blue", "--from-cluster=t", "--cluster=next", port];
+    harness.refuses(&migrate("--port=18580"), "keyspace green of t has port 18580");
+    harness.ok(&migrate("--port=18581"));
+    harness.comes_to_print(&get, "has moved to cluster next");
+    harness.refuses(&["purge", "t", uid], "still declares blue");
+    harness.ok(&["purge", "t", uid, "--force"]);
+    harness.comes_to_print(&get, "keyspace blue serves");
+}

@@ -208,7 +208,7 @@ pub(crate) struct SourceLogin {
     /// Private key of that certificate
     #[arg(long, value_name = "FILE")]
     pub(crate) from_key: Option<PathBuf>,
-    /// A user of the etcd who may read the keys, if it has users. The variable keeps the password out of the list of processes
+    /// A user of the source who may read the keys, if it has users; of a moving tenant, one with the role root. The variable keeps the password out of the list of processes
     #[arg(
         long,
         value_name = "NAME:PASSWORD",

@@ -26,7 +26,7 @@ use super::reach::{Here, Purpose, Reach};
 use super::stages::Stages;
 use super::tell;
 use crate::error::Error;
-use cutover::{FenceGuard, report_later_writes};
+use cutover::{FOREIGN_FENCE, FenceGuard, report_later_writes};
 use source_identity::SourceIdentity;
 
 /// Ends when a person presses Enter, and never if standard input is closed.
@@ -97,8 +97,8 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
         .await?
         .with_prefix(args.prefix.clone().unwrap_or_default().into());
     let cluster = source.preflight().await?.cluster;
-    if args.fence {
-        EtcdFence::plan(&source).await?;
+    if args.fence && EtcdFence::plan(&source).await?.is_redundant() {
+        eprintln!("warning: {FOREIGN_FENCE}");
     }
     let under = args
         .prefix

@@ -9,7 +9,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use althing_admin::migration::{MigrationState, MoverPhase, PreparationAction, SwitchRequest};
-use althing_admin::tenants::{Order, OrderState};
+use althing_admin::tenants::{Order, OrderState, TenantPhase};
 use althing_backup::source::fence::FenceRecord;
 use althing_backup::target::admin::AdminTarget;
 use althing_crds::names::DEFAULT_KEYSPACE;
@@ -19,6 +19,7 @@ use serde_json::json;
 use super::args::{Members, Migrate};
 use super::destination::{FEATURE_WAIT, LIST_PAUSE};
 use super::failure::Failure;
+use super::import::cutover::FOREIGN_FENCE;
 use super::reach::{Here, Purpose, Reach};
 use super::stages::run_interruptibly;
 use super::tell;
@@ -26,6 +27,20 @@ use crate::error::Error;
 
 /// For the undoing after a failure.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+const IN_DOUBT: &str = "the source may still be stopped: run the migration again, or with --cancel";
+
+/// What the target is after the end of a load.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Settlement {
+    /// It serves that load.
+    Switched,
+    /// It serves other keys under the name.
+    Serving,
+    /// It refuses clients until another load is swapped in.
+    Closed,
+    Absent,
+}
 
 /// The note of a prepared load. Later releases read it too.
 #[derive(Serialize, Deserialize)]
@@ -94,6 +109,23 @@ impl MigrationSource {
     }
 }
 
+/// The clusters on this machine share their addresses, and none knows the ports of another.
+async fn check_local_port(args: &Migrate, here: Here<'_>, keyspace: &str) -> Result<(), Failure> {
+    let Some(port) = args.port.filter(|_| args.members.admin.is_empty() && !args.cancel) else {
+        return Ok(());
+    };
+    let (_, _, layouts) = crate::run::on_this_machine(here.place, here.plugin).await?;
+    let mut others = layouts.iter().filter(|layout| layout.spec.keyspace != keyspace);
+    match others.find(|layout| layout.spec.port == Some(port.into())) {
+        Some(other) => Err(Failure::refusal(format!(
+            "keyspace {} of {} has port {port} on this machine\n  name another with --port",
+            other.spec.keyspace,
+            other.cluster_name()
+        ))),
+        None => Ok(()),
+    }
+}
+
 pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
     if args
         .members
@@ -106,6 +138,7 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
         ));
     }
     let reach = Reach::of(&args.members, here, Purpose::Load).await?;
+    check_local_port(args, here, &reach.keyspace).await?;
     let migration = Migration {
         args,
         target: reach.target()?,
@@ -124,12 +157,13 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
     };
     if let Some(id) = migration.load.get() {
         failure.add_line(
-            match tokio::time::timeout(SETTLE_TIMEOUT, migration.settle(&source, Some(id))).await {
-                Ok(Ok(true)) => "the switch was complete by then: the target serves",
-                Ok(Ok(false)) => "nothing was switched, and the source is as it was",
-                Ok(Err(_)) | Err(_) => {
-                    "if the switch had begun, the source may still be stopped: run this again, or with --cancel"
-                }
+            &match tokio::time::timeout(SETTLE_TIMEOUT, migration.settle(&source, Some(id))).await {
+                Ok(Ok(Settlement::Switched)) => "the switch was complete by then: the target serves".to_owned(),
+                Ok(Ok(left)) => format!(
+                    "this run has switched nothing, and {}",
+                    migration.describe(left, &source).await
+                ),
+                Ok(Err(_)) | Err(_) => format!("if the switch had begun, {IN_DOUBT}"),
             },
         );
     }
@@ -156,15 +190,17 @@ impl Migration<'_> {
         let left = state
             .load
             .filter(|load| load.note.is_some() || (load.order.is_some() && load.order == self.args.order));
-        self.settle(source, left.map(|load| load.id)).await?;
+        if self.settle(source, left.map(|load| load.id)).await? == Settlement::Switched {
+            eprintln!("has finished an interrupted switch");
+        }
         match source {
             MigrationSource::Cluster(from) => self.move_tenant(from).await,
             MigrationSource::Etcd(from) => self.import(from).await,
         }
     }
 
-    /// Ends a load: it is swapped in if its tenant is handed over, and otherwise dropped. Returns whether it serves.
-    async fn settle(&self, source: &MigrationSource, id: Option<u32>) -> Result<bool, Failure> {
+    /// Ends a load: it is swapped in if its tenant is handed over, and otherwise dropped.
+    async fn settle(&self, source: &MigrationSource, id: Option<u32>) -> Result<Settlement, Failure> {
         if let Some(id) = id {
             // From here on it is gone or prepared, whatever its mover does.
             self.target.cancel_load(id).await?;
@@ -189,12 +225,28 @@ impl Migration<'_> {
         if let MigrationSource::Cluster(from) = source {
             from_cluster::settle_departure(&from.target()?, &self.target).await?;
         }
-        Ok(self
-            .target
-            .migration()
-            .await?
-            .tenant
-            .is_some_and(|tenant| Some(tenant.keyspace_id) == id))
+        Ok(match self.target.migration().await?.tenant {
+            Some(tenant) if Some(tenant.keyspace_id) == id => Settlement::Switched,
+            Some(tenant) if tenant.phase == TenantPhase::Live => Settlement::Serving,
+            Some(tenant) if tenant.phase == TenantPhase::Loading => Settlement::Closed,
+            Some(_) | None => Settlement::Absent,
+        })
+    }
+
+    /// Says in which state both ends are, after a load was dropped.
+    async fn describe(&self, left: Settlement, source: &MigrationSource) -> String {
+        let keyspace = &self.reach.keyspace;
+        let of_source = match source {
+            MigrationSource::Etcd(from) if self.is_fenced(from).await => FOREIGN_FENCE,
+            MigrationSource::Etcd(_) | MigrationSource::Cluster(_) => "it leaves the source as it was",
+        };
+        match left {
+            Settlement::Serving | Settlement::Switched => {
+                format!("{of_source}. The target serves a keyspace {keyspace}: another run may have switched")
+            }
+            Settlement::Closed => format!("{of_source}. {keyspace} refuses clients until a migration fills it"),
+            Settlement::Absent => of_source.to_owned(),
+        }
     }
 
     async fn cancel(&self, source: &MigrationSource) -> Result<(), Failure> {
@@ -203,18 +255,19 @@ impl Migration<'_> {
             .load
             .filter(|load| load.order == self.args.order)
             .map(|load| load.id);
-        let has_switched = self.settle(source, load).await?;
+        let left = self.settle(source, load).await?;
+        let has_switched = left == Settlement::Switched;
         if let Some(order) = self.order(OrderState::Failed) {
             self.target.record(&order).await?;
         }
         let sentence = match load {
-            _ if has_switched => "the migration was past its switch, and is finished: the target serves",
-            Some(_) => "the migration is cancelled, and the source is as it was",
-            None => "no migration is under way",
+            _ if has_switched => "the migration was past its switch, and is finished: the target serves".to_owned(),
+            Some(_) => format!("the migration is cancelled, and {}", self.describe(left, source).await),
+            None => "no migration is under way".to_owned(),
         };
         Ok(tell(
             self.args.output,
-            sentence,
+            &sentence,
             &json!({"keyspace": self.reach.keyspace, "switched": has_switched}),
         )?)
     }
@@ -232,7 +285,13 @@ impl Migration<'_> {
                     &json!({"keyspace": keyspace, "switched": true}),
                 )?);
             }
+            let has_begun = state.load.as_ref().is_some_and(|load| load.note.is_some());
             let Some(progress) = state.load.and_then(|load| load.progress) else {
+                if has_begun {
+                    return Err(Failure::new(format!(
+                        "the switch of {keyspace} has begun, but `althing migrate --manual` no longer reports\n  if that has ended, {IN_DOUBT}"
+                    )));
+                }
                 return Err(Failure::new(format!(
                     "no migration into {keyspace} reports to this cluster\n  see the output of `althing migrate --manual`"
                 )));

@@ -126,6 +126,9 @@ pub(crate) struct Purge {
     pub(crate) cluster: String,
     /// The UID of the deleted tenant, as `tenants` lists it
     pub(crate) uid: String,
+    /// Free the name of a moved tenant although a layout still declares it here, which then gets a new, empty tenant
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// Flags of `split`.

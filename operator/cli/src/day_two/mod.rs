@@ -21,6 +21,7 @@ mod why;
 use std::time::Duration;
 
 use althing_crds::RaftCluster;
+use althing_crds::latest::ShardLayout;
 use k8s_openapi::jiff::Timestamp;
 
 use self::args::{DayTwo, Unusual};
@@ -45,8 +46,8 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
             tenants::list(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
         DayTwo::Purge(args) => {
-            let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
-            tenants::purge(&args, Where::Kubernetes(kubernetes), &cluster).await
+            let declared = kubernetes.cluster(&args.cluster).await?;
+            tenants::purge(&args, Where::Kubernetes(kubernetes), &declared).await
         }
         DayTwo::RetryShard(args) => {
             let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
@@ -59,14 +60,18 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
     }
 }
 
-/// Runs a command that only asks members, for a cluster on this machine. `read` returns the cluster as it is now.
-pub(crate) async fn run_here(command: DayTwo, read: impl AsyncFn() -> Result<RaftCluster, Error>) -> Result<(), Error> {
+/// Runs a command that only asks members, for a cluster on this machine. `declared` returns the cluster and its layouts as they are now.
+pub(crate) async fn run_here(
+    command: DayTwo,
+    declared: impl AsyncFn() -> Result<(RaftCluster, Vec<ShardLayout>), Error>,
+) -> Result<(), Error> {
+    let read = async || Ok::<_, Error>(declared().await?.0);
     match command {
         DayTwo::TransferLeader(args) => transfer::run(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::RetryShard(args) => retry::run(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::Top(args) => top::run(&args, Where::ThisMachine, read).await,
         DayTwo::Tenants(args) => tenants::list(&args, Where::ThisMachine, &read().await?).await,
-        DayTwo::Purge(args) => tenants::purge(&args, Where::ThisMachine, &read().await?).await,
+        DayTwo::Purge(args) => tenants::purge(&args, Where::ThisMachine, &declared().await?).await,
         DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => {
             Err(only_in_kubernetes())
         }

@@ -2,8 +2,10 @@
 
 use althing_admin::tenants::{TenantList, TenantPhase, state_id};
 use althing_crds::RaftCluster;
+use althing_crds::latest::ShardLayout;
 use althing_plan::view::leader;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt;
 use serde_json::json;
 
 use super::args::{Purge, Tenants};
@@ -66,11 +68,25 @@ pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster
     })
 }
 
-pub(super) async fn purge(args: &Purge, place: Where<'_>, cluster: &RaftCluster) -> Result<(), Error> {
+pub(super) async fn purge(
+    args: &Purge,
+    place: Where<'_>,
+    (cluster, layouts): &(RaftCluster, Vec<ShardLayout>),
+) -> Result<(), Error> {
     let members = Members::find(place, cluster, Purpose::Change).await?;
-    let Purge { cluster, uid } = args;
+    let Purge { cluster, uid, force } = args;
     let (leader, listed) = read(&members, cluster).await?;
     if let Some(left) = listed.departures.iter().find(|left| left.uid == *uid) {
+        let declared = layouts.iter().find(|layout| layout.spec.keyspace == left.keyspace);
+        if let Some(layout) = declared.filter(|_| !force) {
+            return Err(Error::DayTwo(format!(
+                "ShardLayout {} still declares {} in {cluster}, and would get a new, empty tenant without users at its address\n  \
+                 first move the layout to {}, or add --force if you want that",
+                layout.name_any(),
+                left.keyspace,
+                left.to_name
+            )));
+        }
         leader.forget(left).await.map_err(Error::DayTwo)?;
         return print_lines(&[format!(
             "the name {} is free in {cluster}; tenant {uid} stays in {}, which its layout must name from now on",

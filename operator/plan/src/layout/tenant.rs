@@ -1,6 +1,7 @@
 //! Binds a layout to a tenant. [`super::plan`] knows only the keyspace's name, which a deleted or another tenant may have.
 
 use althing_admin::conditions::{KeyspaceCondition, legacy};
+use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantInfo, TenantList, TenantPhase, parse_state_id, state_id};
 use althing_crds::DeletionPolicy;
 use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
@@ -165,13 +166,15 @@ impl<'a> Binding<'a> {
         let (name, cluster) = (&spec.keyspace, &spec.cluster_ref.name);
         let stuck = |reason, message| Some((LayoutPlan::obstacle(reason, message, true), None));
         if let Some(left) = self.tenants.departure(name) {
-            return stuck(
-                Reason::Moved,
+            let (uid, to) = (&left.uid, &left.to_name);
+            let message = if left.phase == DeparturePhase::Moved {
+                format!("tenant {uid} has moved to cluster {to}; delete this layout, and declare it there")
+            } else {
                 format!(
-                    "tenant {} has moved to cluster {}; delete this layout, and declare it there",
-                    left.uid, left.to_name
-                ),
-            );
+                    "tenant {uid} is switching to cluster {to}, and may not serve; if its migration has stopped, run that again"
+                )
+            };
+            return stuck(Reason::Moved, message);
         }
         let Some(named) = self.named else {
             let opens = |(step, _): &(LayoutStep, String)| matches!(step, LayoutStep::Put(request) if !request.loading);

@@ -21,6 +21,9 @@ use super::super::meter::Meter;
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 const TARGET_TIMEOUT: Duration = Duration::from_secs(3);
 
+pub(in crate::backup) const FOREIGN_FENCE: &str =
+    "the etcd is fenced by another command, and stays so; to lift that, run the etcdctl commands that it has printed";
+
 impl From<FenceError> for Failure {
     fn from(error: FenceError) -> Self {
         if let FenceError::Call(error) = error {
@@ -57,6 +60,14 @@ fn undo_lines(fence: &EtcdFence) -> String {
     fence.undo_commands().join("\n    ")
 }
 
+/// What to say before the first change: a command that is killed may leave nothing else.
+pub(in crate::backup) fn announcement(fence: &EtcdFence) -> String {
+    format!(
+        "fences the etcd; to undo that, run this with its endpoint and login:\n    {}",
+        undo_lines(fence)
+    )
+}
+
 impl FenceGuard {
     pub(super) async fn raise(&self, source: &EtcdSource, target: AdminTarget, meter: &Meter) -> Result<(), Failure> {
         let state = target_state(&target).await?;
@@ -67,11 +78,7 @@ impl FenceGuard {
             meter.say("the etcd is fenced already");
             return Ok(());
         }
-        // Before the first change: a command that is killed leaves nothing else.
-        meter.say(&format!(
-            "fences the etcd; to undo that, run this with its endpoint and login:\n    {}",
-            undo_lines(fence)
-        ));
+        meter.say(&announcement(fence));
         raise_checked(fence).await
     }
 

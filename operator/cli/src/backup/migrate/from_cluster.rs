@@ -117,7 +117,7 @@ impl Migration<'_> {
         };
         if let Some(other) = present {
             return Err(Failure::new(format!(
-                "the target has a keyspace {keyspace} already, of tenant {}\n  a move creates it: delete and purge that one, or choose another cluster",
+                "the target has a keyspace {keyspace} already, of tenant {}\n  a move creates it, so choose another cluster. Delete and purge that tenant only if nobody needs its keys: it may be the one that has moved before",
                 other.uid
             )));
         }

@@ -14,11 +14,14 @@ use serde_json::json;
 use super::copy::ReadyCopy;
 use super::{Migration, SwitchNote, of_other_source};
 use crate::backup::failure::Failure;
-use crate::backup::import::cutover::{raise_checked, report_later_writes};
+use crate::backup::import::cutover::{announcement, raise_checked, report_later_writes};
 use crate::backup::reach::Reach;
 use crate::backup::stages::swap_unsaved;
 use crate::backup::tell;
 use crate::error::Error;
+
+/// With the undoing of a switch, shorter than the grace period of a migration's pod.
+const FENCE_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Migration<'_> {
     async fn etcd(&self, from: &Reach) -> Result<EtcdSource, Failure> {
@@ -29,6 +32,12 @@ impl Migration<'_> {
             ))),
             source => Ok(source?.with_prefix(self.args.prefix.clone().unwrap_or_default().into())),
         }
+    }
+
+    /// Whether the etcd is known to refuse the tenant's writes.
+    pub(super) async fn is_fenced(&self, from: &Reach) -> bool {
+        let plan = async { EtcdFence::plan(&self.etcd(from).await.ok()?).await.ok() };
+        matches!(tokio::time::timeout(FENCE_CHECK_TIMEOUT, plan).await, Ok(Some(fence)) if fence.is_redundant())
     }
 
     /// Aborts a prepared load, and lifts its fence, unless it is swapped in.
@@ -122,6 +131,9 @@ impl Migration<'_> {
                     layout: None,
                 })
                 .await?;
+            if !fence.is_redundant() {
+                eprintln!("{}", announcement(&fence));
+            }
             raise_checked(&fence).await?;
             work.hurry().await?;
             work.finish().await?;
