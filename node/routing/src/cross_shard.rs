@@ -10,13 +10,14 @@ use crate::replica_command::{ReplicaCommand, ReplicaReport, send_command};
 use crate::shard_client::ShardClient;
 use crate::shard_map::{ShardMap, ShardMapCache};
 use crate::task::{Task, Work};
+use crate::write_admission::{WAIT_MIN, WriteCost};
 use althing_raft::ids::{GroupId, MemberId, Now};
 use althing_raft::mutant::Mutant;
 use althing_shard::map::{RouteTable, Sequencer};
 use althing_shard::route::Parts;
 use althing_shard::txn::{
     Answer, Cleanup, CommandKind, Failure, Input, LOCKS_LOOK, Order, Output, Propose, RECOVER_AFTER, ReadInput,
-    ReadOutput, Recovery, SnapshotRead, TICK, Transaction, lock_wait,
+    ReadOutput, Recovery, SnapshotRead, TICK, Transaction,
 };
 use althing_store::KeyspaceError;
 use althing_store::ops::{
@@ -55,13 +56,16 @@ const LOOKS_PER_FULL_LOOK: u32 = 16;
 /// What becomes of a write: its revision and result.
 pub(crate) type WriteAnswer = Result<(Revision, OpResult), KeyspaceError>;
 
-/// The first refusal of a shard because of a request's size. The client gets it, and the request is not tried again.
+/// The first refusal of a shard because of a request's size or the shard's load. The client gets it, and the request is not tried again.
 #[derive(Clone, Default)]
-pub(crate) struct SizeRefusal(Arc<OnceLock<KeyspaceError>>);
+pub(crate) struct LimitRefusal(Arc<OnceLock<KeyspaceError>>);
 
-impl SizeRefusal {
+impl LimitRefusal {
     fn note(&self, response: &Result<ShardResponse, KeyspaceError>) {
-        if let Err(error @ (KeyspaceError::TooLarge | KeyspaceError::MemoryLimit { .. })) = response {
+        if let Err(
+            error @ (KeyspaceError::TooLarge | KeyspaceError::MemoryLimit { .. } | KeyspaceError::TooManyRequests),
+        ) = response
+        {
             self.0.get_or_init(|| error.clone());
         }
     }
@@ -222,7 +226,7 @@ impl<P: Platform> CrossShard<P> {
         let count = parts.revision_count();
         let (mut txn, mut out) = Transaction::new(id, parts, order);
         let inputs = Arc::new(Queue::default());
-        let (mut told, refusal) = (Some(told), SizeRefusal::default());
+        let (mut told, refusal) = (Some(told), LimitRefusal::default());
         let mut beat = Ticker { end: Some(end) };
         loop {
             for output in out.drain(..) {
@@ -265,10 +269,10 @@ impl<P: Platform> CrossShard<P> {
         table: &RouteTable,
         propose: Propose,
         end: Now,
-        refusal: &SizeRefusal,
+        refusal: &LimitRefusal,
     ) -> Answer {
         let wait = if propose.waits {
-            lock_wait(end.since(self.platform.now()))
+            WriteCost::Large.patience(&self.platform, end).max(WAIT_MIN)
         } else {
             Duration::ZERO
         };
@@ -281,7 +285,7 @@ impl<P: Platform> CrossShard<P> {
         replicas: &[MemberId],
         propose: Propose,
         wait: Duration,
-        refusal: &SizeRefusal,
+        refusal: &LimitRefusal,
     ) -> Answer {
         let Propose { group, command, .. } = propose;
         let ask = ShardRequest::Execute {
@@ -340,7 +344,7 @@ impl<P: Platform> CrossShard<P> {
         }
         let (mut read, mut out) = SnapshotRead::new(parts);
         let late = self.platform.now().after(ASK_TIMEOUT);
-        let refusal = SizeRefusal::default();
+        let refusal = LimitRefusal::default();
         let inputs = Arc::new(Queue::default());
         let mut beat = Ticker { end: Some(end) };
         loop {
@@ -397,7 +401,7 @@ impl<P: Platform> CrossShard<P> {
         group: GroupId,
         ranges: Vec<Range>,
         timeout: Duration,
-        refusal: &SizeRefusal,
+        refusal: &LimitRefusal,
     ) -> Option<Result<Vec<RangeResult>, OpError>> {
         let ask = ShardRequest::Read {
             group,
@@ -561,7 +565,7 @@ impl<P: Platform> CrossShard<P> {
         };
         // If it comes to nothing, the next look shows it.
         let _ = self
-            .propose_at(&[self.platform.me()], propose, Duration::ZERO, &SizeRefusal::default())
+            .propose_at(&[self.platform.me()], propose, Duration::ZERO, &LimitRefusal::default())
             .await;
     }
 
@@ -628,7 +632,7 @@ impl<P: Platform> CrossShard<P> {
             &replicas.unwrap_or_default(),
             propose,
             Duration::ZERO,
-            &SizeRefusal::default(),
+            &LimitRefusal::default(),
         )
         .await
     }

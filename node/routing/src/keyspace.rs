@@ -36,7 +36,7 @@ use crate::shard_map::ShardMapCache;
 use crate::tenants::Tenant;
 use crate::tenants::memory::{MemoryAccount, MemoryUse};
 use crate::watch::{WatchSession, Watches};
-use crate::write_admission::WriteAdmission;
+use crate::write_admission::{WAIT_MIN, WriteAdmission, WriteCost, admitted_within};
 use althing_raft::ids::{GroupId, Index, MemberId};
 use althing_raft::io::Role;
 use althing_raft::mutant::Mutant;
@@ -45,7 +45,7 @@ use althing_shard::meta::tenants::TenantState;
 use althing_shard::route::{
     Compaction, Mismatch, Parts, Plan, ReadConsistency, ReadPlan, Request, RouteError, look, plan,
 };
-use althing_shard::txn::Failure;
+use althing_shard::txn::{Failure, Order};
 use althing_store::load::LoadBatch;
 use althing_store::ops::{
     Command, LeaseOp, Op, OpError, OpResult, Put, Range, RangeResult, Revision, RevisionSource, ShardCommand, Txn,
@@ -59,9 +59,6 @@ use std::time::Duration;
 /// Bytes of an encoded command; above the largest limit that the API can be given, so that this is a backstop. Frames
 /// of peers (16 MiB) and chunks of snapshots (14 MiB) must hold it.
 pub const COMMAND_BYTES_MAX: usize = 12 << 20;
-
-/// The shortest wait for locks. Only a shard's leader takes a command that may wait.
-const LEADER_ONLY_WAIT: Duration = Duration::from_millis(1);
 
 /// Routes the requests of one keyspace.
 pub struct KeyspaceRouter<P> {
@@ -330,6 +327,12 @@ impl<P: Platform> KeyspaceRouter<P> {
                 Ok(done) => return Ok(self.answer(done)),
                 Err(failure) => failure,
             };
+            if matches!(failure, KeyspaceError::Op(OpError::Locked { .. })) {
+                let patience = WriteCost::of(&command, bytes.len()).patience(&self.platform, retry.end());
+                if patience.is_zero() {
+                    return Err(KeyspaceError::TooManyRequests);
+                }
+            }
             // A shard knows a lease only once the lease was attached to it.
             let unknown_lease = matches!(failure, KeyspaceError::Op(OpError::LeaseNotFound));
             if !unknown_lease || !Box::pin(self.attach(&table, &command, &mut attached, &mut retry)).await? {
@@ -358,18 +361,24 @@ impl<P: Platform> KeyspaceRouter<P> {
         bytes: Bytes,
         retry: &RetryState,
     ) -> Result<CommandResult, KeyspaceError> {
+        let cost = WriteCost::of(command, bytes.len());
+        let patience = || cost.patience(&self.platform, retry.end()).max(WAIT_MIN);
         // A request that met a lock waits at the shard's leader.
-        let wait = retry.lock_wait(|| self.platform.now());
+        let wait = (retry.order() == Order::InTurn).then(patience);
         if wait.is_none()
             && serves(&self.platform, route.group)
             && self.shard_maps.leader_if_leaving(route.group).is_none()
         {
-            let permit = self.admission.admit(route.group, command, bytes.len()).await?;
-            let memory = match command {
-                Command::Put(Put { prev_kv: false, .. }) => None,
-                Command::Put(_) | Command::Delete(_) | Command::Txn(_) | Command::Compact(_) | Command::Shard(_) => {
-                    Some(self.local.admit(route.group, command).await?)
+            let admitted = async {
+                let permit = self.admission.admit(route.group, command, bytes.len()).await?;
+                if matches!(command, Command::Put(Put { prev_kv: false, .. })) {
+                    return Ok((permit, None));
                 }
+                Ok((permit, Some(self.local.admit(route.group, command).await?)))
+            };
+            let (permit, memory) = match cost {
+                WriteCost::Small => admitted.await?,
+                WriteCost::Large => Box::pin(admitted_within(&self.platform, patience(), admitted)).await?,
             };
             let (mut answer, timeline) = self.local.execute(route.group, bytes).await?;
             permit.end();
@@ -385,11 +394,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         {
             return answer;
         }
-        let wait = wait.or_else(|| {
-            self.shard_client
-                .leader_check_is_due(route.group)
-                .then_some(LEADER_ONLY_WAIT)
-        });
+        let wait = wait.or_else(|| self.shard_client.leader_check_is_due(route.group).then(patience));
         let ask = ShardRequest::Execute {
             group: route.group,
             command: bytes,

@@ -230,7 +230,7 @@ impl<P: Platform> LocalReplicas<P> {
     /// As `execute`, for a request that met a lock: it waits in the shard's queue, which is at the shard's leader.
     ///
     /// # Errors
-    /// As of `execute`. If it waited in vain, it is refused with `Locked`, and nothing happened.
+    /// As of `execute`. If it waited in vain, it is refused with `Locked` or `TooManyRequests`, and nothing happened.
     pub(crate) async fn execute_in_turn(
         &self,
         group: GroupId,
@@ -258,7 +258,8 @@ impl<P: Platform> LocalReplicas<P> {
                 // From here it would always come too late for the lock: it must join the new leader's queue.
                 WaitOutcome::Go => return Err(KeyspaceError::NotLeader),
                 WaitOutcome::Over(Some((txn, coordinator))) => return Err(OpError::Locked { txn, coordinator }.into()),
-                WaitOutcome::Over(None) => return Err(KeyspaceError::NoLeader),
+                // Behind writes that are under way.
+                WaitOutcome::Over(None) => return Err(KeyspaceError::TooManyRequests),
             }
             let (answer, _) = self.propose(group, command.clone()).await?;
             match answer.result {

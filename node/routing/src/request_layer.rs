@@ -16,7 +16,7 @@ use crate::shard_map::ShardMapCache;
 use crate::shared_allocations::SharedAllocations;
 use crate::tenants::memory::Reservation;
 use crate::watch::Watches;
-use crate::write_admission::WriteAdmission;
+use crate::write_admission::{WriteAdmission, WriteCost, admitted_within};
 use althing_raft::ids::GroupId;
 use althing_shard::{AllocationId, Event};
 use althing_store::KeyspaceError;
@@ -186,12 +186,21 @@ impl<P: Platform> RequestLayer<P> {
         if !wait.is_zero() && defers_to_peers(&self.platform, group) {
             return ShardResponse::Failure(KeyspaceError::NotLeader);
         }
+        let began = self.platform.now();
         let admitted = async {
             let Ok(decoded) = decode_command(command.clone()) else {
                 return Ok((None, Reservation::default()));
             };
-            let permit = self.admission.admit(group, &decoded, command.len()).await?;
-            Ok((Some(permit), self.local.admit(group, &decoded).await?))
+            let admitted = async {
+                let permit = self.admission.admit(group, &decoded, command.len()).await?;
+                Ok((Some(permit), self.local.admit(group, &decoded).await?))
+            };
+            let limit = match WriteCost::of(&decoded, command.len()) {
+                _ if !wait.is_zero() => wait,
+                WriteCost::Large => WriteCost::Large.patience(&self.platform, self.platform.deadline()),
+                WriteCost::Small => return admitted.await,
+            };
+            Box::pin(admitted_within(&self.platform, limit, admitted)).await
         };
         let (permit, memory) = match admitted.await {
             Ok(admitted) => admitted,
@@ -200,7 +209,8 @@ impl<P: Platform> RequestLayer<P> {
         let answer = if wait.is_zero() {
             self.local.execute(group, command).await.map(|(answer, _)| answer)
         } else {
-            Box::pin(self.local.execute_in_turn(group, command, wait)).await
+            let left = began.after(wait).since(self.platform.now());
+            Box::pin(self.local.execute_in_turn(group, command, left)).await
         };
         if let Some(permit) = permit.filter(|_| !matches!(answer, Err(KeyspaceError::Timeout))) {
             permit.end();

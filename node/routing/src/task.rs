@@ -3,7 +3,7 @@
 //! It is an enum instead of futures that are handed over, because a future of generic code cannot say that it is `Send`
 //! (see [`crate::platform`]).
 
-use crate::cross_shard::{CrossShard, SizeRefusal, WriteAnswer};
+use crate::cross_shard::{CrossShard, LimitRefusal, WriteAnswer};
 use crate::forwarding::{PendingCall, RequestForwarder};
 use crate::health::probe;
 use crate::keyspace::contention::ContendedKeys;
@@ -52,7 +52,7 @@ pub(crate) enum Work<P: Platform> {
         cross_shard: Arc<CrossShard<P>>,
         table: Arc<RouteTable>,
         propose: Propose,
-        refusal: SizeRefusal,
+        refusal: LimitRefusal,
         end: Now,
         inputs: Arc<Queue<Input>>,
     },
@@ -77,7 +77,7 @@ pub(crate) enum Work<P: Platform> {
         attempt: u32,
         ranges: Vec<Range>,
         timeout: Duration,
-        refusal: SizeRefusal,
+        refusal: LimitRefusal,
         inputs: Arc<Queue<ReadInput>>,
     },
     /// Releases the locks of a transaction that may have lost its coordinator.

@@ -7,11 +7,12 @@ use crate::health::{self, Sickness};
 use crate::keyspace::needs_room;
 use crate::keyspace::quota::size_here;
 use crate::local::failed;
-use crate::platform::Platform;
+use crate::platform::{Env, Platform};
 use crate::queue::{FairLock, within};
 use crate::tenants::memory::MemoryUse;
 use althing_raft::ids::{GroupId, Now};
 use althing_raft::roster::Footprint;
+use althing_shard::txn::lock_wait;
 use althing_store::KeyspaceError;
 use althing_store::ops::{Command, Op, OpError, ShardCommand, Txn};
 use std::collections::BTreeMap;
@@ -32,6 +33,50 @@ const ABANDONED_FOR: Duration = Duration::from_secs(2);
 /// Longest wait for the writes ahead: less than the five seconds of etcdctl.
 const WAIT_MAX: Duration = Duration::from_secs(4);
 const WAIT_STEP: Duration = Duration::from_millis(2);
+/// The shortest wait for locks. Only a shard's leader takes a command that may wait.
+pub(crate) const WAIT_MIN: Duration = Duration::from_millis(1);
+/// Once it is its turn, a large write has more time than a small one: one part in so many of a request's time.
+const LARGE_WRITE_PARTS: u32 = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WriteCost {
+    Small,
+    /// It counts against its shard's allowance, or takes several rounds.
+    Large,
+}
+
+impl WriteCost {
+    /// `bytes` is the command's encoded size.
+    pub(crate) fn of(command: &Command, bytes: usize) -> Self {
+        if needs_room(command) && (bytes > SMALL_WRITE_BYTES || !copied_keys(command).is_empty()) {
+            Self::Large
+        } else {
+            Self::Small
+        }
+    }
+
+    /// How long a write with this deadline may still wait in all: for the writes ahead, for memory and for locks. If it began later,
+    /// it might end with an unknown outcome.
+    pub(crate) fn patience(self, platform: &impl Platform, end: Now) -> Duration {
+        let now = platform.now();
+        let longer = match self {
+            Self::Small => Duration::ZERO,
+            Self::Large => platform.deadline().since(now) / LARGE_WRITE_PARTS,
+        };
+        lock_wait(end.since(now).saturating_sub(longer))
+    }
+}
+
+/// Refuses a write that is not admitted in time.
+pub(crate) async fn admitted_within<T>(
+    env: &impl Env,
+    limit: Duration,
+    admitted: impl Future<Output = Result<T, KeyspaceError>>,
+) -> Result<T, KeyspaceError> {
+    within(admitted, env.sleep(limit))
+        .await
+        .ok_or(KeyspaceError::TooManyRequests)?
+}
 
 #[derive(Default)]
 struct UnderWay {
@@ -138,7 +183,7 @@ impl<P: Platform> WriteAdmission<P> {
         if group == GroupId::META || (!grows && matches!(command, Command::Shard(_))) {
             return Ok(WritePermit(None));
         }
-        if grows && (bytes > SMALL_WRITE_BYTES || !copied_keys(command).is_empty()) {
+        if WriteCost::of(command, bytes) == WriteCost::Large {
             return Box::pin(self.admit_large(group, command, bytes as u64)).await;
         }
         let is_full = if grows {

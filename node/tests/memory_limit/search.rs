@@ -352,6 +352,12 @@ async fn no_requests_of_one_tenant_kill_a_member_or_cost_a_neighbour_one() {
     search(Scale::Quick, 0..althing_search::amount(4, 18)).await;
 }
 
+/// Its puts with `ignore_value` wait for the writes ahead, and again for the locks of large transactions.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_that_wait_for_admission_and_for_locks_are_refused_before_their_deadline() {
+    search(Scale::Quick, 129..130).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, for memory cgroups, and takes minutes"]
 async fn long_no_requests_of_two_hundred_runs_kill_a_member_or_cost_a_neighbour_one() {
