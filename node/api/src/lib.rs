@@ -43,6 +43,7 @@ mod root_user;
 mod scheduling;
 pub mod server;
 mod services;
+mod spare_places;
 mod spared;
 mod stream_backlog;
 mod unary;

@@ -9,14 +9,9 @@ use http::{HeaderMap, HeaderValue, header};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Unsent frames of a response. The place of a stream has room for as many small ones.
 const FRAMES_MAX: usize = 3;
-/// Unsent refusals and responses to probes that the memory of their connection has room for, at up to 3 KiB each.
-const OWN_SPARE_PLACES: usize = 16;
-/// Further ones, of all connections together.
-static SHARED_SPARE_PLACES: Semaphore = Semaphore::const_new(8_192);
 
 struct PlaceState {
     _hold: MemoryHold,
@@ -71,22 +66,6 @@ impl ResponsePlace {
             // Or the table of HPACK would keep it.
             value.set_sensitive(true);
         }
-    }
-}
-
-/// The places of a connection's responses that no keyspace counts.
-#[derive(Default)]
-pub(crate) struct SparePlaces(Arc<()>);
-
-impl SparePlaces {
-    /// `None`: the connection has too many of them unsent.
-    pub(crate) fn take(&self) -> Option<ResponsePlace> {
-        let shared: Option<SemaphorePermit<'static>> = if Arc::strong_count(&self.0) > OWN_SPARE_PLACES {
-            Some(SHARED_SPARE_PLACES.try_acquire().ok()?)
-        } else {
-            None
-        };
-        Some(ResponsePlace::new(Box::new((Arc::clone(&self.0), shared))))
     }
 }
 

@@ -406,7 +406,7 @@ pub async fn serve_scheduled<S, C>(
                 tracing::debug!(%error, "a client's connection ended");
             }
         });
-        unsent.connection.get_or_init(|| task);
+        unsent.connection.task.get_or_init(|| task);
     }
     drop(ending);
     // This fails only if no connection is open any more.

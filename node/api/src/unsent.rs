@@ -5,16 +5,16 @@
 
 use crate::errors::status_of;
 use crate::keyspace::{MemoryHold, ResponseMemory};
-use crate::response_place::{ResponsePlace, SparePlaces};
+use crate::response_place::ResponsePlace;
 use crate::scheduling::ConnectionScheduler;
+use crate::spare_places::{ConnectionCloser, SparePlaces};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use prost::Message;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::task::AbortHandle;
 use tonic::{Request, Status};
 
 /// A frame up to this size is not counted: its [`ResponsePlace`] has room for it.
@@ -55,8 +55,7 @@ pub(crate) struct UnsentPieces {
     numbers: Mutex<PieceNumbers>,
     /// Bytes of all its streams.
     pub(crate) written: Arc<AtomicU64>,
-    pub(crate) connection: OnceLock<AbortHandle>,
-    is_closed: AtomicBool,
+    pub(crate) connection: Arc<ConnectionCloser>,
     spare_places: SparePlaces,
 }
 
@@ -100,28 +99,14 @@ impl UnsentPieces {
             scheduler,
             numbers: Mutex::default(),
             written: Arc::default(),
-            connection: OnceLock::new(),
-            is_closed: AtomicBool::new(false),
+            connection: Arc::default(),
             spare_places: SparePlaces::default(),
         }
     }
 
-    /// For a response that has no place. Without one left, the connection is closed.
+    /// For a response that has no place. `None`: the connection is closed.
     pub(crate) fn spare_place(&self) -> Option<ResponsePlace> {
-        let place = self.spare_places.take();
-        if place.is_none() {
-            self.close();
-        }
-        place
-    }
-
-    fn close(&self) {
-        if let Some(connection) = self.connection.get()
-            && !self.is_closed.swap(true, Ordering::Relaxed)
-        {
-            tracing::info!("closing a client connection: it does not read, and other requests wait for memory");
-            connection.abort();
-        }
+        self.spare_places.take(&self.connection)
     }
 
     fn numbers(&self) -> MutexGuard<'_, PieceNumbers> {
@@ -155,7 +140,7 @@ impl UnsentPieces {
                 break;
             }
         }
-        self.close();
+        self.connection.close();
     }
 }
 
