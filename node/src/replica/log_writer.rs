@@ -7,7 +7,7 @@ use crate::replica::event_loops::{EventLoops, loop_of_token};
 use crate::replica::message::WalJob;
 use crate::replica::pending::PendingRequests;
 use crate::runtime::die;
-use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL, SPARE_RESERVES};
+use crate::storage::disk_space::{DiskSpace, RETRY_INTERVAL};
 use crate::storage::volume_status::DiskWait;
 use crate::telemetry::metrics::Metrics;
 use althing_admin::history::{EventKind, HistoryEvent};
@@ -52,8 +52,6 @@ pub(crate) struct Writer {
     pub(crate) reader: SyncSender<UnreadAppend>,
     /// Measures the volume.
     pub(crate) disk_space: DiskSpace,
-    /// Bytes of the volume that clients' writes leave free.
-    pub(crate) reserve: u64,
 }
 
 impl Writer {
@@ -198,7 +196,7 @@ impl Writer {
     /// What is kept for other members, and old segments, go before clients are refused anything.
     fn make_room(&mut self) {
         let Ok(volume) = self.disk_space.measure() else { return };
-        let is_cramped = volume.free < self.reserve * SPARE_RESERVES;
+        let is_cramped = !self.disk_space.takes_extras(volume.free);
         if let Err(error) = self.wal.set_cramped(is_cramped) {
             die("the log cannot remove a spare segment", &error);
         }
@@ -214,17 +212,28 @@ impl Writer {
         }
         let end = self.clock.instant() + SHRINK_TIME_MAX;
         loop {
-            self.sync(self.clock.instant(), LastWrites::default(), Vec::new());
+            // Untimed: most of these write nothing.
+            self.sync_wal();
             if !self.wal.has_garbage() || !self.mailbox.is_empty() || self.clock.instant() >= end {
-                return;
+                break;
             }
         }
+        self.report_size();
     }
 
-    fn sync(&mut self, started: Instant, last: LastWrites, others: Vec<oneshot::Sender<()>>) {
+    fn sync_wal(&mut self) {
         if let Err(error) = self.wal.sync() {
             die("the log cannot be made durable", &error);
         }
+    }
+
+    fn report_size(&self) {
+        let bytes = i64::try_from(self.wal.disk_bytes()).unwrap_or(i64::MAX);
+        self.metrics.wal_bytes.set(bytes);
+    }
+
+    fn sync(&mut self, started: Instant, last: LastWrites, others: Vec<oneshot::Sender<()>>) {
+        self.sync_wal();
         let ended = self.clock.instant();
         // Clients wait for this, and for nothing below.
         for token in last.into_iter().flatten() {
@@ -249,9 +258,7 @@ impl Writer {
             let text = format!("a sync of the log took {:.1} s", took.as_secs_f64());
             metrics.recent.note(HistoryEvent::new(EventKind::SlowSync, "", text));
         }
-        metrics
-            .wal_bytes
-            .set(i64::try_from(self.wal.disk_bytes()).unwrap_or(i64::MAX));
+        self.report_size();
     }
 
     /// Makes the next segment, a little at a time, while no write waits for it.
@@ -343,7 +350,6 @@ mod tests {
             syncs: Arc::default(),
             reader: sync_channel(1).0,
             disk_space: DiskSpace::new(dir.path().to_owned(), 0),
-            reserve: 0,
         };
         let starved = Arc::clone(&writer.starved);
         let thread = std::thread::spawn(move || writer.run());

@@ -166,7 +166,6 @@ impl Replicas {
             syncs: Arc::clone(&volume.syncs),
             reader,
             disk_space: volume.disk_space.clone(),
-            reserve: shared.config.volume_reserve_bytes,
         };
         let log_writer = spawn_thread("wal", move || writer.run())?;
         let (kick, kicks) = mpsc::sync_channel(1);

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// Times the reserve that must be free for what a member can do without: what the log keeps for other members, and snapshots for
 /// clients. Clients' writes are refused below the reserve itself, and these go before.
-pub(crate) const SPARE_RESERVES: u64 = 2;
+const SPARE_RESERVES: u64 = 2;
 /// Share of the reserve that must be free beyond it before refused writes are taken again, as a divisor. Without it, a volume that
 /// is filled up to the reserve would take and refuse writes in turns.
 const AGAIN_SHARE: u64 = 16;
