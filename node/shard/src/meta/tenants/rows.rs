@@ -34,7 +34,7 @@ pub struct TenantRecord {
     pub state: TenantState,
     /// The revision with which its staged load has ended; 0 before that, and without one.
     pub loaded_revision: i64,
-    /// Whether that load was a move from another cluster.
+    /// Whether that load, or one that it has replaced, was a move from another cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_moved_in: bool,
 }

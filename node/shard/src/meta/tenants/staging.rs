@@ -173,6 +173,7 @@ impl<'a> TenantMap<'a> {
                 uid: tenant.uid,
                 first_uid: tenant.first_uid,
                 temporary: tenant.temporary,
+                has_moved_in: tenant.has_moved_in,
                 ..
             } = self.tenant(replaced);
             self.state.keyspaces[&replaced].clone()
@@ -183,7 +184,7 @@ impl<'a> TenantMap<'a> {
         if let Some(uid) = &spec.uid {
             tenant.adopt(uid, spec.replaces.is_some());
         }
-        tenant.has_moved_in = spec.is_move;
+        tenant.has_moved_in |= spec.is_move;
         self.check_uid(&tenant.uid, spec.replaces)?;
         let hidden = KeyspaceRecord {
             name: load_name(id),

@@ -288,6 +288,13 @@ fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_
         (Ok(LOAD), Ok(None))
     );
     assert!(meta.map().tenant(LOAD).has_moved_in);
+    meta.run(|map| map.put_order("blue", "before", "b", None));
+    meta.run(|map| map.stage(&rollback(LOAD, "b"), |_| false));
+    let staged = KeyspaceId(LOAD.0 + 1);
+    assert!(
+        meta.map().tenant(staged).has_moved_in,
+        "no backup may have recorded the move yet"
+    );
 }
 
 #[test]
