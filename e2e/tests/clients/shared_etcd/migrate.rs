@@ -124,6 +124,71 @@ fn kept_a_fenced_tenant_moves_on_and_back_with_its_revisions_leases_users_and_ba
     assert_eq!(listed.matches("all keys").count(), 3, "{listed}");
 }
 
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_leases_outlast_their_ttl_behind_the_fence_of_a_prefix() {
+    let bed = Bed::start("etcd");
+    let migrate = |flags: &str| bed.load("migrate --keyspace=blue --prefix=/a/ --fence --from", "root", flags);
+    bed.old("a", "put /a/first v").unwrap();
+    let log = bed.folder.path().join("mover");
+    let mut mover = Background::start(&mut migrate("--manual --watch-source=60"), &log).unwrap();
+    await_line(&mover, "changes follow");
+    let grant = |user: &str| {
+        let granted = bed.old(user, "lease grant 8").unwrap();
+        let lease = granted.split(' ').nth(1).unwrap().to_owned();
+        bed.old(user, &format!("put /{user}/leased v --lease={lease}")).unwrap();
+        lease
+    };
+    let lease = grant("a");
+    let switch = format!("migrate --keyspace=blue --switch --admin={}", bed.althing.admin_url());
+    let _switch = Background::start(
+        Command::new(&bed.cli).args(switch.split(' ')),
+        &log.with_extension("switch"),
+    )
+    .unwrap();
+    wait_until("the fence is raised", LIMIT, || {
+        let renewed = bed.old("a", &format!("lease keep-alive --once {lease}"));
+        renewed.err().ok_or_else(|| mover.log())
+    })
+    .unwrap();
+    grant("b");
+    wait_until("a later lease of another tenant has expired", LIMIT, || {
+        let found = bed.old("b", "get /b/leased")?;
+        found.trim().is_empty().then_some(()).ok_or(found)
+    })
+    .unwrap();
+    assert!(bed.old("a", "get /a/leased").unwrap().contains("/a/leased"));
+    mover.kill().unwrap();
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_a_waiting_mover_says_so_and_a_hangup_ends_one_in_order_unless_it_is_ignored() {
+    let bed = Bed::start("etcd");
+    bed.old("a", "put /a/key v").unwrap();
+    let start = |signals: &str, log: &str| {
+        let migrate = bed.load(
+            "migrate --keyspace=blue --prefix=/a/ --manual --from",
+            "a",
+            "--watch-source=0",
+        );
+        let mut command = Command::new("env");
+        command.arg(signals).arg(migrate.get_program()).args(migrate.get_args());
+        Background::start(command.current_dir(&bed.folder), &bed.folder.path().join(log)).unwrap()
+    };
+    let hang_up =
+        |mover: &Background| run(Command::new("sh").args(["-c", &format!("kill -HUP {}", mover.id())])).unwrap();
+    let first = start("--default-signal=HUP", "mover");
+    await_line(&first, "changes follow");
+    let mut second = start("--ignore-signal=HUP", "rival");
+    await_line(&second, "another load may be under way");
+    hang_up(&second);
+    hang_up(&first);
+    await_line(&first, "this run has switched nothing");
+    await_line(&second, "changes follow");
+    second.kill().unwrap();
+}
+
 /// As in docs/operate/move-tenants.md.
 #[test]
 #[ignore = "needs etcd: cargo xtask setup"]

@@ -3,6 +3,7 @@
 mod calls;
 pub mod etcd;
 pub mod fence;
+pub mod lease_keeper;
 mod prefix;
 mod preflight;
 pub mod snapshot;

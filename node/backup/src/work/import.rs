@@ -10,11 +10,12 @@ use super::{BEHIND_MAX, Clients, Leases, Progress, Report, load, load_users, new
 use crate::source::snapshot::Snapshot;
 use crate::source::{ChangeStream, Changes, ENDED_TTL};
 use crate::target::stage::Stage;
-use crate::{BATCH_BYTES, BackupError, Change, LoadBatch, Revision, Source, Target};
+use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LoadBatch, Revision, Source, Target};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use futures::FutureExt;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::io::{Read, Seek};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -271,6 +272,12 @@ impl<'a> Import<'a> {
     #[must_use]
     pub fn through(&self) -> Revision {
         Revision(self.place.through)
+    }
+
+    /// The leases that it has loaded, of which some may have ended.
+    #[must_use]
+    pub fn leases(&self) -> &BTreeSet<LeaseId> {
+        &self.leases.0
     }
 
     /// Lets the keyspace serve, after [`Import::catch_up`].

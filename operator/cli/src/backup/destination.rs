@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use super::failure::Failure;
 use super::notes::{NotedStage, Notes};
 use super::reach::Reach;
-use super::stages::{Stages, new_key, swap_unsaved};
+use super::stages::{Stages, new_key, open_stage, swap_unsaved};
 use crate::error::Error;
 
 /// For how long a new cluster may take to find that all its members know staged loads.
@@ -120,7 +120,7 @@ impl Destination {
             stage.cancel().await?;
         }
         let stage = stages.add(reach, origin.is_resumable)?;
-        let id = stage.open(&request).await?.id;
+        let id = open_stage(&stage, &request).await?.id;
         notes.stage = Some(NotedStage { key: request.key, id });
         notes.witness = Default::default();
         Ok((Self::Staged(stage), notes, None))

@@ -76,9 +76,9 @@ async fn catch_up(
         }
         identity.check().await?;
         if args.fence {
-            fence.raise(identity.source, reach.target()?, meter).await?;
+            fence.raise(identity.source, work, reach.target()?, meter).await?;
         }
-        // Behind the fence of a prefix, leases still expire.
+        // Behind the fence of a prefix, root can still write.
         if work.catch_up().await.map_err(failed)? || args.fence || !args.follow {
             return Ok(());
         }

@@ -11,6 +11,18 @@ use crate::ui::spinner;
 /// How often a line is written if there is no terminal: a log of hours stays short.
 const LINE: Duration = Duration::from_secs(30);
 
+/// A step that takes longer says what it waits for.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+pub(super) async fn say_if_slow<T>(step: impl Future<Output = T>, text: &str) -> T {
+    let mut step = std::pin::pin!(step);
+    if let Ok(result) = tokio::time::timeout(SILENCE_MAX, &mut step).await {
+        return result;
+    }
+    eprintln!("{text}");
+    step.await
+}
+
 /// The line about a piece of work, on standard error.
 pub(super) struct Meter {
     /// What is being done, such as "loading".

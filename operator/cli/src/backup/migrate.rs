@@ -5,12 +5,13 @@ mod copy;
 mod from_cluster;
 mod from_etcd;
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::time::Duration;
 
 use althing_admin::migration::{MigrationState, MoverPhase, PreparationAction, SwitchRequest};
 use althing_admin::tenants::{Order, OrderState, TenantPhase};
 use althing_backup::source::fence::FenceRecord;
+use althing_backup::source::lease_keeper::LeaseKeeper;
 use althing_backup::target::admin::AdminTarget;
 use althing_crds::names::DEFAULT_KEYSPACE;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,7 @@ use super::args::{Members, Migrate};
 use super::destination::{FEATURE_WAIT, LIST_PAUSE};
 use super::failure::Failure;
 use super::import::cutover::FOREIGN_FENCE;
+use super::meter::say_if_slow;
 use super::reach::{Here, Purpose, Reach};
 use super::stages::run_interruptibly;
 use super::tell;
@@ -61,6 +63,7 @@ struct Migration<'a> {
     target: AdminTarget,
     /// The load of this run.
     load: Cell<Option<u32>>,
+    lease_keeper: OnceCell<LeaseKeeper>,
 }
 
 fn of_other_source(cluster: &str) -> Failure {
@@ -144,6 +147,7 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
         target: reach.target()?,
         reach,
         load: Cell::default(),
+        lease_keeper: OnceCell::new(),
     };
     if args.switch {
         return migration.request_switch().await;
@@ -182,7 +186,7 @@ impl Migration<'_> {
     }
 
     async fn migrate(&self, source: &MigrationSource) -> Result<(), Failure> {
-        let state = supported(&self.target).await?;
+        let state = say_if_slow(supported(&self.target), "waits for the target's members; check --admin").await?;
         if self.is_in(&state, OrderState::Failed) {
             return Err(Failure::refusal("this migration was cancelled"));
         }
@@ -190,6 +194,13 @@ impl Migration<'_> {
         let left = state
             .load
             .filter(|load| load.note.is_some() || (load.order.is_some() && load.order == self.args.order));
+        if let MigrationSource::Cluster(from) = source {
+            say_if_slow(
+                from.target()?.migration(),
+                "waits for the source's members; check --from-admin",
+            )
+            .await?;
+        }
         if self.settle(source, left.map(|load| load.id)).await? == Settlement::Switched {
             eprintln!("has finished an interrupted switch");
         }

@@ -27,7 +27,7 @@ use super::load::{RestoreRun, result};
 use super::meter::Meter;
 use super::reach::Reach;
 use super::save::{now, warn_of_lost_keys};
-use super::stages::{FREEZES_MAX, not_swapped, swap_unsaved};
+use super::stages::{FREEZES_MAX, not_swapped, open_stage, swap_unsaved};
 use crate::error::Error;
 
 const CONCURRENT_LISTINGS_MAX: usize = 16;
@@ -113,7 +113,7 @@ pub(super) async fn roll_back(
     let mut request = stage_request(&list, keyspace, uid)?;
     request.order = Some(order);
     let stage = run.stages.add(reach, false)?;
-    stage.open(&request).await?;
+    open_stage(&stage, &request).await?;
     let (mut restored, _) = reader.run_with(point, None, &*stage, options).await?;
     drop(meter);
 

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use althing_admin::staging::{EXPIRY_SECONDS, FreezeRequest, LoadPhase};
+use althing_admin::staging::{EXPIRY_SECONDS, FreezeRequest, LoadPhase, StageRequest, StagedLoad};
 use althing_backup::target::stage::Stage;
 use althing_backup::{BackupError, Revision};
 use futures::future::join_all;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::failure::Failure;
+use super::meter::say_if_slow;
 use super::reach::Reach;
 use crate::error::Error;
 
@@ -34,6 +35,14 @@ pub(super) fn new_key() -> Result<String, Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| Error::Data(format!("the system gives no random numbers: {error}")))?;
     Ok(data_encoding::HEXLOWER.encode(&bytes))
+}
+
+pub(super) async fn open_stage(stage: &Stage, request: &StageRequest) -> Result<StagedLoad, BackupError> {
+    let text = format!(
+        "waits to begin the load of {}: another load may be under way, or the cluster has no leader",
+        request.keyspace
+    );
+    say_if_slow(stage.open(request), &text).await
 }
 
 pub(super) fn not_swapped(keyspace: &str) -> Failure {
@@ -89,12 +98,22 @@ impl Stages {
     }
 }
 
+/// Whether SIGHUP would end this process. Under `nohup` it does not, and a handler would undo that.
+fn ends_at_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    // The lowest bit is that of signal 1.
+    ignored.is_some_and(|mask| mask & 1 == 0)
+}
+
 /// Runs a command until it ends or a signal comes. If there is work to undo, returns whether that may be resumed instead, and the cause.
 pub(super) async fn run_interruptibly(
     command: impl Future<Output = Result<(), Failure>>,
 ) -> Result<Option<(bool, Failure)>, Failure> {
     let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("cannot handle signals: {error}")));
     let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut hangup = ends_at_hangup().then(|| listen(SignalKind::hangup())).transpose()?;
     let stopped = tokio::select! {
         ended = command => match ended {
             Ok(()) => return Ok(None),
@@ -103,6 +122,7 @@ pub(super) async fn run_interruptibly(
         },
         _ = interrupt.recv() => (true, Failure::new("the command was interrupted")),
         _ = terminate.recv() => (false, Failure::new("the command was terminated")),
+        Some(()) = async { hangup.as_mut()?.recv().await } => (true, Failure::new("the command has lost its terminal")),
     };
     Ok(Some(stopped))
 }

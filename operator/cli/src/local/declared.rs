@@ -114,7 +114,7 @@ fn apply_layout(all: &mut All, new: ShardLayout, now: &Time) -> Result<(ClusterK
     let name = new.name_any();
     let namespace = new.namespace().unwrap_or_default();
     let key = ClusterKey::new(namespace.clone(), new.spec.cluster_ref.name.clone());
-    // A layout of this name may belong to another cluster. The rules then refuse the changed reference.
+    // A layout of this name may belong to another cluster.
     let known = all
         .iter()
         .find(|(other, declared)| other.namespace == namespace && declared.layouts.contains_key(&name))
@@ -122,6 +122,11 @@ fn apply_layout(all: &mut All, new: ShardLayout, now: &Time) -> Result<(ClusterK
     if let Some(old) = known.and_then(|other| all.get(&other)?.layouts.get(&name)) {
         if old.meta().deletion_timestamp.is_some() {
             return Err(vec!["is being deleted; apply it again when it is gone".to_owned()]);
+        }
+        if old.spec.cluster_ref.name != key.name {
+            return Err(vec![format!(
+                "spec.clusterRef.name cannot change; once `althing migrate` has moved the keyspace, delete shardlayout/{name}, and apply it again"
+            )]);
         }
         new.validate_cel_update(old).map_err(manifest::broken_rules)?;
     }
@@ -347,7 +352,7 @@ mod tests {
             raftcluster/orders: spec.storage.size can grow but not shrink: volumes cannot be made smaller; write the size that they have or a larger one
             shardlayout/other: spec.clusterRef.name: there is no RaftCluster "nobody" in namespace "default"; declare it in the same file or correct the name
             shardlayout/second: spec.keyspace: "default" has the layout orders already; change or delete orders first
-            shardlayout/orders: spec.clusterRef.name cannot change, except to status.movedTo: first move the keyspace by a migration
+            shardlayout/orders: spec.clusterRef.name cannot change; once `althing migrate` has moved the keyspace, delete shardlayout/orders, and apply it again
         "#]].assert_eq(&(complaints.join("\n") + "\n"));
     }
 }

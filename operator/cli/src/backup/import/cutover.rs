@@ -7,8 +7,10 @@ use std::time::Duration;
 use althing_admin::staging::LoadPhase;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceError};
+use althing_backup::source::lease_keeper::LeaseKeeper;
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::stage::Stage;
+use althing_backup::work::import::Import;
 use althing_backup::{BackupError, Change, Revision, Source};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -21,8 +23,8 @@ use super::super::meter::Meter;
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 const TARGET_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(in crate::backup) const FOREIGN_FENCE: &str =
-    "the etcd is fenced by another command, and stays so; to lift that, run the etcdctl commands that it has printed";
+pub(in crate::backup) const FOREIGN_FENCE: &str = "the etcd is fenced by another command, and stays so; only if no keyspace serves its keys, \
+     and none is to, run the etcdctl commands that it has printed";
 
 impl From<FenceError> for Failure {
     fn from(error: FenceError) -> Self {
@@ -40,6 +42,7 @@ pub(super) struct FenceGuard {
     fence: OnceCell<EtcdFence>,
     /// The keyspace, and its [`target_state`] when the fence was raised.
     target: OnceCell<(AdminTarget, Option<(u32, bool)>)>,
+    lease_keeper: OnceCell<LeaseKeeper>,
     is_switching: Cell<bool>,
     stage: OnceCell<Rc<Stage>>,
 }
@@ -69,11 +72,19 @@ pub(in crate::backup) fn announcement(fence: &EtcdFence) -> String {
 }
 
 impl FenceGuard {
-    pub(super) async fn raise(&self, source: &EtcdSource, target: AdminTarget, meter: &Meter) -> Result<(), Failure> {
+    pub(super) async fn raise(
+        &self,
+        source: &EtcdSource,
+        work: &Import<'_>,
+        target: AdminTarget,
+        meter: &Meter,
+    ) -> Result<(), Failure> {
         let state = target_state(&target).await?;
         self.target.get_or_init(|| (target, state));
         let fence = EtcdFence::plan(source).await?;
         let fence = self.fence.get_or_init(|| fence);
+        self.lease_keeper
+            .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
         if fence.is_redundant() {
             meter.say("the etcd is fenced already");
             return Ok(());

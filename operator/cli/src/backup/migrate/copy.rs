@@ -19,7 +19,7 @@ use crate::backup::failure::Failure;
 use crate::backup::import::same_keys;
 use crate::backup::import::source_identity::SourceIdentity;
 use crate::backup::meter::Meter;
-use crate::backup::stages::new_key;
+use crate::backup::stages::{new_key, open_stage};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const LAG_INTERVAL: Duration = Duration::from_secs(2);
@@ -65,7 +65,7 @@ impl Migration<'_> {
             Meter::new("loading"),
             source.head().await?.cluster,
         );
-        let load = stage.open(&request).await?.id;
+        let load = open_stage(&stage, &request).await?.id;
         self.load.set(Some(load));
         let (progress, through) = (
             watch::Sender::new(MigrationProgress::default()),

@@ -7,6 +7,7 @@ use althing_admin::staging::{FreezeRequest, StageRequest};
 use althing_admin::tenants::OrderState;
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceRecord};
+use althing_backup::source::lease_keeper::LeaseKeeper;
 use althing_backup::target::admin::settings;
 use althing_backup::{Revision, Source};
 use serde_json::json;
@@ -133,6 +134,10 @@ impl Migration<'_> {
                 .await?;
             if !fence.is_redundant() {
                 eprintln!("{}", announcement(&fence));
+            }
+            if self.args.fence {
+                self.lease_keeper
+                    .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
             }
             raise_checked(&fence).await?;
             work.hurry().await?;
