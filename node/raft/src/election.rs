@@ -10,6 +10,10 @@ use crate::mutant::Mutant;
 use crate::progress::Progress;
 use crate::raft::{Raft, Transfer};
 use crate::stall::Stall;
+use std::time::Duration;
+
+/// A vote is slow if its write takes one part in so many of the election timeout.
+const SLOW_VOTE_PARTS: u32 = 4;
 
 impl Raft {
     /// Makes this member a learner or a follower, as the configuration says. The term stays.
@@ -208,6 +212,17 @@ impl Raft {
             }
         }
         self.count_ballots();
+    }
+
+    /// An election takes two writes in a row: the candidate's vote, and then those of the others. With slow disks it would time
+    /// out again and again. So the time that this member's vote `took` does not count, and a candidate allows the others as much.
+    pub(crate) fn allow_for_slow_votes(&mut self, took: Duration) {
+        if self.leader.is_some() || self.vote.is_none() || took < self.config.election_timeout / SLOW_VOTE_PARTS {
+            return;
+        }
+        let writes = if self.role == Role::Candidate { 2 } else { 1 };
+        let longer = took.min(self.config.election_timeout) * writes;
+        self.election_deadline = self.election_deadline.map(|deadline| deadline.after(longer));
     }
 
     /// The vote of this candidate for itself is durable and counts from now on.

@@ -112,6 +112,8 @@ pub struct Raft {
     pub(crate) store_stands: bool,
     /// Commit index that would survive a restart.
     commit_durable: Index,
+    /// That of the last write that has ended.
+    written_term: Term,
     /// A committed configuration change that waits until the commit index is durable.
     config_waits: Option<Index>,
     /// This member leads, and the next change to be handed out ends its vote.
@@ -231,6 +233,7 @@ impl Raft {
             apply_moved_at: now,
             store_stands: false,
             commit_durable: commit,
+            written_term: start.hard_state.term,
             config_waits: None,
             resigns: false,
             reset_to: behind_snapshot.then_some(at),
@@ -450,6 +453,7 @@ impl Raft {
         self.persisted = self.persisted.max(seq);
         let mut term_durable = None;
         let mut lease_durable = None;
+        let mut term_asked = None;
         while let Some(write) = self.writes.front() {
             if write.seq > self.persisted {
                 break;
@@ -457,10 +461,16 @@ impl Raft {
             self.log.persisted(write.last);
             self.commit_durable = self.commit_durable.max(write.commit);
             term_durable = Some(write.term);
+            if std::mem::replace(&mut self.written_term, write.term) != write.term {
+                term_asked = Some(write.asked);
+            }
             lease_durable = Some(write.lease);
             self.writes.pop_front();
         }
         if term_durable == Some(self.term) {
+            if let Some(asked) = term_asked {
+                self.allow_for_slow_votes(self.now.since(asked));
+            }
             self.own_vote_durable();
         }
         while let Some((number, _)) = self.held.front() {

@@ -117,6 +117,28 @@ fn a_leader_whose_disk_is_as_slow_as_the_others_stays() {
 }
 
 #[test]
+fn an_election_ends_in_its_term_although_each_vote_takes_most_of_the_timeout() {
+    let (mut net, ..) = three();
+    let all = [1, 2, 3].map(id);
+    for heir in [2, 3, 1, 2, 3, 1].map(id) {
+        let (leader, term) = (net.leader().unwrap(), net.raft(1).view().soft.term);
+        freeze(&mut net, &all);
+        net.step(leader, Input::TransferLeader(Some(heir)));
+        for _write in 0..2 {
+            net.settle();
+            net.run(ELECTION * 9 / 10);
+            for member in all {
+                net.persist(member, usize::MAX);
+            }
+        }
+        thaw(&mut net);
+        net.settle();
+        net.run(HEARTBEAT * 2);
+        assert_eq!((net.leader(), net.raft(1).view().soft.term), (Some(heir), term.next()));
+    }
+}
+
+#[test]
 fn one_of_two_voters_cannot_hand_over() {
     for members in 1..=2 {
         let mut net = Net::new(members);
