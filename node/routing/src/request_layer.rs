@@ -182,8 +182,8 @@ impl<P: Platform> RequestLayer<P> {
             let relayed = Box::pin(self.shard_client.ask(group, &[leader], &request, timeout)).await;
             return relayed.unwrap_or_else(ShardResponse::Failure);
         }
-        // Before admission: a sick follower must not refuse what its leader would take.
-        if !wait.is_zero() && defers_to_peers(&self.platform, group) {
+        // Before admission: a follower must not use up the wait, nor refuse what its leader would take.
+        if !wait.is_zero() && (self.local.led_term(group).is_err() || defers_to_peers(&self.platform, group)) {
             return ShardResponse::Failure(KeyspaceError::NotLeader);
         }
         let began = self.platform.now();
