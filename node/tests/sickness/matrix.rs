@@ -8,7 +8,7 @@ use crate::many_tenants::{create_all, replicated, tenant};
 use crate::memory_limit::cluster::Cgroup;
 use crate::staged_loads::call;
 use crate::support::requests::{changes_of, next, open};
-use crate::support::{Node, eventually, hand_over};
+use crate::support::{Node, eventually, hand_over, leader_of};
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -292,6 +292,30 @@ async fn tenants_are_served_at_all_members_whatever_ails_the_meta_leader() {
     for (sick, fault) in FAULTS.into_iter().enumerate() {
         cluster.cell(fault, sick, sick).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, to mount small file systems"]
+async fn a_leadership_that_moves_stays_although_all_disks_are_slow() {
+    let cluster = &mut MatrixCluster::start(12, false).await;
+    (0..MEMBERS).for_each(|member| cluster.set(Fault::SlowDisk, member, true));
+    cluster.write_meanwhile().await;
+    let nodes = Vec::from_iter(&cluster.nodes);
+    let before = leader_of(&nodes, 0).await;
+    let heir = nodes.iter().find(|node| node.name != before.name).unwrap();
+    hand_over(&nodes, 0, heir).await;
+    let term = async || {
+        heir.status()
+            .await
+            .shards
+            .iter()
+            .find(|shard| shard.id == 0)
+            .unwrap()
+            .term
+    };
+    let first = term().await;
+    cluster.write_meanwhile().await;
+    assert_eq!(term().await, first);
 }
 
 #[tokio::test(flavor = "multi_thread")]

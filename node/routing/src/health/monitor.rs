@@ -10,7 +10,7 @@ use crate::request_layer::RequestLayer;
 use crate::shard_map::ShardMapCache;
 use crate::task::{Task, Work};
 use althing_raft::ids::{GroupId, MemberId, Now};
-use althing_raft::io::SoftState;
+use althing_raft::io::{Role, SoftState};
 use althing_raft::roster::Footprint;
 use althing_shard::map::FeatureLevel;
 use althing_shard::multi_raft::Participation;
@@ -28,6 +28,8 @@ const TICK: Duration = Duration::from_millis(100);
 const VALID_ELECTION_TIMEOUTS: u32 = 4;
 /// Election timeouts for which a link must be cut before a member steps back. A restarted peer is reconnected sooner.
 const CUT_ELECTION_TIMEOUTS: u32 = 3;
+/// An election has two votes in a row, and each may wait for the sync before its own.
+const ELECTION_SYNCS: u32 = 4;
 /// Members through which one probe tries to reach a peer.
 const RELAYS_MAX: usize = 2;
 /// Replicas that are asked at a time whether they have caught up.
@@ -197,10 +199,18 @@ impl<P: Platform> HealthMonitor<P> {
         own.over_share
             .extend(self.platform.tenants().over_share().iter().map(|id| u64::from(id.0)));
         let before = std::mem::take(&mut self.leaderless_since);
+        // A replica that withdraws during a slow election hands over if it wins, and then the next one does the same.
+        let sync = Duration::from_millis(own.disk_wait_millis).min(self.election_timeout / 2);
+        let patience = self.election_timeout + sync * ELECTION_SYNCS;
+        let is_candidate = |group| {
+            self.platform
+                .soft(group)
+                .is_some_and(|soft| soft.role == Role::Candidate)
+        };
         for group in self.platform.leaderless_groups() {
             let since = before.get(&group).copied().unwrap_or(now);
             self.leaderless_since.insert(group, since);
-            if now >= since.after(self.election_timeout) && self.is_relied_on(group) {
+            if now >= since.after(patience) && self.is_relied_on(group) && !is_candidate(group) {
                 own.unserved.insert(group.0);
             }
         }
