@@ -26,6 +26,9 @@ use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// For a command with a shorter wait. Weighing takes time too, and earlier releases send a millisecond only to find the leader.
+const ADMISSION_TIME_MIN: Duration = Duration::from_millis(250);
+
 /// The parts of one member's request layer.
 pub struct RequestLayer<P> {
     /// What the layer runs on.
@@ -196,7 +199,7 @@ impl<P: Platform> RequestLayer<P> {
                 Ok((Some(permit), self.local.admit(group, &decoded).await?))
             };
             let limit = match WriteCost::of(&decoded, command.len()) {
-                _ if !wait.is_zero() => wait,
+                _ if !wait.is_zero() => wait.max(ADMISSION_TIME_MIN),
                 WriteCost::Large => WriteCost::Large.patience(&self.platform, self.platform.deadline()),
                 WriteCost::Small => return admitted.await,
             };
