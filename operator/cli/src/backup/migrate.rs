@@ -167,6 +167,9 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
                     "this run has switched nothing, and {}",
                     migration.describe(left, &source).await
                 ),
+                Ok(Err(_)) | Err(_) if args.fence && args.prefix.is_some() => {
+                    format!("if the switch had begun, {IN_DOUBT}; until then the tenant's leases can expire, with their keys")
+                }
                 Ok(Err(_)) | Err(_) => format!("if the switch had begun, {IN_DOUBT}"),
             },
         );
