@@ -370,7 +370,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             && self.shard_maps.leader_if_leaving(route.group).is_none()
         {
             let admitted = async {
-                let permit = self.admission.admit(route.group, command, bytes.len()).await?;
+                let permit = self.admission.admit(route.group, command, bytes.len(), cost).await?;
                 if matches!(command, Command::Put(Put { prev_kv: false, .. })) {
                     return Ok((permit, None));
                 }

@@ -189,16 +189,17 @@ impl<P: Platform> RequestLayer<P> {
         if !wait.is_zero() && (self.local.led_term(group).is_err() || defers_to_peers(&self.platform, group)) {
             return ShardResponse::Failure(KeyspaceError::NotLeader);
         }
-        let began = self.platform.now();
+        let wait_end = (!wait.is_zero()).then(|| self.platform.now().after(wait));
         let admitted = async {
             let Ok(decoded) = decode_command(command.clone()) else {
                 return Ok((None, Reservation::default()));
             };
+            let cost = WriteCost::of(&decoded, command.len());
             let admitted = async {
-                let permit = self.admission.admit(group, &decoded, command.len()).await?;
+                let permit = self.admission.admit(group, &decoded, command.len(), cost).await?;
                 Ok((Some(permit), self.local.admit(group, &decoded).await?))
             };
-            let limit = match WriteCost::of(&decoded, command.len()) {
+            let limit = match cost {
                 _ if !wait.is_zero() => wait.max(ADMISSION_TIME_MIN),
                 WriteCost::Large => WriteCost::Large.patience(&self.platform, self.platform.deadline()),
                 WriteCost::Small => return admitted.await,
@@ -209,11 +210,11 @@ impl<P: Platform> RequestLayer<P> {
             Ok(admitted) => admitted,
             Err(refused) => return executed(Err(refused)),
         };
-        let answer = if wait.is_zero() {
-            self.local.execute(group, command).await.map(|(answer, _)| answer)
-        } else {
-            let left = began.after(wait).since(self.platform.now());
+        let answer = if let Some(end) = wait_end {
+            let left = end.since(self.platform.now());
             Box::pin(self.local.execute_in_turn(group, command, left)).await
+        } else {
+            self.local.execute(group, command).await.map(|(answer, _)| answer)
         };
         if let Some(permit) = permit.filter(|_| !matches!(answer, Err(KeyspaceError::Timeout))) {
             permit.end();

@@ -178,12 +178,13 @@ impl<P: Platform> WriteAdmission<P> {
         group: GroupId,
         command: &Command,
         bytes: usize,
+        cost: WriteCost,
     ) -> Result<WritePermit, KeyspaceError> {
         let grows = needs_room(command);
         if group == GroupId::META || (!grows && matches!(command, Command::Shard(_))) {
             return Ok(WritePermit(None));
         }
-        if WriteCost::of(command, bytes) == WriteCost::Large {
+        if cost == WriteCost::Large {
             return Box::pin(self.admit_large(group, command, bytes as u64)).await;
         }
         let is_full = if grows {

@@ -6,7 +6,7 @@ use crate::message::{ReadTerms, ShardResponse};
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
 use crate::tenants::memory::{Reservation, UNCOUNTED_BYTES};
-use crate::write_admission::copied_keys;
+use crate::write_admission::{WriteCost, copied_keys};
 use althing_raft::ids::GroupId;
 use althing_store::codec::decode_command;
 use althing_store::ops::{KeyRange, OpResult, Range};
@@ -46,7 +46,8 @@ impl<P: Platform> RequestLayer<P> {
         if store.single_keys_bytes(&decoded) > UNCOUNTED_BYTES || !copied_keys(&decoded).is_empty() {
             return SEND_ALONE;
         }
-        if let Err(refusal) = self.admission.admit(group, &decoded, command.len()).await {
+        let cost = WriteCost::of(&decoded, command.len());
+        if let Err(refusal) = self.admission.admit(group, &decoded, command.len(), cost).await {
             return executed(Err(refusal));
         }
         let counted = |(mut answer, _)| {
