@@ -477,8 +477,7 @@ impl Keyspace for RoutedKeyspace {
     }
 
     fn moved_in(&self) -> Option<i64> {
-        let tenant = self.tenant_record()?;
-        tenant.has_moved_in.then_some(tenant.loaded_revision)
+        self.tenant_record()?.moved_in()
     }
 
     fn is_learner(&self) -> bool {

@@ -139,6 +139,7 @@ impl<'a> TenantMap<'a> {
             state: TenantState::Live,
             loaded_revision: 0,
             has_moved_in: false,
+            earlier_move: None,
         })
     }
 

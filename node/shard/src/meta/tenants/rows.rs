@@ -37,9 +37,19 @@ pub struct TenantRecord {
     /// Whether that load, or one that it has replaced, was a move from another cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_moved_in: bool,
+    /// The revision of that move, if it was a load that this one has replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) earlier_move: Option<i64>,
 }
 
 impl TenantRecord {
+    /// The revision with which the tenant has last moved in from another cluster.
+    #[must_use]
+    pub fn moved_in(&self) -> Option<i64> {
+        self.has_moved_in
+            .then(|| self.earlier_move.unwrap_or(self.loaded_revision))
+    }
+
     /// Whether credentials for this UID are the tenant's.
     #[must_use]
     pub fn has_had(&self, uid: &str) -> bool {

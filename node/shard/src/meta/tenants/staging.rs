@@ -169,13 +169,15 @@ impl<'a> TenantMap<'a> {
         }
         let (id, mut tenant) = self.next_tenant(spec.replaces.is_some());
         let wanted = if let Some(replaced) = spec.replaces {
+            let before = self.tenant(replaced);
+            tenant.earlier_move = before.moved_in().filter(|_| !spec.is_move);
             TenantRecord {
                 uid: tenant.uid,
                 first_uid: tenant.first_uid,
                 temporary: tenant.temporary,
                 has_moved_in: tenant.has_moved_in,
                 ..
-            } = self.tenant(replaced);
+            } = before;
             self.state.keyspaces[&replaced].clone()
         } else {
             let created = self.state.put_keyspace(name, &spec.layout)?.keyspaces.remove(&id);

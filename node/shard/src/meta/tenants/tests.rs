@@ -287,13 +287,15 @@ fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_
         (meta.map().find(UID), meta.map().departure("blue")),
         (Ok(LOAD), Ok(None))
     );
-    assert!(meta.map().tenant(LOAD).has_moved_in);
+    assert_eq!(meta.map().tenant(LOAD).moved_in(), Some(7));
     meta.run(|map| map.put_order("blue", "before", "b", None));
     meta.run(|map| map.stage(&rollback(LOAD, "b"), |_| false));
     let staged = KeyspaceId(LOAD.0 + 1);
-    assert!(
-        meta.map().tenant(staged).has_moved_in,
-        "no backup may have recorded the move yet"
+    meta.run(|map| map.end_load(staged, 20));
+    assert_eq!(
+        meta.map().tenant(staged).moved_in(),
+        Some(7),
+        "no backup may have recorded the move yet, and a rollback is none"
     );
 }
 
