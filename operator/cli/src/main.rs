@@ -13,6 +13,13 @@
     allow(dead_code, reason = "some errors and views are only for what an API server answers")
 )]
 
+/// Shadows the standard macro, which panics once the terminal is gone: a command must still undo its work then.
+macro_rules! eprintln {
+    ($($line:tt)+) => {{
+        let _ = std::io::Write::write_fmt(&mut std::io::stderr(), format_args!("{}\n", format_args!($($line)+)));
+    }};
+}
+
 mod args;
 #[cfg(feature = "backup")]
 mod backup;
