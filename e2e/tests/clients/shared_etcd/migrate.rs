@@ -1,7 +1,12 @@
 //! `althing migrate`: from a real etcd, on to another cluster, and back.
 
-use std::net::Ipv4Addr;
+use std::ffi::OsStr;
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::UNIX_EPOCH;
 
 use althing_harness::background::Background;
@@ -124,41 +129,98 @@ fn kept_a_fenced_tenant_moves_on_and_back_with_its_revisions_leases_users_and_ba
     assert_eq!(listed.matches("all keys").count(), 3, "{listed}");
 }
 
+/// A way to a member's admin port that is cut when the switch asks for its freeze, which is behind the fence.
+struct AdminLink {
+    address: SocketAddr,
+    is_cut: AtomicBool,
+    is_mended: AtomicBool,
+}
+
+impl AdminLink {
+    fn start(member: &Member) -> Arc<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let admin: SocketAddr = member.admin_url().trim_start_matches("http://").parse().unwrap();
+        let link = Arc::new(Self {
+            address: listener.local_addr().unwrap(),
+            is_cut: AtomicBool::new(false),
+            is_mended: AtomicBool::new(false),
+        });
+        let shared = Arc::clone(&link);
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let link = Arc::clone(&shared);
+                std::thread::spawn(move || link.forward(&client, admin));
+            }
+        });
+        link
+    }
+
+    fn forward(&self, mut client: &TcpStream, admin: SocketAddr) -> std::io::Result<()> {
+        let (member, mut buffer) = (TcpStream::connect(admin)?, vec![0; 1 << 16]);
+        std::thread::scope(|scope| {
+            let (mut responses, mut receiver) = (&member, client);
+            scope.spawn(move || std::io::copy(&mut responses, &mut receiver));
+            while let Ok(length @ 1..) = client.read(&mut buffer) {
+                let is_freeze = buffer[..length].windows(8).any(|bytes| bytes == b"/freeze ");
+                let is_cut = self.is_cut.fetch_or(is_freeze, SeqCst) || is_freeze;
+                if (is_cut && !self.is_mended.load(SeqCst)) || (&member).write_all(&buffer[..length]).is_err() {
+                    break;
+                }
+            }
+            client.shutdown(Shutdown::Both).and(member.shutdown(Shutdown::Both))
+        })
+    }
+}
+
+fn hang_up(mover: &Background) {
+    run(Command::new("sh").args(["-c", &format!("kill -HUP {}", mover.id())])).unwrap();
+}
+
 #[test]
 #[ignore = "needs etcd: cargo xtask setup"]
-fn kept_leases_outlast_their_ttl_behind_the_fence_of_a_prefix() {
+fn kept_leases_outlast_a_hangup_behind_the_fence_of_a_prefix_until_the_target_responds() {
     let bed = Bed::start("etcd");
-    let migrate = |flags: &str| bed.load("migrate --keyspace=blue --prefix=/a/ --fence --from", "root", flags);
+    let link = AdminLink::start(&bed.althing);
     bed.old("a", "put /a/first v").unwrap();
-    let log = bed.folder.path().join("mover");
-    let mut mover = Background::start(&mut migrate("--manual --watch-source=60"), &log).unwrap();
-    await_line(&mover, "changes follow");
-    let grant = |user: &str| {
-        let granted = bed.old(user, "lease grant 8").unwrap();
-        let lease = granted.split(' ').nth(1).unwrap().to_owned();
-        bed.old(user, &format!("put /{user}/leased v --lease={lease}")).unwrap();
-        lease
+    let migrate = bed.load(
+        "migrate --keyspace=blue --prefix=/a/ --fence --from",
+        "root",
+        "--manual",
+    );
+    let through_link = |flag: &OsStr| {
+        let flag = flag.to_str().unwrap();
+        flag.replace(&bed.althing.admin_url(), &format!("http://{}", link.address))
     };
-    let lease = grant("a");
-    let switch = format!("migrate --keyspace=blue --switch --admin={}", bed.althing.admin_url());
-    let _switch = Background::start(
-        Command::new(&bed.cli).args(switch.split(' ')),
+    let (mut command, log) = (Command::new("env"), bed.folder.path().join("mover"));
+    command.arg("--default-signal=HUP").arg(migrate.get_program());
+    command.args(migrate.get_args().map(through_link));
+    let mover = Background::start(command.current_dir(&bed.folder), &log).unwrap();
+    await_line(&mover, "changes follow");
+    let granted = bed.old("a", "lease grant 8").unwrap();
+    let lease = granted.split(' ').nth(1).unwrap();
+    bed.old("a", &format!("put /a/leased v --lease={lease}")).unwrap();
+    let line = format!("migrate --keyspace=blue --switch --admin={}", bed.althing.admin_url());
+    let switch = Background::start(
+        Command::new(&bed.cli).args(line.split(' ')),
         &log.with_extension("switch"),
     )
     .unwrap();
-    wait_until("the fence is raised", LIMIT, || {
-        let renewed = bed.old("a", &format!("lease keep-alive --once {lease}"));
-        renewed.err().ok_or_else(|| mover.log())
+    wait_until("the link is cut", LIMIT, || {
+        link.is_cut.load(SeqCst).then_some(()).ok_or_else(|| mover.log())
     })
     .unwrap();
-    grant("b");
-    wait_until("a later lease of another tenant has expired", LIMIT, || {
-        let found = bed.old("b", "get /b/leased")?;
-        found.trim().is_empty().then_some(()).ok_or(found)
-    })
-    .unwrap();
+    assert!(bed.old("a", &format!("lease keep-alive --once {lease}")).is_err());
+
+    hang_up(&mover);
+    // That takes longer than the TTL.
+    await_line(&mover, "renews the tenant's leases until");
+    await_line(&switch, "waits for a report");
+    assert!(bed.old("a", "put /a/fenced v").is_err());
+    link.is_mended.store(true, SeqCst);
+    await_line(&mover, "this run has switched nothing");
+    bed.old("a", &format!("lease keep-alive --once {lease}")).unwrap();
     assert!(bed.old("a", "get /a/leased").unwrap().contains("/a/leased"));
-    mover.kill().unwrap();
+    await_line(&switch, "no migration into blue");
 }
 
 #[test]
@@ -176,8 +238,6 @@ fn kept_a_waiting_mover_says_so_and_a_hangup_ends_one_in_order_unless_it_is_igno
         command.arg(signals).arg(migrate.get_program()).args(migrate.get_args());
         Background::start(command.current_dir(&bed.folder), &bed.folder.path().join(log)).unwrap()
     };
-    let hang_up =
-        |mover: &Background| run(Command::new("sh").args(["-c", &format!("kill -HUP {}", mover.id())])).unwrap();
     let first = start("--default-signal=HUP", "mover");
     await_line(&first, "changes follow");
     let mut second = start("--ignore-signal=HUP", "rival");
@@ -187,6 +247,21 @@ fn kept_a_waiting_mover_says_so_and_a_hangup_ends_one_in_order_unless_it_is_igno
     await_line(&first, "this run has switched nothing");
     await_line(&second, "changes follow");
     second.kill().unwrap();
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_a_mover_whose_messages_cannot_be_written_still_finishes() {
+    let bed = Bed::start("etcd");
+    bed.old("a", "put /a/key v").unwrap();
+    let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
+    let mut migrate = bed.load("migrate --keyspace=blue --prefix=/a/ --from", "root", "--fence");
+    let output = migrate.stderr(full).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()["switched"],
+        true
+    );
 }
 
 /// As in docs/operate/move-tenants.md.

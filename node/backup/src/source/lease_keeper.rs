@@ -20,7 +20,7 @@ const RENEWALS_PER_TTL: u32 = 3;
 /// Renews leases until it is dropped.
 #[derive(Debug)]
 pub struct LeaseKeeper {
-    _task: JoinSet<()>,
+    task: JoinSet<()>,
 }
 
 impl LeaseKeeper {
@@ -32,14 +32,20 @@ impl LeaseKeeper {
             let due = leases.iter().map(|lease| (*lease, Instant::now())).collect();
             task.spawn(keep(source.clone(), due, after));
         }
-        Self { _task: task }
+        Self { task }
+    }
+
+    /// Whether leases can expire once it is dropped.
+    #[must_use]
+    pub fn is_renewing(&self) -> bool {
+        !self.task.is_empty()
     }
 }
 
-async fn keep(source: EtcdSource, mut due: BTreeMap<LeaseId, Instant>, after: Revision) {
+async fn keep(source: EtcdSource, mut due: BTreeMap<LeaseId, Instant>, mut after: Revision) {
     // Most switches are over by then.
     sleep(ROUND_INTERVAL).await;
-    let mut changes = source.changes(after).await.ok();
+    let mut changes = None;
     loop {
         let now = Instant::now();
         let leases = Vec::from_iter(due.iter().filter(|(_, at)| **at <= now).map(|(lease, _)| *lease));
@@ -52,12 +58,18 @@ async fn keep(source: EtcdSource, mut due: BTreeMap<LeaseId, Instant>, after: Re
                 due.insert(lease, now + ttl / RENEWALS_PER_TTL);
             }
         }
-        let round_end = now + ROUND_INTERVAL;
+        if changes.is_none() {
+            changes = source.changes(after).await.ok();
+        }
+        let round_end = Instant::now() + ROUND_INTERVAL;
         while let Some(stream) = &mut changes
             && let Ok(next) = tokio::time::timeout_at(round_end, stream.next()).await
         {
             match next {
-                Ok(next) => due.extend(next.batch.leases.iter().map(|row| (row.lease, now))),
+                Ok(next) => {
+                    due.extend(next.batch.leases.iter().map(|row| (row.lease, now)));
+                    after = next.through;
+                }
                 Err(_) => changes = None,
             }
         }

@@ -23,12 +23,15 @@ use super::failure::Failure;
 use super::import::cutover::FOREIGN_FENCE;
 use super::meter::say_if_slow;
 use super::reach::{Here, Purpose, Reach};
-use super::stages::run_interruptibly;
+use super::stages::{StopSignals, run_interruptibly};
 use super::tell;
 use crate::error::Error;
 
 /// For the undoing after a failure.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How often `--switch` asks again for a mover that is silent in its switch, such as after a pause of the target. About a minute.
+const SILENT_POLLS_MAX: u32 = 240;
 
 const IN_DOUBT: &str = "the source may still be stopped: run the migration again, or with --cancel";
 
@@ -160,19 +163,17 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
         return Ok(());
     };
     if let Some(id) = migration.load.get() {
-        failure.add_line(
-            &match tokio::time::timeout(SETTLE_TIMEOUT, migration.settle(&source, Some(id))).await {
-                Ok(Ok(Settlement::Switched)) => "the switch was complete by then: the target serves".to_owned(),
-                Ok(Ok(left)) => format!(
-                    "this run has switched nothing, and {}",
-                    migration.describe(left, &source).await
-                ),
-                Ok(Err(_)) | Err(_) if args.fence && args.prefix.is_some() => {
-                    format!("if the switch had begun, {IN_DOUBT}; until then the tenant's leases can expire, with their keys")
-                }
-                Ok(Err(_)) | Err(_) => format!("if the switch had begun, {IN_DOUBT}"),
-            },
-        );
+        failure.add_line(&match migration.undo(&source, id).await {
+            Some(Settlement::Switched) => "the switch was complete by then: the target serves".to_owned(),
+            Some(left) => format!(
+                "this run has switched nothing, and {}",
+                migration.describe(left, &source).await
+            ),
+            None if migration.renews_leases() => {
+                format!("{IN_DOUBT}; until then the tenant's leases can expire, with their keys")
+            }
+            None => format!("if the switch had begun, {IN_DOUBT}"),
+        });
     }
     Err(failure)
 }
@@ -210,6 +211,33 @@ impl Migration<'_> {
         match source {
             MigrationSource::Cluster(from) => self.move_tenant(from).await,
             MigrationSource::Etcd(from) => self.import(from).await,
+        }
+    }
+
+    fn renews_leases(&self) -> bool {
+        self.lease_keeper.get().is_some_and(LeaseKeeper::is_renewing)
+    }
+
+    /// Ends this run's load after a failure; `None` if that has failed too.
+    async fn undo(&self, source: &MigrationSource, id: u32) -> Option<Settlement> {
+        // An end that refuses fails within this time, and one that is silent does not.
+        let attempt = async || tokio::time::timeout(SETTLE_TIMEOUT, self.settle(source, Some(id))).await;
+        match attempt().await {
+            Ok(settled) => return settled.ok(),
+            Err(_) if !self.renews_leases() => return None,
+            Err(_) => {}
+        }
+        let mut signals = StopSignals::listen().ok()?;
+        eprintln!(
+            "the target or the etcd does not respond, so the fence stays; renews the tenant's leases until both do, or until Ctrl-C"
+        );
+        loop {
+            tokio::select! {
+                attempted = attempt() => if let Ok(settled) = attempted {
+                    return settled.ok();
+                },
+                _ = signals.next() => return None,
+            }
         }
     }
 
@@ -289,7 +317,7 @@ impl Migration<'_> {
     async fn request_switch(&self) -> Result<(), Failure> {
         let (keyspace, mut request, mut known) = (&self.reach.keyspace, SwitchRequest::default(), None::<u32>);
         request.port = self.args.port;
-        let mut told = None;
+        let (mut told, mut silent_polls) = (None, 0);
         loop {
             let state = self.target.request_switch(request).await?;
             if state.tenant.is_some_and(|tenant| Some(tenant.keyspace_id) == known) {
@@ -299,20 +327,30 @@ impl Migration<'_> {
                     &json!({"keyspace": keyspace, "switched": true}),
                 )?);
             }
-            let has_begun = state.load.as_ref().is_some_and(|load| load.note.is_some());
-            let Some(progress) = state.load.and_then(|load| load.progress) else {
-                if has_begun {
-                    return Err(Failure::new(format!(
-                        "the switch of {keyspace} has begun, but `althing migrate --manual` no longer reports\n  if that has ended, {IN_DOUBT}"
-                    )));
-                }
+            // A mover that has reported, or has begun its switch, may only be late.
+            let load = state
+                .load
+                .filter(|load| load.progress.is_some() || load.note.is_some() || known == Some(load.id));
+            let Some(load) = load else {
                 return Err(Failure::new(format!(
                     "no migration into {keyspace} reports to this cluster\n  see the output of `althing migrate --manual`"
                 )));
             };
-            known = Some(progress.load);
-            if told.replace(progress.phase) != Some(progress.phase) && progress.phase != MoverPhase::Following {
-                eprintln!("{}", copy::describe(progress.phase));
+            known = Some(load.id);
+            if let Some(progress) = load.progress {
+                silent_polls = 0;
+                if told.replace(progress.phase) != Some(progress.phase) && progress.phase != MoverPhase::Following {
+                    eprintln!("{}", copy::describe(progress.phase));
+                }
+            } else {
+                silent_polls += 1;
+                if silent_polls == 1 {
+                    eprintln!("waits for a report of `althing migrate --manual`");
+                } else if silent_polls > SILENT_POLLS_MAX {
+                    return Err(Failure::new(format!(
+                        "`althing migrate --manual` no longer reports on {keyspace}\n  if it has ended in its switch, {IN_DOUBT}"
+                    )));
+                }
             }
             tokio::time::sleep(LIST_PAUSE).await;
         }

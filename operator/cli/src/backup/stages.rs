@@ -9,7 +9,7 @@ use althing_admin::staging::{EXPIRY_SECONDS, FreezeRequest, LoadPhase, StageRequ
 use althing_backup::target::stage::Stage;
 use althing_backup::{BackupError, Revision};
 use futures::future::join_all;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::failure::Failure;
 use super::meter::say_if_slow;
@@ -107,12 +107,38 @@ fn ends_at_hangup() -> bool {
     ignored.is_some_and(|mask| mask & 1 == 0)
 }
 
+fn listen(kind: SignalKind) -> Result<Signal, Failure> {
+    signal(kind).map_err(|error| Failure::new(format!("cannot handle signals: {error}")))
+}
+
+/// The signals that someone sends on purpose.
+pub(super) struct StopSignals {
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl StopSignals {
+    pub(super) fn listen() -> Result<Self, Failure> {
+        Ok(Self {
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+        })
+    }
+
+    /// Returns whether the work may be resumed, and the cause.
+    pub(super) async fn next(&mut self) -> (bool, Failure) {
+        tokio::select! {
+            _ = self.interrupt.recv() => (true, Failure::new("the command was interrupted")),
+            _ = self.terminate.recv() => (false, Failure::new("the command was terminated")),
+        }
+    }
+}
+
 /// Runs a command until it ends or a signal comes. If there is work to undo, returns whether that may be resumed instead, and the cause.
 pub(super) async fn run_interruptibly(
     command: impl Future<Output = Result<(), Failure>>,
 ) -> Result<Option<(bool, Failure)>, Failure> {
-    let listen = |kind| signal(kind).map_err(|error| Failure::new(format!("cannot handle signals: {error}")));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut signals = StopSignals::listen()?;
     let mut hangup = ends_at_hangup().then(|| listen(SignalKind::hangup())).transpose()?;
     let stopped = tokio::select! {
         ended = command => match ended {
@@ -120,8 +146,7 @@ pub(super) async fn run_interruptibly(
             Err(failure) if matches!(*failure.error, Error::Print(_)) => return Err(failure),
             Err(failure) => (matches!(*failure.error, Error::Backup(BackupError::Read { .. })), failure),
         },
-        _ = interrupt.recv() => (true, Failure::new("the command was interrupted")),
-        _ = terminate.recv() => (false, Failure::new("the command was terminated")),
+        stopped = signals.next() => stopped,
         Some(()) = async { hangup.as_mut()?.recv().await } => (true, Failure::new("the command has lost its terminal")),
     };
     Ok(Some(stopped))
