@@ -4,6 +4,7 @@
 use crate::errors::status_of;
 use crate::keyspace::Admission;
 use crate::response_place::ResponsePlace;
+use crate::spared;
 use crate::unsent::{EncodedHold, ResponseCopies, UNCOUNTED_BYTES, UnsentPieces, guarded};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -77,7 +78,7 @@ pub(crate) fn turn_of(admission: &dyn Admission, method: &str) -> Result<Duratio
     } else if method.starts_with("grpc.") || method == "other" {
         Ok(Duration::ZERO)
     } else {
-        turn(admission)
+        turn(admission).or_else(|refused| spared::call(method, admission).ok_or(refused))
     }
 }
 

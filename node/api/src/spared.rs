@@ -35,12 +35,18 @@ pub(crate) fn txn(txn: &TxnRequest, admission: &dyn Admission) -> Option<Duratio
     }
 }
 
+/// For a call that is known by its method alone. kube-apiserver needs a new lease for each renewal in `masterleases`, and few others.
+pub(crate) fn call(method: &str, admission: &dyn Admission) -> Option<Duration> {
+    (method == "etcdserverpb.Lease/LeaseGrant").then(|| admission.admit_heartbeat())?
+}
+
 /// From the last one.
 fn segments(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     key.rsplit(|byte| *byte == b'/')
 }
 
-/// Leader elections and nodes renew `PREFIX/leases/NAMESPACE/NAME`.
+/// Leader elections and nodes renew `PREFIX/leases/NAMESPACE/NAME`. A kube-apiserver stays in the Service `kubernetes` while it renews
+/// `PREFIX/masterleases/ADDRESS`.
 fn is_heartbeat(key: &[u8]) -> bool {
-    segments(key).nth(2) == Some(b"leases")
+    segments(key).nth(2) == Some(b"leases") || segments(key).nth(1) == Some(b"masterleases")
 }

@@ -12,7 +12,7 @@ use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::watch_client::WatchClient;
 use althing_api::pb::etcdserverpb::watch_request::RequestUnion;
 use althing_api::pb::etcdserverpb::{
-    Compare, LeaseKeepAliveRequest, RangeRequest, RequestOp, TxnRequest, WatchRequest, request_op,
+    Compare, LeaseGrantRequest, LeaseKeepAliveRequest, RangeRequest, RequestOp, TxnRequest, WatchRequest, request_op,
 };
 use althing_api::pb::v3electionpb::LeaderRequest;
 use althing_api::pb::v3electionpb::election_client::ElectionClient;
@@ -254,4 +254,34 @@ async fn beyond_its_rate_a_control_plane_keeps_its_heartbeats_and_small_updates_
     );
     assert!(large < 200);
     assert_eq!((small, heartbeats), (15, 35));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn beyond_its_rate_a_kube_apiserver_renews_its_endpoint() {
+    let cluster = loud_and_quiet(KeyspaceLimits {
+        requests_per_second: Some(20),
+        ..KeyspaceLimits::default()
+    })
+    .await;
+    let loud = channel(&cluster.nodes[0], 2379, "loud").await;
+    let reads = async |count: usize, key: &'static str| {
+        let range = RangeRequest {
+            key: key.into(),
+            ..RangeRequest::default()
+        };
+        let all = join_all((0..count).map(async |_| KvClient::new(loud.clone()).range(range.clone()).await)).await;
+        all.into_iter().flatten().count()
+    };
+    let grant = async |_| {
+        let request = LeaseGrantRequest { ttl: 15, id: 0 };
+        LeaseClient::new(loud.clone()).lease_grant(request).await
+    };
+    let (others, own, grants) = tokio::join!(
+        biased;
+        reads(200, "/registry/pods/a/b"),
+        reads(15, "/registry/masterleases/10.0.0.1"),
+        join_all((0..15).map(grant)),
+    );
+    assert!(others < 200);
+    assert_eq!((own, grants.into_iter().flatten().count()), (15, 15));
 }
