@@ -214,10 +214,19 @@ impl<F: Fn(u32) -> Arc<dyn Keyspace>> Endpoints<F> {
                 .values()
                 .filter(|endpoint| !health.serves(KeyspaceId(endpoint.id)))
         };
-        let ports = failing()
+        let ports: Vec<_> = failing()
             .filter(|endpoint| unserved.contains(&endpoint.id))
-            .filter_map(|endpoint| endpoint.port.as_ref());
-        ports.for_each(|port| port.open.close_connections());
+            .filter_map(|endpoint| endpoint.port.as_ref())
+            .collect();
+        if !ports.is_empty() {
+            tracing::info!(
+                keyspaces = ports.len(),
+                "sending clients away, because this member does not serve their keyspaces"
+            );
+        }
+        for port in ports {
+            port.open.close_connections();
+        }
         failing().map(|endpoint| endpoint.id).collect()
     }
 
