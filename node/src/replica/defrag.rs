@@ -4,7 +4,7 @@
 //! file when the old one has become many times as large, and when it is short of space as soon as that gives some back;
 //! clients can ask for it too (etcd's
 //! `defrag`). [`Fill::is_due`] decides; the rest of this module does it. A full volume has no room for a copy, so there the value log
-//! gives its free pages back first.
+//! gives its free pages back first. In between, sled's segments are cleaned, so that steady writes need no copy.
 
 use crate::clock::Clock;
 use crate::replica::Replicas;
@@ -23,6 +23,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 
 /// How often a member looks at its file.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often it has sled's segments cleaned. A file that grows with its data gains nothing from that, and pays each time.
+const CLEANING_INTERVAL: Duration = Duration::from_secs(60);
 /// A file below this is left alone: it costs less than the copies would.
 const FILE_BYTES_MIN: u64 = 32 << 20;
 /// Percent of what is live that the files may take. sled keeps its parts half full on average, and what waits for a compaction
@@ -242,6 +244,17 @@ impl Defragmenter {
         engine.release_free_pages(self.pauses(Pace::Brisk))
     }
 
+    /// Has sled free its segments for later writes.
+    fn clean_segments(&self, engine: &SledStore) {
+        let mut pause = self.pauses(Pace::Gentle);
+        let disk_space = &self.volume.disk_space;
+        // sled never recovers from a write that finds no room.
+        let has_room = || !self.volume.short_of_space() && disk_space.takes_cleaning(disk_space.free());
+        if let Err(error) = engine.clean_segments(|| pause() && has_room()) {
+            tracing::warn!(%error, "the state store cannot clean its segments");
+        }
+    }
+
     fn copy(&self, pace: Pace) -> Result<Defragmented, DefragError> {
         let (engine, in_use) = (self.engine().ok_or(DefragError::Stopped)?, self.in_use());
         let disk_space = &self.volume.disk_space;
@@ -276,7 +289,7 @@ impl Defragmenter {
     /// Copies the file whenever it is due, for as long as the node runs.
     pub(crate) async fn keep_in_proportion(self: Arc<Self>) {
         let (mut rested, mut last_copy) = (self.clock.instant(), Fill::default());
-        let mut has_warned = false;
+        let (mut cleaned, mut has_warned) = (rested, false);
         loop {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let Some(engine) = self.engine() else { continue };
@@ -303,6 +316,11 @@ impl Defragmenter {
                 }
                 let ended = self.clock.instant();
                 rested = ended + (ended.duration_since(started) * REST_TIMES).max(REST_MIN);
+            } else if started >= cleaned + CLEANING_INTERVAL {
+                let this = Arc::clone(&self);
+                // `apart` says why if it did not come to its end.
+                let _ = apart(move || this.clean_segments(&engine)).await;
+                cleaned = self.clock.instant();
             }
         }
     }

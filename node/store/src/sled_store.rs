@@ -12,7 +12,7 @@
 //!    between two of our syncs left databases that opened as empty ones. What an earlier process wrote is synced before
 //!    sled reads it. A failed sync of sled ends the process, and the next one reads what the disk has, not what the page cache
 //!    still shows. sled's own flusher is off: a flush follows each [`FLUSH_BYTES`] applied, and each `checkpoint`.
-//! 3. One tree, and one batch per apply, which includes the applied record. Nothing spans trees.
+//! 3. One tree of rows, and one batch per apply, which includes the applied record. Nothing spans trees.
 //! 4. If `open` fails or panics, the directory moves into quarantine and the store starts empty: the WAL and snapshots
 //!    rebuild it. Panics of all other calls are caught too; after one, every call fails. If a call finds damage, the next
 //!    `open` reads all rows (`verify.rs`), unless a single value can be repaired (`damaged_values.rs`). Half a snapshot of sled is no damage, although sled takes it for that: it names
@@ -29,6 +29,7 @@
 //! 11. Only a few batches are queued for the disk, because sled can deadlock otherwise; `backlog.rs` says how.
 //! 12. sled's recovery can lose rows in silence, so `open` compares all rows with their count and hash (`ledger.rs`).
 //! 13. A failed write does not always wake the threads that wait for it; `failed_writes.rs` does.
+//! 14. Without its flusher sled frees segments too slowly; the host calls [`SledStore::clean_segments`] from time to time.
 
 mod backlog;
 mod broken;
@@ -45,6 +46,7 @@ mod quarantined;
 mod read;
 mod removal;
 mod rows;
+mod segment_cleaning;
 mod value_file;
 mod value_log;
 mod verify;

@@ -16,6 +16,7 @@ mod loads;
 mod model;
 mod retention;
 mod saved_index;
+mod segment_cleaning;
 mod semantics;
 mod shard;
 mod shards;

@@ -54,13 +54,23 @@ impl Backlog {
     pub(super) fn apply(&mut self, db: &sled::Db, batch: sled::Batch, weight: usize) -> sled::Result<sled::Lsn> {
         let log = &db.context.pagecache.log;
         let writes = writes(weight);
-        if let Some(end) = self.make_room(writes) {
-            log.make_stable(end)?;
-        }
+        self.wait_for_room(log, writes)?;
         self.pacer.apply(db, batch, weight >= PACED_WEIGHT)?;
         let (end, _) = log_end(log)?;
-        self.queued.push_back(Queued { end, writes });
+        self.note_writes(end, writes);
         Ok(end)
+    }
+
+    pub(super) fn wait_for_room(&mut self, log: &sled::Log, writes: usize) -> sled::Result<()> {
+        self.make_room(writes)
+            .map(|end| log.make_stable(end))
+            .transpose()
+            .map(drop)
+    }
+
+    /// Counts writes that are queued until the log is stable up to `end`.
+    pub(super) fn note_writes(&mut self, end: sled::Lsn, writes: usize) {
+        self.queued.push_back(Queued { end, writes });
     }
 
     /// Forgets the oldest batches until so many more writes fit. Returns up to where the log must be stable first.

@@ -7,13 +7,14 @@ use super::pages::Pages;
 use super::rows::{REGION, parse_region_key};
 use super::value_log::ValueLog;
 use super::write::Writer;
-use super::{SledOptions, ValueFile, guard, io_error, sync_dir, watchdog};
+use super::{SledOptions, ValueFile, guard, io_error, segment_cleaning, sync_dir, watchdog};
 use crate::error::StoreError;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub(super) struct Database {
     pub(super) values: ValueLog,
     pub(super) path: PathBuf,
     pub(super) cache: Cache,
+    /// The least size of sled's file that was seen since its segments were last cleaned.
+    pub(super) cleaned_bytes: AtomicU64,
     pub(super) writer: Mutex<Writer>,
     /// Each read holds a clone of this. The writer replaces it when it has removed values, and does not write over them
     /// before the earlier clones are gone.
@@ -115,7 +118,10 @@ impl Database {
         sync_dir(path)?;
         let (tree, dir) = (db.clone(), path.to_owned());
         let rows: Vec<_> = watchdog::run(path, move |_| {
-            guard("scan", &dir, || tree.scan_prefix([REGION]).collect())
+            guard("scan", &dir, || {
+                segment_cleaning::probe(&tree)?;
+                tree.scan_prefix([REGION]).collect()
+            })
         })?;
         let regions = rows
             .iter()
@@ -131,6 +137,7 @@ impl Database {
             values,
             path: path.to_owned(),
             cache: Cache::new(options.cache_bytes),
+            cleaned_bytes: AtomicU64::new(u64::MAX),
             writer: Mutex::new(Writer::new(pages)),
             readers: Mutex::default(),
             synced_blobs: Mutex::default(),

@@ -43,7 +43,7 @@ pub(super) struct Writer {
     pages: Pages,
     /// Oldest first. Short, because sled has few batches queued (rule 11), and a read ends after one page of rows.
     retired: VecDeque<Retired>,
-    backlog: Backlog,
+    pub(super) backlog: Backlog,
     /// Weight applied since the last flush.
     unflushed: usize,
     /// Whether a batch has failed after it was counted in `pages`. The counts may then differ from sled's rows.
