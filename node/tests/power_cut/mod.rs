@@ -9,6 +9,7 @@
     reason = "most checks are about one or two kinds of operations"
 )]
 
+mod cleaning;
 mod follower;
 mod trace;
 
@@ -53,6 +54,7 @@ struct Ack {
     number: u64,
 }
 
+#[derive(Default)]
 struct Recording {
     trace: Vec<u8>,
     events: Vec<Event>,
@@ -65,6 +67,8 @@ struct Recording {
     compaction: std::ops::Range<usize>,
     /// The part of the trace in which the state store was defragmented.
     defragmentation: std::ops::Range<usize>,
+    /// The part of the trace from a cleaning of sled's segments on.
+    cleaning: std::ops::Range<usize>,
 }
 
 fn key(client: u64, number: u64) -> String {
@@ -148,6 +152,12 @@ async fn load(node: &Node, trace: &Path, numbers: std::ops::Range<u64>, acks: &A
     }
 }
 
+async fn compact(node: &Node, revision: i64) {
+    let physical = true;
+    let request = CompactionRequest { revision, physical };
+    node.kv().await.compact(request).await.unwrap();
+}
+
 fn recorded(shim: &Path, root: &Path, trace: &Path, lie: &str) -> Vec<(String, PathBuf)> {
     let named = |name: &str, value: &Path| (format!("POWER_CUT_{name}"), value.to_owned());
     vec![
@@ -193,15 +203,10 @@ async fn record(shim: &Path, lie: &str, rounds: u64) -> Recording {
     load(&node, &trace_path, half..rounds, &acks).await;
     let begun = length();
     let revision = node.put("last", "1").await.unwrap();
-    let compact = async {
-        let physical = true;
-        node.kv()
-            .await
-            .compact(CompactionRequest { revision, physical })
-            .await
-            .unwrap();
-    };
-    tokio::join!(compact, load(&node, &trace_path, rounds..rounds + 20, &acks));
+    tokio::join!(
+        compact(&node, revision),
+        load(&node, &trace_path, rounds..rounds + 20, &acks)
+    );
     let compaction = begun..length();
     let begun = length();
     let defragment = async {
@@ -223,6 +228,7 @@ async fn record(shim: &Path, lie: &str, rounds: u64) -> Recording {
         start,
         compaction,
         defragmentation,
+        cleaning: 0..0,
     }
 }
 
@@ -258,6 +264,8 @@ enum Focus {
     Compaction,
     /// While the state store is copied into a new file, which then replaces the old one.
     Defragmentation,
+    /// While sled's segments are cleaned and used again.
+    Cleaning,
     /// While most of what the state store has written is not synced yet.
     Exposed,
     /// While a start writes the state store's own snapshot: after each operation from the creation of that file on.
@@ -282,6 +290,7 @@ fn moments(recording: &Recording, focus: Focus, count: usize, random: &mut Rando
         (first..events.len()).filter(inside).collect()
     };
     let (compaction, defragmentation) = (within(&recording.compaction), within(&recording.defragmentation));
+    let cleaning = within(&recording.cleaning);
     let exposed = trace::most_unsynced(events, first, |path| path.ends_with("sled/db"));
     // The marker changes in few moments, among thousands in which rows are copied.
     let swap: Vec<_> = defragmentation
@@ -303,6 +312,8 @@ fn moments(recording: &Recording, focus: Focus, count: usize, random: &mut Rando
             };
             match (focus, number % 5) {
                 (Focus::Start, _) => (created.expect("sled writes a snapshot") + 1 + number, "start"),
+                // The cleaning itself is at the beginning.
+                (Focus::Cleaning, part) => (near(&cleaning[..cleaning.len() >> part], random), "cleaning"),
                 (Focus::Exposed, _) => (near(&exposed, random), "exposed"),
                 (Focus::Recycling, _) | (Focus::Mixed, 0) => (near(&recycling, random), "recycling"),
                 (Focus::Compaction, _) | (Focus::Mixed, 1) => (near(&compaction, random), "compaction"),
