@@ -4,7 +4,7 @@
 //! file when the old one has become many times as large, and when it is short of space as soon as that gives some back;
 //! clients can ask for it too (etcd's
 //! `defrag`). [`Fill::is_due`] decides; the rest of this module does it. A full volume has no room for a copy, so there the value log
-//! gives its free pages back first. In between, sled's segments are cleaned, so that steady writes need no copy.
+//! gives its free pages back first. In between, sled's segments are cleaned, which slows the file's growth under steady writes.
 
 use crate::clock::Clock;
 use crate::replica::Replicas;

@@ -62,10 +62,10 @@ impl Backlog {
     }
 
     pub(super) fn wait_for_room(&mut self, log: &sled::Log, writes: usize) -> sled::Result<()> {
-        self.make_room(writes)
-            .map(|end| log.make_stable(end))
-            .transpose()
-            .map(drop)
+        if let Some(end) = self.make_room(writes) {
+            log.make_stable(end)?;
+        }
+        Ok(())
     }
 
     /// Counts writes that are queued until the log is stable up to `end`.

@@ -44,7 +44,7 @@ impl Database {
     /// Measures sled's file. If it cannot be measured now, for instance without a free file descriptor, the
     /// last answer stays.
     pub(super) fn measure_cache(&self) {
-        if let Ok(on_disk) = self.call("measure", sled::Db::size_on_disk) {
+        if let Ok(on_disk) = self.sled_bytes() {
             self.cache.on_disk.store(on_disk, Ordering::Relaxed);
         }
     }

@@ -166,8 +166,12 @@ impl Database {
         self.call("flush", |db| db.flush()).map(drop)
     }
 
+    pub(super) fn sled_bytes(&self) -> Result<u64, StoreError> {
+        self.call("measure", sled::Db::size_on_disk)
+    }
+
     pub(super) fn size_on_disk(&self) -> Result<u64, StoreError> {
-        Ok(self.call("measure", sled::Db::size_on_disk)? + self.values.size_on_disk()?)
+        Ok(self.sled_bytes()? + self.values.size_on_disk()?)
     }
 
     pub(super) fn blobs(&self) -> Result<BTreeSet<OsString>, StoreError> {

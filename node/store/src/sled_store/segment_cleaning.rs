@@ -83,10 +83,6 @@ impl SledStore {
 }
 
 impl Database {
-    fn sled_bytes(&self) -> Result<u64, StoreError> {
-        self.call("measure", sled::Db::size_on_disk)
-    }
-
     fn clean_slice(&self, progress: &mut CleaningProgress) -> Result<(), StoreError> {
         let writer = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         self.call("clean segments", |db| {
