@@ -280,7 +280,7 @@ impl MigrationObserved {
             Some(MoverPhase::Following) => (
                 MigrationStep::Switch,
                 MigrationPhase::Following,
-                running("it switches once it has caught up"),
+                running("it switches once it has caught up; if that lasts, see its Job's log"),
             ),
             Some(MoverPhase::AwaitingQuiet) => (
                 MigrationStep::Switch,

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use althing_harness::background::Background;
 use althing_harness::command::{run, wait_until};
@@ -134,16 +134,19 @@ struct AdminLink {
     address: SocketAddr,
     is_cut: AtomicBool,
     is_mended: AtomicBool,
+    /// Of each batch of keys.
+    delay: Duration,
 }
 
 impl AdminLink {
-    fn start(member: &Member) -> Arc<Self> {
+    fn start(member: &Member, delay: Duration) -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let admin: SocketAddr = member.admin_url().trim_start_matches("http://").parse().unwrap();
         let link = Arc::new(Self {
             address: listener.local_addr().unwrap(),
             is_cut: AtomicBool::new(false),
             is_mended: AtomicBool::new(false),
+            delay,
         });
         let shared = Arc::clone(&link);
         std::thread::spawn(move || {
@@ -155,13 +158,31 @@ impl AdminLink {
         link
     }
 
+    /// The same command, through this link. It ends at a hangup.
+    fn divert(&self, bed: &Bed, migrate: &Command) -> Command {
+        let through_link = |flag: &OsStr| {
+            let flag = flag.to_str().unwrap();
+            flag.replace(&bed.althing.admin_url(), &format!("http://{}", self.address))
+        };
+        let mut command = Command::new("env");
+        command.arg("--default-signal=HUP").arg(migrate.get_program());
+        command.args(migrate.get_args().map(through_link));
+        command.current_dir(&bed.folder);
+        command
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "delays a real connection")]
     fn forward(&self, mut client: &TcpStream, admin: SocketAddr) -> std::io::Result<()> {
         let (member, mut buffer) = (TcpStream::connect(admin)?, vec![0; 1 << 16]);
         std::thread::scope(|scope| {
             let (mut responses, mut receiver) = (&member, client);
             scope.spawn(move || std::io::copy(&mut responses, &mut receiver));
             while let Ok(length @ 1..) = client.read(&mut buffer) {
-                let is_freeze = buffer[..length].windows(8).any(|bytes| bytes == b"/freeze ");
+                let has = |text: &[u8]| buffer[..length].windows(text.len()).any(|bytes| bytes == text);
+                if has(b"/rows ") {
+                    std::thread::sleep(self.delay);
+                }
+                let is_freeze = has(b"/freeze ");
                 let is_cut = self.is_cut.fetch_or(is_freeze, SeqCst) || is_freeze;
                 if (is_cut && !self.is_mended.load(SeqCst)) || (&member).write_all(&buffer[..length]).is_err() {
                     break;
@@ -180,21 +201,15 @@ fn hang_up(mover: &Background) {
 #[ignore = "needs etcd: cargo xtask setup"]
 fn kept_leases_outlast_a_hangup_behind_the_fence_of_a_prefix_until_the_target_responds() {
     let bed = Bed::start("etcd");
-    let link = AdminLink::start(&bed.althing);
+    let link = AdminLink::start(&bed.althing, Duration::ZERO);
     bed.old("a", "put /a/first v").unwrap();
     let migrate = bed.load(
         "migrate --keyspace=blue --prefix=/a/ --fence --from",
         "root",
         "--manual",
     );
-    let through_link = |flag: &OsStr| {
-        let flag = flag.to_str().unwrap();
-        flag.replace(&bed.althing.admin_url(), &format!("http://{}", link.address))
-    };
-    let (mut command, log) = (Command::new("env"), bed.folder.path().join("mover"));
-    command.arg("--default-signal=HUP").arg(migrate.get_program());
-    command.args(migrate.get_args().map(through_link));
-    let mover = Background::start(command.current_dir(&bed.folder), &log).unwrap();
+    let log = bed.folder.path().join("mover");
+    let mover = Background::start(&mut link.divert(&bed, &migrate), &log).unwrap();
     await_line(&mover, "changes follow");
     let granted = bed.old("a", "lease grant 8").unwrap();
     let lease = granted.split(' ').nth(1).unwrap();
@@ -221,6 +236,22 @@ fn kept_leases_outlast_a_hangup_behind_the_fence_of_a_prefix_until_the_target_re
     bed.old("a", &format!("lease keep-alive --once {lease}")).unwrap();
     assert!(bed.old("a", "get /a/leased").unwrap().contains("/a/leased"));
     await_line(&switch, "no migration into blue");
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_a_tenant_that_never_stops_writing_enters_a_slow_cluster() {
+    let bed = Bed::start("etcd");
+    let link = AdminLink::start(&bed.althing, Duration::from_millis(1_100));
+    link.is_mended.store(true, SeqCst);
+    bed.old("a", "put /a/key v").unwrap();
+    let migrate = bed.load("migrate --keyspace=blue --prefix=/a/ --from", "root", "--fence");
+    let mover = Background::start(&mut link.divert(&bed, &migrate), &bed.folder.path().join("mover")).unwrap();
+    wait_until("the fence is raised", LIMIT, || {
+        bed.old("a", "put /a/key v").err().ok_or_else(|| mover.log())
+    })
+    .unwrap();
+    await_line(&mover, r#""switched""#);
 }
 
 #[test]

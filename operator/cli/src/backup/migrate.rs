@@ -1,6 +1,7 @@
 //! `migrate`: moves a keyspace here while it serves. It keeps no state of its own: whatever a killed run has left, the next one
 //! finds in the clusters, and finishes or undoes.
 
+mod catch_up;
 mod copy;
 mod from_cluster;
 mod from_etcd;

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::Migration;
+use super::catch_up::{CatchUpLimit, CatchUpVerdict};
 use crate::backup::failure::Failure;
 use crate::backup::import::same_keys;
 use crate::backup::import::source_identity::SourceIdentity;
@@ -23,8 +24,6 @@ use crate::backup::stages::{new_key, open_stage};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const LAG_INTERVAL: Duration = Duration::from_secs(2);
-/// Writes are stopped only after the copy has caught up within this time: they would wait as long.
-const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 /// For how long an etcd without a fence must have had no change. Kubernetes' controllers renew their leases more often.
 const QUIET_MIN: Duration = Duration::from_secs(3);
 
@@ -106,6 +105,7 @@ impl Migration<'_> {
                 through: work.through().0,
                 advice: "begin again",
             };
+            let mut limit = CatchUpLimit::default();
             let order: SwitchRequest = loop {
                 tokio::select! {
                     followed = work.follow(async { drop(permitted.wait_for(Option::is_some).await) }) => followed?,
@@ -120,8 +120,12 @@ impl Migration<'_> {
                 work.hurry().await?;
                 if needs_quiet && progress.borrow().changes != before {
                     enter(MoverPhase::AwaitingQuiet);
-                } else if let Some(order) = permitted.borrow().filter(|_| began.elapsed() <= CATCH_UP_MAX) {
-                    break order;
+                    continue;
+                }
+                match (limit.judge(began.elapsed()), *permitted.borrow()) {
+                    (CatchUpVerdict::InTime, Some(order)) => break order,
+                    (CatchUpVerdict::Late(Some(notice)), _) => meter.say(&notice),
+                    _ => {}
                 }
             };
             enter(MoverPhase::Switching);
