@@ -122,6 +122,7 @@ sections:
       AwaitingSwitch: "The copy follows its source, and waits for `spec.switch: Automatic`."
       SourceInUse: The switch waits, because an etcd without a fence is still written to.
       LaterWrites: Keys have changed in the etcd after the switch.
+      SourceUnwatched: The keys have arrived, but nothing watches the etcd for later writes.
       Moved: The tenant has left for another cluster. On a layout, that cluster is silent or lacks it.
   - title: Steps and Events
     names:

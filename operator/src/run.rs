@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use althing_crds::latest::ShardLayout;
@@ -111,10 +111,17 @@ pub(crate) async fn run(settings: Settings) -> Result<(), RunError> {
     let client = Client::try_from(config).map_err(RunError::Client)?;
     let admin = AdminClient::plain().map_err(RunError::Admin)?;
     let mut election = Election::new(client.clone(), &settings);
-    let work = act(client, admin, metrics.clone(), settings, health, stopped);
+    let context = OnceLock::new();
+    let work = act(client, admin, metrics.clone(), settings, health, stopped, &context);
+    let may_stop = async {
+        signalled(&mut terminate, &mut interrupt).await;
+        if let Some(context) = context.get() {
+            layout::migration::finish_switches(context).await;
+        }
+    };
 
     let outcome = tokio::select! {
-        () = signalled(&mut terminate, &mut interrupt) => Ok(()),
+        () = may_stop => Ok(()),
         outcome = lead(&mut election, work, &metrics) => outcome,
     };
     // The reconciliations were dropped while they waited; every step is safe to repeat.
@@ -163,10 +170,11 @@ async fn act(
     mut settings: Settings,
     health: Health,
     stopped: watch::Receiver<bool>,
+    context: &OnceLock<Arc<Context>>,
 ) {
     settings.member_user = platform::member_user(&client, settings.member_user).await;
-    let context = Arc::new(Context::new(client, admin, metrics, settings));
-    controllers(context, health, stopped).await;
+    let context = context.get_or_init(|| Arc::new(Context::new(client, admin, metrics, settings)));
+    controllers(Arc::clone(context), health, stopped).await;
 }
 
 async fn controllers(context: Arc<Context>, health: Health, stopped: watch::Receiver<bool>) {

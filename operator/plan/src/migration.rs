@@ -34,6 +34,12 @@ pub struct MigrationObserved {
     pub job: Option<JobSeen>,
     /// What the Job has reported of an etcd.
     pub later_writes: Option<i64>,
+    /// Whether its source is an etcd that gets a fence.
+    pub is_fenced: bool,
+    /// Whether the tenant was at the target when it began.
+    pub is_in_place: bool,
+    /// Why its present Job has failed last. A restarted pod looks healthy until it fails again.
+    pub last_failure: Option<String>,
 }
 
 /// A step. Each is safe to repeat.
@@ -145,22 +151,44 @@ impl MigrationObserved {
         Some(state(Reason::JobFailing, message, true))
     }
 
+    fn imported(&self) -> Obstacle {
+        let arrived = |reason, etcd: &str| {
+            let message = format!("the keys have arrived; start the clients with the layout's Secret. {etcd}");
+            state(reason, message, false)
+        };
+        match (self.later_writes, &self.job) {
+            (Some(0), _) => arrived(Reason::Complete, "The etcd had no later write while it was watched"),
+            (Some(_), _) => {
+                let message = "the target serves, but keys have changed in the etcd after the switch, and those changes stay behind. The Job's log names the first; stop its writer, and copy them";
+                state(Reason::LaterWrites, message, true)
+            }
+            (None, _) if self.is_fenced => arrived(Reason::Complete, "The etcd was fenced"),
+            (None, Some(JobSeen::Starting | JobSeen::Running { trouble: None })) => {
+                arrived(Reason::Complete, "Its Job watches the etcd for later writes")
+            }
+            (None, _) => arrived(
+                Reason::SourceUnwatched,
+                "Nothing watches the etcd, so later writes may stay behind unnoticed: before you retire it, check that its clients had stopped by the switch",
+            ),
+        }
+    }
+
     /// The plan once the target serves the tenant's clients.
     #[must_use]
     pub fn completed(&self) -> MigrationPlan {
-        let later = self.later_writes.filter(|count| *count > 0).map(|_| {
-            let message = "the target serves, but keys have changed in the etcd after the switch, and those changes stay behind. The Job's log names the first; stop its writer, and copy them";
-            state(Reason::LaterWrites, message, true)
-        });
-        let done = if self.is_move {
-            "the tenant has moved; check that a backup schedule of its new cluster covers it, set the layout's spec.clusterRef.name, and delete this migration"
+        let told = if self.is_in_place {
+            let message = "the tenant was in spec.toCluster already, so this migration has moved nothing; delete it";
+            state(Reason::Complete, message, false)
+        } else if self.is_move {
+            let message = "the tenant has moved; check that a backup schedule of its new cluster covers it, set the layout's spec.clusterRef.name, and delete this migration";
+            state(Reason::Complete, message, false)
         } else {
-            "the keys have arrived; start the clients with the layout's Secret"
+            self.imported()
         };
         MigrationPlan {
             step: self.deleting.then_some(MigrationStep::Release),
             phase: Some(MigrationPhase::Complete),
-            state: later.unwrap_or_else(|| state(Reason::Complete, done, false)),
+            state: told,
         }
     }
 
@@ -256,7 +284,10 @@ impl MigrationObserved {
             None => (
                 MigrationStep::Copy,
                 MigrationPhase::Pending,
-                state(Reason::Waiting, "its Job starts, or tries to reach the source", false),
+                match &self.last_failure {
+                    Some(message) => state(Reason::JobFailing, message, true),
+                    None => state(Reason::Waiting, "its Job starts, or tries to reach the source", false),
+                },
             ),
             Some(MoverPhase::Copying) => (
                 MigrationStep::Copy,
@@ -331,6 +362,44 @@ mod tests {
                 (plan.phase, plan.step == Some(Copy)),
                 (Some(phase), phase == MigrationPhase::Pending)
             );
+        }
+    }
+
+    #[test]
+    fn an_import_is_all_clear_only_behind_a_fence_or_under_watch() {
+        let running = |trouble: Option<&str>| {
+            let trouble = trouble.map(str::to_owned);
+            Some(JobSeen::Running { trouble })
+        };
+        for (is_fenced, job, later_writes, reason) in [
+            (false, running(None), None, Reason::Complete),
+            (false, None, Some(0), Reason::Complete),
+            (true, None, None, Reason::Complete),
+            (true, None, Some(1), Reason::LaterWrites),
+            (false, None, None, Reason::SourceUnwatched),
+            (false, running(Some("no response")), None, Reason::SourceUnwatched),
+        ] {
+            let observed = MigrationObserved {
+                job,
+                later_writes,
+                is_fenced,
+                ..MigrationObserved::default()
+            };
+            assert_eq!(observed.completed().state.reason, reason.word(), "{observed:?}");
+        }
+    }
+
+    #[test]
+    fn a_failure_is_told_until_the_next_attempt_makes_progress() {
+        let copying = json!({"id": 5, "order": "", "progress": {"load": 5, "phase": "Copying"}});
+        for (load, reason) in [(Value::Null, Reason::JobFailing), (copying, Reason::Running)] {
+            let observed = MigrationObserved {
+                target: from_value(json!({"load": load})).unwrap(),
+                job: Some(JobSeen::Running { trouble: None }),
+                last_failure: Some("the keyspace has had keys".to_owned()),
+                ..MigrationObserved::default()
+            };
+            assert_eq!(observed.plan().state.reason, reason.word());
         }
     }
 

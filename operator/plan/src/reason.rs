@@ -48,7 +48,7 @@ reasons! {
     Waiting, Running, Complete, Failed, Following, JobRefused, JobFailing, AnotherRestore, NoRoom, Stopping, BackedUp,
     NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,
     // Migrations
-    LayoutNotFound, NoCommonCA, AwaitingSwitch, SourceInUse, LaterWrites, Moved, AnotherMigration,
+    LayoutNotFound, NoCommonCA, AwaitingSwitch, SourceInUse, LaterWrites, Moved, AnotherMigration, SourceUnwatched,
 }
 
 impl Reason {

@@ -21,6 +21,7 @@ use std::time::Duration;
 use althing_harness::background::Background;
 use althing_harness::http;
 use althing_harness::process::ProcessId;
+use rustix::process::Signal;
 use serde_json::Value;
 
 use self::api::{Api, is_ready, name};
@@ -141,6 +142,15 @@ impl Site {
         let mut installed = self.installed.lock().unwrap();
         *installed = release.cloned();
         self.kill(OPERATOR);
+    }
+
+    /// Stops the operator in order, and starts no other.
+    pub(crate) fn stop_operator(&self) {
+        *self.installed.lock().unwrap() = None;
+        self.process(OPERATOR).unwrap().signal(Signal::TERM).unwrap();
+        crate::eventually("the operator has ended", || {
+            self.process(OPERATOR).map_or(Ok(()), |_| Err("it runs".to_owned()))
+        });
     }
 
     fn running_jobs(&self) -> impl Iterator<Item = String> {

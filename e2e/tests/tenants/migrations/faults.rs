@@ -67,7 +67,7 @@ pub(super) struct MoveFault {
 }
 
 /// What the leader of these hosts says, which becomes the first of them.
-fn ask(site: &Site, hosts: &mut [usize]) -> Value {
+pub(super) fn ask(site: &Site, hosts: &mut [usize]) -> Value {
     let state = site
         .admin(hosts[0], &format!("/v1/keyspaces/{NAME}/migration"))
         .inspect_err(|_| hosts.rotate_left(1));

@@ -71,7 +71,7 @@ pub(super) fn story(site: &Site, plan: &Plan) {
     let spec = site.api.get(MIGRATION, "in").unwrap()["spec"].clone();
     remove(site, MIGRATION, "in");
     site.api.create(&manifest(MIGRATION, "in", spec));
-    await_reason(site, MIGRATION, "in", "Complete");
+    await_reason(site, MIGRATION, "in", "SourceUnwatched");
 
     site.api.create(&manifest(
         MIGRATION,

@@ -14,7 +14,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
-use self::faults::{FAULTS, MoveFault, STEPS};
+use self::faults::{FAULTS, MoveFault, STEPS, ask};
 use crate::bed::api::{CLUSTER, LAYOUT, MIGRATION, Object, condition, is_ready, manifest};
 use crate::bed::platform::Platform;
 use crate::bed::{Bed, PAIR, PAIR_HOSTS, Site, is_owned_by};
@@ -151,6 +151,29 @@ impl<'a> MovingTenant<'a> {
         await_object(self.site, MIGRATION, name, |_| true)
     }
 
+    /// Stops the operator once it has permitted a switch. The Service then leads to the cluster that serves, without an operator.
+    fn stop_operator_in_switch(&mut self) {
+        let (site, mut hosts) = (self.site, self.site.hosts_of(1 - self.side));
+        let mut await_target = |what: &str, holds: fn(&Value) -> bool| {
+            eventually(what, || {
+                let state = ask(site, &mut hosts);
+                holds(&state).then_some(()).ok_or_else(|| state.to_string())
+            });
+        };
+        await_target("the switch is permitted", |state| {
+            state["load"]["switch"].is_object() || state["tenant"]["phase"] == "Live"
+        });
+        site.stop_operator();
+        await_target("no switch is permitted or under way", |state| {
+            let load = &state["load"];
+            state.is_object() && load["switch"].is_null() && load["progress"]["phase"] != "Switching"
+        });
+        eventually("the Service leads to the tenant", || {
+            self.tenant.put(site.endpoints(&service_of(NAME))[0])
+        });
+        site.install(Some(&site.platform.current));
+    }
+
     /// All members of its cluster serve it, through the same Service and certificate, and no others.
     fn check(&mut self) {
         let site = self.site;
@@ -243,10 +266,14 @@ fn git_is_applied_again(site: &Site, plan: &Plan) {
     moving.side = 1;
     moving.check();
 
-    await_object(site, MIGRATION, "rival", is_ready);
+    let rival = await_object(site, MIGRATION, "rival", is_ready);
+    assert!(summary(&rival).contains("has moved nothing"), "{}", summary(&rival));
 
     for name in ["back", "again"] {
         moving.order(name, "Automatic");
+        if name == "back" {
+            moving.stop_operator_in_switch();
+        }
         await_object(site, MIGRATION, name, is_ready);
         moving.side = 1 - moving.side;
     }

@@ -41,6 +41,8 @@ use crate::turn;
 /// While the tenant's writes may be stopped.
 const WHILE_SWITCHING: Duration = Duration::from_millis(200);
 const SWITCH_POLL: Duration = Duration::from_millis(50);
+/// For which a stopping operator goes on with switches. Kubernetes kills it after 30 s.
+const STOP_DELAY_MAX: Duration = Duration::from_secs(20);
 const WHILE_COPYING: Duration = Duration::from_secs(2);
 const WHILE_WAITING: Duration = Duration::from_secs(10);
 
@@ -68,6 +70,18 @@ pub(crate) fn forget(context: &Context, namespace: &str, name: &str) {
     context.metrics.migrations.set(namespace, name, None);
 }
 
+/// Lets no more moves switch, and waits for those that may have begun: their clients need an operator to redirect the Service.
+pub(crate) async fn finish_switches(context: &Context) {
+    let (began, queue) = (Instant::now(), || context.layout_cache.migrations());
+    queue().close();
+    while queue().has_switch(Instant::now()) {
+        if began.elapsed() >= STOP_DELAY_MAX {
+            return tracing::warn!("a migration still switches; the next operator finishes it");
+        }
+        tokio::time::sleep(SWITCH_POLL).await;
+    }
+}
+
 struct MigrationTurn<'a> {
     context: &'a Context,
     raw: KeyspaceMigration,
@@ -90,6 +104,8 @@ impl<'a> MigrationTurn<'a> {
         (observed.order, observed.deleting) = (job::order(&raw), raw.metadata.deletion_timestamp.is_some());
         observed.is_move = raw.spec.to_cluster.is_some();
         observed.may_switch = raw.spec.switch == MigrationSwitch::Automatic;
+        observed.is_fenced = raw.spec.from_etcd.as_ref().is_some_and(|etcd| etcd.fence);
+        observed.is_in_place = status.source_cluster.is_some() && status.source_cluster == status.target_cluster;
         let jobs: Api<Job> = Api::namespaced(context.client.clone(), &namespace);
         let job = jobs
             .get_opt(&name)
@@ -99,6 +115,9 @@ impl<'a> MigrationTurn<'a> {
         if let Some(job) = &job {
             let (seen, written) = job_state(context, job, None, None).await?;
             (observed.job, status.later_writes) = (Some(seen), written.later_writes.or(status.later_writes));
+            let mut conditions = status.conditions.iter();
+            let failure = conditions.find(|condition| condition.reason == Reason::JobFailing.word());
+            observed.last_failure = failure.map(|condition| condition.message.clone());
         }
         observed.later_writes = status.later_writes;
         Ok(Self {
@@ -124,6 +143,7 @@ impl<'a> MigrationTurn<'a> {
         self.status.source_cluster = to.as_ref().map(|_| present.clone());
         self.status.target_cluster = to.or(Some(present));
         if self.status.source_cluster == self.status.target_cluster {
+            self.observed.is_in_place = true;
             return self.observed.completed();
         }
         pending(state(Reason::Waiting, "it begins", false))
@@ -222,6 +242,9 @@ impl<'a> MigrationTurn<'a> {
         );
         self.observe(source.as_ref(), &target);
         let mut plan = self.observed.plan();
+        if let Some(phase) = plan.phase.filter(|_| source.is_some()) {
+            context.layout_cache.migrations().note_phase(&self.key(), phase);
+        }
         if plan.step == Some(MigrationStep::Release) {
             self.release().await?;
             if self.observed.deleting {
@@ -326,6 +349,11 @@ impl<'a> MigrationTurn<'a> {
                         .map(|layout| target.port_for(self.context, layout));
                     if port == Some(None) {
                         return Ok(Some(state(Reason::PortTaken, "the target has no free port", false)));
+                    }
+                    let queue = || self.context.layout_cache.migrations();
+                    if source.is_some() && !queue().permit(&self.key(), Instant::now()) {
+                        let message = "the operator stops, and the next one lets it switch";
+                        return Ok(Some(state(Reason::Waiting, message, false)));
                     }
                     admin
                         .request_switch(leader, keyspace, port.flatten())

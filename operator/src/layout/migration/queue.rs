@@ -1,8 +1,10 @@
-//! Migrations take turns: one for each layout, and a few for each target.
+//! Migrations take turns: one for each layout, and a few for each target. No switch begins once the operator stops.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use althing_admin::migration::SWITCH_SECONDS;
 use althing_crds::{KeyspaceMigration, MigrationPhase};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
@@ -18,17 +20,29 @@ use crate::layout::cache::SharedRecord;
 
 /// Half of the loads that a cluster takes. Rollbacks need them too.
 const JOBS_PER_TARGET_MAX: usize = 8;
+/// From a permission to switch until a switch that has used it shows in the phase.
+const PERMIT_REACH: Duration = Duration::from_secs(SWITCH_SECONDS + 2);
+
+#[derive(Clone, Copy, Default)]
+struct SwitchState {
+    permitted_at: Option<Instant>,
+    has_begun: bool,
+}
 
 struct OpenMigration {
     target: Arc<SharedRecord>,
     /// Only keeps the record of a cluster that may have no layout.
     _source: Option<Arc<SharedRecord>>,
     has_turn: bool,
+    switch: SwitchState,
 }
 
-/// Those that have begun and not ended, by `namespace/migration`.
 #[derive(Default)]
-pub(in crate::layout) struct MigrationQueue(BTreeMap<String, OpenMigration>);
+pub(in crate::layout) struct MigrationQueue {
+    /// Those that have begun and not ended, by `namespace/migration`.
+    open: BTreeMap<String, OpenMigration>,
+    is_closed: bool,
+}
 
 impl MigrationQueue {
     pub(super) fn enter(
@@ -38,21 +52,23 @@ impl MigrationQueue {
         target: Arc<SharedRecord>,
         has_job: bool,
     ) {
-        self.0.insert(
+        let switch = self.open.get(&key).map(|open| open.switch).unwrap_or_default();
+        self.open.insert(
             key,
             OpenMigration {
                 target,
                 _source: source,
                 has_turn: has_job,
+                switch,
             },
         );
     }
 
     /// Returns why it must wait for its Job.
     pub(super) fn take_turn(&mut self, key: &str) -> Option<Obstacle> {
-        let own = self.0.get(key).filter(|own| !own.has_turn)?;
+        let own = self.open.get(key).filter(|own| !own.has_turn)?;
         let others = self
-            .0
+            .open
             .values()
             .filter(|other| other.has_turn && Arc::ptr_eq(&other.target, &own.target));
         if others.count() >= JOBS_PER_TARGET_MAX {
@@ -61,12 +77,34 @@ impl MigrationQueue {
             );
             return Some(state(Reason::AnotherMigration, message, false));
         }
-        self.0.get_mut(key)?.has_turn = true;
+        self.open.get_mut(key)?.has_turn = true;
         None
     }
 
     pub(super) fn leave(&mut self, key: &str) {
-        self.0.remove(key);
+        self.open.remove(key);
+    }
+
+    /// Returns whether a move may be told to switch.
+    pub(super) fn permit(&mut self, key: &str, now: Instant) -> bool {
+        let open = self.open.get_mut(key).filter(|_| !self.is_closed);
+        open.map(|open| open.switch.permitted_at = Some(now)).is_some()
+    }
+
+    pub(super) fn note_phase(&mut self, key: &str, phase: MigrationPhase) {
+        if let Some(open) = self.open.get_mut(key) {
+            open.switch.has_begun = phase == MigrationPhase::Switching;
+        }
+    }
+
+    pub(super) fn close(&mut self) {
+        self.is_closed = true;
+    }
+
+    /// Whether a move switches, or may have begun to.
+    pub(super) fn has_switch(&self, now: Instant) -> bool {
+        let mut switches = self.open.values().map(|open| open.switch);
+        switches.any(|switch| switch.has_begun || switch.permitted_at.is_some_and(|at| now < at + PERMIT_REACH))
     }
 }
 
@@ -112,6 +150,23 @@ pub(super) async fn predecessor(context: &Context, raw: &KeyspaceMigration) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_closed_queue_permits_nothing_and_waits_for_a_permitted_switch() {
+        let (mut queue, now) = (MigrationQueue::default(), Instant::now());
+        let enter = |queue: &mut MigrationQueue| queue.enter("move".to_owned(), None, Arc::default(), true);
+        enter(&mut queue);
+        assert!(!queue.has_switch(now) && queue.permit("move", now));
+        queue.close();
+        enter(&mut queue);
+        let later = now + PERMIT_REACH;
+        assert!(!queue.permit("move", later));
+        assert_eq!([now, later].map(|at| queue.has_switch(at)), [true, false]);
+        queue.note_phase("move", MigrationPhase::Switching);
+        assert!(queue.has_switch(later));
+        queue.leave("move");
+        assert!(!queue.has_switch(now));
+    }
 
     #[test]
     fn a_thousand_migrations_into_one_cluster_take_turns_and_hold_up_no_other() {
