@@ -271,9 +271,10 @@ fn kept_no_write_stays_behind_a_fence_and_a_failed_import_lifts_it() {
 #[ignore = "needs etcd: cargo xtask setup"]
 fn prefixes_and_fences_work_with_the_other_releases() {
     a_prefix_moves("etcd-3.6");
-    ["etcd-3.5", "etcd-3.6"]
-        .into_iter()
-        .for_each(a_fence_holds_or_is_lifted);
+    for family in ["etcd-3.5", "etcd-3.6"] {
+        a_fence_holds_or_is_lifted(family);
+        migrate::a_cancellation_leaves_the_fence_of_another_migration(family);
+    }
 }
 
 #[test]

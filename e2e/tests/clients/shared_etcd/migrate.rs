@@ -171,6 +171,13 @@ impl AdminLink {
         command
     }
 
+    fn await_cut(&self, mover: &Background) {
+        wait_until("the link is cut", LIMIT, || {
+            self.is_cut.load(SeqCst).then_some(()).ok_or_else(|| mover.log())
+        })
+        .unwrap();
+    }
+
     #[expect(clippy::disallowed_methods, reason = "delays a real connection")]
     fn forward(&self, mut client: &TcpStream, admin: SocketAddr) -> std::io::Result<()> {
         let (member, mut buffer) = (TcpStream::connect(admin)?, vec![0; 1 << 16]);
@@ -220,10 +227,7 @@ fn kept_leases_outlast_a_hangup_behind_the_fence_of_a_prefix_until_the_target_re
         &log.with_extension("switch"),
     )
     .unwrap();
-    wait_until("the link is cut", LIMIT, || {
-        link.is_cut.load(SeqCst).then_some(()).ok_or_else(|| mover.log())
-    })
-    .unwrap();
+    link.await_cut(&mover);
     assert!(bed.old("a", &format!("lease keep-alive --once {lease}")).is_err());
 
     hang_up(&mover);
@@ -236,6 +240,66 @@ fn kept_leases_outlast_a_hangup_behind_the_fence_of_a_prefix_until_the_target_re
     bed.old("a", &format!("lease keep-alive --once {lease}")).unwrap();
     assert!(bed.old("a", "get /a/leased").unwrap().contains("/a/leased"));
     await_line(&switch, "no migration into blue");
+}
+
+/// A mover is killed behind its fence, and another keyspace takes the keys before the first migration is cancelled.
+pub(super) fn a_cancellation_leaves_the_fence_of_another_migration(family: &str) {
+    let bed = Bed::start(family);
+    let put = || bed.old("a", "put /a/key v");
+    put().unwrap();
+    for (number, prefix, is_lifted_by_hand) in [
+        (0, " --prefix=/a/", false),
+        (1, " --prefix=/a/", true),
+        (2, "", false),
+        (3, "", true),
+    ] {
+        let migrate = |keyspace: &str, flags: &str| {
+            bed.load(
+                "migrate --from",
+                "root",
+                &format!("--keyspace={keyspace}-{number} {flags}{prefix}"),
+            )
+        };
+        let kill_in_switch = |keyspace: &str| {
+            let (link, log) = (
+                AdminLink::start(&bed.althing, Duration::ZERO),
+                format!("{keyspace}-{number}"),
+            );
+            let mut command = link.divert(&bed, &migrate(keyspace, "--fence"));
+            let mut mover = Background::start(&mut command, &bed.folder.path().join(log)).unwrap();
+            link.await_cut(&mover);
+            mover.kill().unwrap();
+            assert!(put().is_err());
+        };
+        // The claims' roles stay.
+        let lift_by_hand = || {
+            bed.old("root", "alarm disarm").unwrap();
+            bed.old("root", "role grant-permission a --prefix readwrite /a/")
+                .unwrap();
+            put().unwrap();
+        };
+        kill_in_switch("killed");
+        if is_lifted_by_hand {
+            lift_by_hand();
+        }
+        run(&mut migrate("complete", "--fence")).unwrap();
+        run(&mut migrate("killed", "--cancel")).unwrap();
+        assert!(put().is_err(), "case {number}");
+        let repeated = run(&mut migrate("complete", "--fence")).unwrap_err().to_string();
+        assert!(repeated.contains("it is complete"), "{repeated}");
+
+        lift_by_hand();
+        kill_in_switch("alone");
+        run(&mut migrate("alone", "--cancel")).unwrap();
+        put().unwrap();
+        assert!(!bed.old("root", "role list").unwrap().contains("althing-fence"));
+    }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_a_cancellation_leaves_the_fence_of_another_migration() {
+    a_cancellation_leaves_the_fence_of_another_migration("etcd");
 }
 
 #[test]

@@ -217,7 +217,7 @@ impl Calls {
         } else if passes(status) && status.message().starts_with("etcdserver: ") {
             "; check that a majority of the keyspace's members are up"
         } else if passes(status) {
-            "; check the address, and whether it needs https:// and certificates"
+            "; check the address, whether it needs https://, and in the server's log whether it accepts the client certificate"
         } else {
             ""
         };

@@ -2,6 +2,9 @@
 //!
 //! A whole etcd gets the alarm `CORRUPT`; `NOSPACE` would let deletions pass. In a shared etcd, the roles lose their right to write
 //! under the prefix. Both go through etcd's log, so a linearizable read afterwards sees every acknowledged write.
+//!
+//! Several commands can rely on one fence. Each leaves its own claim in the etcd, and lifts only what no other claim covers: an
+//! alarm of its own, or a role without users that may read the prefix.
 
 use super::Source;
 use super::calls::Calls;
@@ -15,16 +18,20 @@ use althing_proto::etcdserverpb::alarm_request::AlarmAction;
 use althing_proto::etcdserverpb::auth_client::AuthClient;
 use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_proto::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmType, AuthRoleGetRequest, AuthRoleGrantPermissionRequest, AuthRoleListRequest,
-    AuthRoleRevokePermissionRequest, AuthStatusRequest,
+    AlarmRequest, AlarmType, AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest,
+    AuthRoleGrantPermissionRequest, AuthRoleListRequest, AuthRoleRevokePermissionRequest, AuthStatusRequest,
 };
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
+use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-/// The alarm names no real member, so that lifting it never ends one that etcd has raised.
+/// An alarm names no real member, so that lifting it never ends one that etcd has raised. A claim replaces the last three bytes.
 const ALARM_MEMBER: u64 = u64::from_be_bytes(*b"\0althing");
+const CLAIM_MASK: u64 = 0xff_ffff;
+const CLAIM_ROLE_PREFIX: &str = "althing-fence-";
 /// etcd does not look at the permissions of this role.
 const ROOT_ROLE: &str = "root";
 const ROLES_AT_ONCE: usize = 32;
@@ -41,17 +48,16 @@ pub enum FenceError {
     Call(#[from] BackupError),
 }
 
-#[derive(Clone, PartialEq, Debug)]
-enum FenceStep {
-    Alarm,
-    /// A role, and its permission before the fence.
-    ReadOnly(String, Permission),
-}
+/// A role, and one of its permissions.
+type RolePermission = (String, Permission);
 
 /// What a fence changes, so that another process can lift it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct FenceRecord {
     alarm: bool,
+    /// Absent in the records of earlier builds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    claim: Option<u64>,
     /// Role, type, key and range end.
     permissions: Vec<(String, i32, Bytes, Bytes)>,
 }
@@ -60,10 +66,69 @@ pub struct FenceRecord {
 #[derive(Clone, Debug)]
 pub struct EtcdFence {
     calls: Calls,
-    steps: Vec<FenceStep>,
+    record: FenceRecord,
+    /// Roles that claim a fence which does not stand, because a person has lifted it.
+    stale_claims: Vec<String>,
+    is_redundant: bool,
 }
 
-fn role_steps(prefix: &KeyPrefix, permissions: Vec<(String, Permission)>) -> Result<Vec<FenceStep>, String> {
+impl FenceRecord {
+    fn alarm_member(&self) -> Option<u64> {
+        let member = self
+            .claim
+            .map_or(ALARM_MEMBER, |claim| ALARM_MEMBER & !CLAIM_MASK | claim);
+        self.alarm.then_some(member)
+    }
+
+    fn claim_role(&self) -> Option<String> {
+        let claim = self.claim.filter(|_| !self.alarm)?;
+        Some(format!("{CLAIM_ROLE_PREFIX}{claim:06x}"))
+    }
+
+    /// The permissions before the fence.
+    fn writers(&self) -> impl Iterator<Item = RolePermission> {
+        self.permissions
+            .iter()
+            .cloned()
+            .map(|(role, perm_type, key, range_end)| {
+                (
+                    role,
+                    Permission {
+                        perm_type,
+                        key,
+                        range_end,
+                    },
+                )
+            })
+    }
+}
+
+fn new_claim() -> Result<u64, FenceError> {
+    let mut bytes = [0; 8];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.map_err(|_| FenceError::Unfit("the system gives no random numbers".to_owned()))?;
+    Ok(u64::from_be_bytes(bytes) & CLAIM_MASK)
+}
+
+/// etcd refuses a change of roles that an earlier try has made.
+fn repeatable<T>(response: Result<T, Status>) -> Result<(), Status> {
+    match response {
+        Err(status) if status.code() == Code::FailedPrecondition => Ok(()),
+        response => response.map(drop),
+    }
+}
+
+fn is_claim_role(role: &str) -> bool {
+    role.starts_with(CLAIM_ROLE_PREFIX)
+}
+
+/// Whether the fence of a claim's role ends if this permission is granted.
+fn covers((_, claim): &RolePermission, (_, permission): &RolePermission) -> bool {
+    KeyPrefix(claim.key.clone()).overlap(&permission.key, &permission.range_end) != RangeOverlap::Outside
+}
+
+/// The permissions to write under the prefix.
+fn writers(prefix: &KeyPrefix, permissions: Vec<RolePermission>) -> Result<Vec<RolePermission>, String> {
     let (mut steps, mut has_role) = (Vec::new(), false);
     for (role, permission) in permissions {
         let writes = permission.perm_type() != Type::Read;
@@ -75,7 +140,7 @@ fn role_steps(prefix: &KeyPrefix, permissions: Vec<(String, Permission)>) -> Res
             }
             RangeOverlap::Inside => {
                 has_role = true;
-                steps.extend(writes.then_some(FenceStep::ReadOnly(role, permission)));
+                steps.extend(writes.then_some((role, permission)));
             }
             RangeOverlap::Across | RangeOverlap::Outside => {}
         }
@@ -93,12 +158,9 @@ impl EtcdFence {
     pub async fn plan(source: &EtcdSource) -> Result<Self, FenceError> {
         let head = source.head().await?;
         source.check_progress().await?;
-        let mut fence = Self {
-            calls: source.calls.clone(),
-            steps: Vec::new(),
-        };
-        let permissions = fence.calls.patiently(|| fence.permissions()).await;
-        let permissions = permissions.map_err(|status| fence.failed(&status))?;
+        let mut fence = Self::recorded(source, FenceRecord::default());
+        fence.record.claim = Some(new_claim()?);
+        let permissions = fence.call(|| fence.permissions()).await?;
         let unfit = |why: &str| FenceError::Unfit(why.to_owned());
         if head.keyspace_id.is_some() {
             return Err(unfit("it is a keyspace of Althing; stop its clients instead"));
@@ -106,18 +168,19 @@ impl EtcdFence {
         if source.is_shared() {
             let permissions =
                 permissions.ok_or_else(|| unfit("its authentication is off, so only all its keys can be"))?;
-            fence.steps = role_steps(&fence.calls.prefix, permissions).map_err(FenceError::Unfit)?;
+            let (claims, others): (Vec<_>, _) = permissions.into_iter().partition(|(role, _)| is_claim_role(role));
+            let writers = writers(&fence.calls.prefix, others).map_err(FenceError::Unfit)?;
+            let stale = claims
+                .into_iter()
+                .filter(|claim| writers.iter().any(|writer| covers(claim, writer)));
+            fence.stale_claims = stale.map(|(role, _)| role).collect();
+            fence.is_redundant = writers.is_empty();
+            let row = |(role, old): RolePermission| (role, old.perm_type, old.key, old.range_end);
+            fence.record.permissions = writers.into_iter().map(row).collect();
         } else if head.revision.0 <= 1 {
             return Err(unfit("it never had a key; check the address"));
         } else {
-            let alarms = fence.calls.patiently(|| fence.alarm(AlarmAction::Get)).await;
-            let alarms = alarms.map_err(|status| fence.failed(&status))?;
-            fence.steps.extend(
-                alarms
-                    .iter()
-                    .all(|alarm| alarm.member_id != ALARM_MEMBER)
-                    .then_some(FenceStep::Alarm),
-            );
+            (fence.record.alarm, fence.is_redundant) = (true, !fence.alarms().await?.is_empty());
         }
         Ok(fence)
     }
@@ -125,87 +188,79 @@ impl EtcdFence {
     /// To be saved before [`Self::raise`].
     #[must_use]
     pub fn record(&self) -> FenceRecord {
-        let mut record = FenceRecord::default();
-        for step in self.steps.clone() {
-            match step {
-                FenceStep::Alarm => record.alarm = true,
-                FenceStep::ReadOnly(
-                    role,
-                    Permission {
-                        perm_type,
-                        key,
-                        range_end,
-                    },
-                ) => record.permissions.push((role, perm_type, key, range_end)),
-            }
-        }
-        record
+        self.record.clone()
     }
 
     /// The fence that was recorded for this source.
     #[must_use]
     pub fn recorded(source: &EtcdSource, record: FenceRecord) -> Self {
-        let roles = record.permissions.into_iter().map(|(role, perm_type, key, range_end)| {
-            FenceStep::ReadOnly(
-                role,
-                Permission {
-                    perm_type,
-                    key,
-                    range_end,
-                },
-            )
-        });
         Self {
             calls: source.calls.clone(),
-            steps: roles.chain(record.alarm.then_some(FenceStep::Alarm)).collect(),
+            is_redundant: !record.alarm && record.permissions.is_empty(),
+            record,
+            stale_claims: Vec::new(),
         }
     }
 
-    /// Whether the etcd was fenced before, so that this changes nothing.
+    /// Whether the etcd was fenced before, so that this only adds its claim.
     #[must_use]
     pub fn is_redundant(&self) -> bool {
-        self.steps.is_empty()
+        self.is_redundant
     }
 
-    /// Whether the roles that it has changed still cannot write.
+    /// Whether the roles that it has changed still cannot write; if it has changed none, whether no role can.
     ///
     /// # Errors
     /// If the etcd refuses.
     pub async fn holds(&self) -> Result<bool, FenceError> {
-        let roles = Vec::from_iter(self.steps.iter().filter_map(|step| match step {
-            FenceStep::Alarm => None,
-            FenceStep::ReadOnly(role, _) => Some(role.clone()),
-        }));
-        let permissions = self.calls.patiently(|| self.permissions_of(roles.clone())).await;
-        Ok(permissions
-            .map_err(|status| self.failed(&status))?
-            .iter()
-            .all(|(_, permission)| {
-                permission.perm_type() == Type::Read
-                    || self.calls.prefix.overlap(&permission.key, &permission.range_end) == RangeOverlap::Outside
-            }))
+        let roles = Vec::from_iter(self.record.writers().map(|(role, _)| role));
+        let permissions = if roles.is_empty() && self.record.claim_role().is_some() {
+            self.call(|| self.permissions()).await?.unwrap_or_default()
+        } else {
+            self.call(|| self.permissions_of(roles.clone())).await?
+        };
+        Ok(permissions.iter().all(|(_, permission)| {
+            permission.perm_type() == Type::Read
+                || self.calls.prefix.overlap(&permission.key, &permission.range_end) == RangeOverlap::Outside
+        }))
+    }
+
+    /// Whether another command relies on it, so that [`Self::lift`] leaves writes stopped.
+    ///
+    /// # Errors
+    /// If the etcd refuses.
+    pub async fn has_other_claim(&self) -> Result<bool, FenceError> {
+        if let Some(own) = self.record.alarm_member() {
+            return Ok(self.alarms().await?.iter().any(|member| *member != own));
+        }
+        Ok(self.unclaimed_writers().await?.len() < self.record.permissions.len())
     }
 
     /// The commands by which a person lifts it. None if the etcd was fenced before.
     #[must_use]
     pub fn undo_commands(&self) -> Vec<String> {
-        let command = |step: &FenceStep| match step {
-            FenceStep::Alarm => format!(
-                "etcdctl alarm disarm  # it ends all alarms, so first look into any that is not of member {ALARM_MEMBER}"
-            ),
-            FenceStep::ReadOnly(role, permission) => {
-                let access = permission.perm_type().as_str_name().to_lowercase();
-                let words = [
-                    role.as_bytes(),
-                    access.as_bytes(),
-                    &permission.key,
-                    &permission.range_end,
-                ];
-                let words = Vec::from_iter(words.into_iter().filter(|word| !word.is_empty()).map(shell_word));
-                format!("etcdctl role grant-permission {}", words.join(" "))
-            }
-        };
-        self.steps.iter().map(command).collect()
+        if self.is_redundant {
+            return Vec::new();
+        }
+        let disarm = self.record.alarm_member().map(|member| {
+            format!("etcdctl alarm disarm  # it ends all alarms, so first look into any that is not of member {member}")
+        });
+        let grants = self.record.writers().map(|(role, permission)| {
+            let access = permission.perm_type().as_str_name().to_lowercase();
+            let words = [
+                role.as_bytes(),
+                access.as_bytes(),
+                &permission.key,
+                &permission.range_end,
+            ];
+            let words = Vec::from_iter(words.into_iter().filter(|word| !word.is_empty()).map(shell_word));
+            format!("etcdctl role grant-permission {}", words.join(" "))
+        });
+        let delete = self
+            .record
+            .claim_role()
+            .map(|role| format!("etcdctl role delete {role}"));
+        grants.chain(delete).chain(disarm).collect()
     }
 
     /// Stops the writes.
@@ -213,95 +268,138 @@ impl EtcdFence {
     /// # Errors
     /// If the etcd refuses. Some of them may be stopped then.
     pub async fn raise(&self) -> Result<(), FenceError> {
-        self.set(true).await
-    }
-
-    /// Undoes [`Self::raise`].
-    ///
-    /// # Errors
-    /// The same.
-    pub async fn lift(&self) -> Result<(), FenceError> {
-        self.set(false).await
-    }
-
-    async fn set(&self, is_raised: bool) -> Result<(), FenceError> {
-        for step in &self.steps {
-            let done = self.calls.patiently(|| self.take(step, is_raised)).await;
-            done.map_err(|status| self.failed(&status))?;
+        if let Some(member) = self.record.alarm_member() {
+            self.call(|| self.alarm(AlarmAction::Activate, member)).await?;
+        }
+        if let Some(role) = self.record.claim_role() {
+            let permission = Permission {
+                perm_type: Type::Read.into(),
+                key: self.calls.prefix.start(),
+                range_end: self.calls.prefix.end(),
+            };
+            self.call(|| self.add_role(role.clone())).await?;
+            self.call(|| self.grant((role.clone(), permission.clone()))).await?;
+        }
+        for role in &self.stale_claims {
+            self.call(|| self.delete_role(role.clone())).await?;
+        }
+        for writer in self.record.writers() {
+            self.call(|| self.make_read_only(writer.clone())).await?;
         }
         Ok(())
     }
 
-    async fn take(&self, step: &FenceStep, is_raised: bool) -> Result<(), Status> {
-        let FenceStep::ReadOnly(role, mut permission) = step.clone() else {
-            return self
-                .alarm(if is_raised {
-                    AlarmAction::Activate
-                } else {
-                    AlarmAction::Deactivate
-                })
-                .await
-                .map(drop);
-        };
-        let mut client = AuthClient::new(self.calls.channel.clone());
-        if is_raised && permission.perm_type() == Type::Write {
+    /// Undoes [`Self::raise`], but for what another command relies on.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn lift(&self) -> Result<(), FenceError> {
+        if let Some(member) = self.record.alarm_member() {
+            self.call(|| self.alarm(AlarmAction::Deactivate, member)).await?;
+        }
+        if let Some(role) = self.record.claim_role() {
+            self.call(|| self.delete_role(role.clone())).await?;
+        }
+        for writer in self.unclaimed_writers().await? {
+            self.call(|| self.grant(writer.clone())).await?;
+        }
+        Ok(())
+    }
+
+    async fn call<T, F: Future<Output = Result<T, Status>>>(&self, call: impl Fn() -> F) -> Result<T, FenceError> {
+        self.calls.patiently(call).await.map_err(|status| self.failed(&status))
+    }
+
+    /// Its permissions that no other claim covers.
+    async fn unclaimed_writers(&self) -> Result<Vec<RolePermission>, FenceError> {
+        if self.record.permissions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (mut roles, own) = (self.call(|| self.roles()).await?, self.record.claim_role());
+        roles.retain(|role| is_claim_role(role) && Some(role) != own.as_ref());
+        let claims = self.call(|| self.permissions_of(roles.clone())).await?;
+        let is_unclaimed = |writer: &RolePermission| !claims.iter().any(|claim| covers(claim, writer));
+        Ok(self.record.writers().filter(is_unclaimed).collect())
+    }
+
+    fn auth(&self) -> AuthClient<Channel> {
+        AuthClient::new(self.calls.channel.clone())
+    }
+
+    async fn add_role(&self, name: String) -> Result<(), Status> {
+        repeatable(
+            self.auth()
+                .role_add(self.calls.request(AuthRoleAddRequest { name }))
+                .await,
+        )
+    }
+
+    async fn delete_role(&self, role: String) -> Result<(), Status> {
+        repeatable(
+            self.auth()
+                .role_delete(self.calls.request(AuthRoleDeleteRequest { role }))
+                .await,
+        )
+    }
+
+    async fn grant(&self, (name, permission): RolePermission) -> Result<(), Status> {
+        let request = self.calls.request(AuthRoleGrantPermissionRequest {
+            name,
+            perm: Some(permission),
+        });
+        self.auth().role_grant_permission(request).await.map(drop)
+    }
+
+    async fn make_read_only(&self, (role, mut permission): RolePermission) -> Result<(), Status> {
+        if permission.perm_type() == Type::Write {
             let Permission { key, range_end, .. } = permission;
             let request = self
                 .calls
                 .request(AuthRoleRevokePermissionRequest { role, key, range_end });
-            return match client.role_revoke_permission(request).await {
-                // An earlier try has done it.
-                Err(status) if status.code() == Code::FailedPrecondition => Ok(()),
-                revoked => revoked.map(drop),
-            };
+            return repeatable(self.auth().role_revoke_permission(request).await);
         }
-        if is_raised {
-            permission.set_perm_type(Type::Read);
-        }
-        let request = AuthRoleGrantPermissionRequest {
-            name: role,
-            perm: Some(permission),
-        };
-        client
-            .role_grant_permission(self.calls.request(request))
-            .await
-            .map(drop)
+        permission.set_perm_type(Type::Read);
+        self.grant((role, permission)).await
     }
 
-    async fn alarm(&self, action: AlarmAction) -> Result<Vec<AlarmMember>, Status> {
+    /// The members in the alarms of fences.
+    async fn alarms(&self) -> Result<Vec<u64>, FenceError> {
+        let mut members = self.call(|| self.alarm(AlarmAction::Get, ALARM_MEMBER)).await?;
+        members.retain(|member| member | CLAIM_MASK == ALARM_MEMBER | CLAIM_MASK);
+        Ok(members)
+    }
+
+    /// Returns the members in the response's alarms.
+    async fn alarm(&self, action: AlarmAction, member_id: u64) -> Result<Vec<u64>, Status> {
         let request = AlarmRequest {
             action: action.into(),
-            member_id: ALARM_MEMBER,
+            member_id,
             alarm: AlarmType::Corrupt.into(),
         };
         let mut client = MaintenanceClient::new(self.calls.channel.clone());
-        Ok(client.alarm(self.calls.request(request)).await?.into_inner().alarms)
+        let alarms = client.alarm(self.calls.request(request)).await?.into_inner().alarms;
+        Ok(alarms.iter().map(|alarm| alarm.member_id).collect())
+    }
+
+    async fn roles(&self) -> Result<Vec<String>, Status> {
+        let request = self.calls.request(AuthRoleListRequest {});
+        Ok(self.auth().role_list(request).await?.into_inner().roles)
     }
 
     /// Those of all roles; `None` if authentication is off.
-    async fn permissions(&self) -> Result<Option<Vec<(String, Permission)>>, Status> {
-        let mut client = AuthClient::new(self.calls.channel.clone());
-        if !client
-            .auth_status(self.calls.request(AuthStatusRequest {}))
-            .await?
-            .into_inner()
-            .enabled
-        {
+    async fn permissions(&self) -> Result<Option<Vec<RolePermission>>, Status> {
+        let request = self.calls.request(AuthStatusRequest {});
+        if !self.auth().auth_status(request).await?.into_inner().enabled {
             return Ok(None);
         }
-        let roles = client
-            .role_list(self.calls.request(AuthRoleListRequest {}))
-            .await?
-            .into_inner()
-            .roles;
-        self.permissions_of(roles).await.map(Some)
+        self.permissions_of(self.roles().await?).await.map(Some)
     }
 
-    async fn permissions_of(&self, mut roles: Vec<String>) -> Result<Vec<(String, Permission)>, Status> {
+    async fn permissions_of(&self, mut roles: Vec<String>) -> Result<Vec<RolePermission>, Status> {
         roles.retain(|role| role != ROOT_ROLE);
         let of_role = |role: String| async move {
             let request = self.calls.request(AuthRoleGetRequest { role: role.clone() });
-            match AuthClient::new(self.calls.channel.clone()).role_get(request).await {
+            match self.auth().role_get(request).await {
                 // It was deleted meanwhile.
                 Err(status) if status.code() == Code::FailedPrecondition => Ok(Vec::new()),
                 found => Ok(Vec::from_iter(std::iter::repeat(role).zip(found?.into_inner().perm))),
@@ -328,6 +426,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_record_without_a_claim_names_the_alarm_of_earlier_builds() {
+        let record: FenceRecord = serde_json::from_str(r#"{"alarm": true, "permissions": []}"#).unwrap();
+        assert_eq!(
+            (record.alarm_member(), record.claim_role()),
+            (Some(27_422_319_964_679_783), None)
+        );
+    }
+
+    #[test]
     fn only_permissions_to_write_under_the_prefix_change() {
         let permission = |role: &str, access: Type, key: &'static str, end: &'static str| {
             (
@@ -340,8 +447,7 @@ mod tests {
             )
         };
         let steps = |permissions: &[&(String, Permission)]| {
-            role_steps(&KeyPrefix("/a/".into()), permissions.iter().copied().cloned().collect())
-                .map(|steps| steps.len())
+            writers(&KeyPrefix("/a/".into()), permissions.iter().copied().cloned().collect()).map(|steps| steps.len())
         };
         let (own, other) = (
             permission("a", Type::Readwrite, "/a/", "/a0"),

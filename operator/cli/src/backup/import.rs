@@ -21,7 +21,7 @@ use super::args::Import;
 use super::destination::{self, Destination, Origin};
 use super::failure::Failure;
 use super::load::about;
-use super::meter::Meter;
+use super::meter::{Meter, SILENT_ETCD, say_if_slow};
 use super::reach::{Here, Purpose, Reach};
 use super::stages::Stages;
 use super::tell;
@@ -96,7 +96,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
         .source()
         .await?
         .with_prefix(args.prefix.clone().unwrap_or_default().into());
-    let cluster = source.preflight().await?.cluster;
+    let cluster = say_if_slow(source.preflight(), SILENT_ETCD).await?.cluster;
     if args.fence && EtcdFence::plan(&source).await?.is_redundant() {
         eprintln!("warning: {FOREIGN_FENCE}");
     }
@@ -167,7 +167,10 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     let (revision, clients) = destination.serve(&reach.keyspace, revision, clients).await?;
     if args.fence {
         // An earlier import may have lifted it when it failed.
-        EtcdFence::plan(&source).await?.raise().await?;
+        let fence = EtcdFence::plan(&source).await?;
+        if !fence.is_redundant() {
+            fence.raise().await?;
+        }
     }
     let clients_started = async {
         if args.watch_source {

@@ -14,6 +14,8 @@ const LINE: Duration = Duration::from_secs(30);
 /// A step that takes longer says what it waits for.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 
+pub(super) const SILENT_ETCD: &str = "waits for the etcd; check whether its address needs https://, and in its log whether it accepts the client certificate";
+
 pub(super) async fn say_if_slow<T>(step: impl Future<Output = T>, text: &str) -> T {
     let mut step = std::pin::pin!(step);
     if let Ok(result) = tokio::time::timeout(SILENCE_MAX, &mut step).await {

@@ -206,8 +206,11 @@ impl Migration<'_> {
             )
             .await?;
         }
+        let was_switching = left.as_ref().is_some_and(|load| load.note.is_some());
         if self.settle(source, left.map(|load| load.id)).await? == Settlement::Switched {
             eprintln!("has finished an interrupted switch");
+        } else if was_switching {
+            eprintln!("has undone an interrupted switch, with its fence or freeze, and begins anew");
         }
         match source {
             MigrationSource::Cluster(from) => self.move_tenant(from).await,

@@ -24,7 +24,7 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 const TARGET_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(in crate::backup) const FOREIGN_FENCE: &str = "the etcd is fenced by another command, and stays so; only if no keyspace serves its keys, \
-     and none is to, run the etcdctl commands that it has printed";
+     and none is to, run the etcdctl commands that were printed when it was fenced";
 
 impl From<FenceError> for Failure {
     fn from(error: FenceError) -> Self {
@@ -65,6 +65,9 @@ fn undo_lines(fence: &EtcdFence) -> String {
 
 /// What to say before the first change: a command that is killed may leave nothing else.
 pub(in crate::backup) fn announcement(fence: &EtcdFence) -> String {
+    if fence.is_redundant() {
+        return "the etcd is fenced already".to_owned();
+    }
     format!(
         "fences the etcd; to undo that, run this with its endpoint and login:\n    {}",
         undo_lines(fence)
@@ -85,10 +88,6 @@ impl FenceGuard {
         let fence = self.fence.get_or_init(|| fence);
         self.lease_keeper
             .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
-        if fence.is_redundant() {
-            meter.say("the etcd is fenced already");
-            return Ok(());
-        }
         meter.say(&announcement(fence));
         raise_checked(fence).await
     }
@@ -110,17 +109,25 @@ impl FenceGuard {
         let has_switched =
             matches!(timeout(TARGET_TIMEOUT, target_state(target)).await, Ok(Ok(state)) if state != *before);
         let is_in_doubt = self.is_switching.get() && !matches!(phase, Some(LoadPhase::Filling | LoadPhase::Cancelled));
-        Some(if fence.is_redundant() {
-            "the etcd was fenced before this command, and stays so".to_owned()
-        } else if has_switched || is_in_doubt {
-            format!(
+        let may_serve = has_switched || is_in_doubt;
+        let lift = async {
+            fence.lift().await.ok()?;
+            fence.has_other_claim().await.ok()
+        };
+        let has_other_claim = if may_serve {
+            None
+        } else {
+            timeout(SOURCE_TIMEOUT, lift).await.ok().flatten()
+        };
+        Some(match has_other_claim {
+            _ if fence.is_redundant() => "the etcd was fenced before this command, and stays so".to_owned(),
+            _ if may_serve => format!(
                 "the etcd stays fenced, because the keyspace may serve; only if it does not, run\n    {}",
                 undo_lines(fence)
-            )
-        } else if let Ok(Ok(())) = timeout(SOURCE_TIMEOUT, fence.lift()).await {
-            "the fence is lifted, and the etcd takes writes again".to_owned()
-        } else {
-            format!("the fence could not be lifted; run\n    {}", undo_lines(fence))
+            ),
+            Some(false) => "the fence is lifted, and the etcd takes writes again".to_owned(),
+            Some(true) => FOREIGN_FENCE.to_owned(),
+            None => format!("the fence could not be lifted; run\n    {}", undo_lines(fence)),
         })
     }
 }

@@ -154,20 +154,21 @@ impl Migration<'_> {
     ) -> Failure {
         loop {
             let sent = *progress.borrow();
-            let load = self
-                .target
-                .report(sent)
-                .await
-                .map(|state| state.load.filter(|load| load.id == sent.load));
+            let state = self.target.report(sent).await;
+            let tenant = state.as_ref().ok().and_then(|state| state.tenant.as_ref());
+            let serves = tenant.is_some_and(|tenant| tenant.keyspace_id == sent.load);
+            let load = state.map(|state| state.load.filter(|load| load.id == sent.load));
             // In other phases the next step finds out, with the cause.
             let is_waiting = matches!(
                 progress.borrow().phase,
                 MoverPhase::Following | MoverPhase::AwaitingQuiet
             );
             if is_waiting && matches!(load, Ok(None)) {
-                return Failure::new(
-                    "the target has dropped the load: it was cancelled, or a member has no room for it",
-                );
+                return Failure::new(if serves {
+                    "the copy was swapped in by hand, and the target serves it; make sure that the source never serves again"
+                } else {
+                    "the target has dropped the load: it was cancelled, or a member has no room for it"
+                });
             }
             let automatic = (!self.args.manual).then(SwitchRequest::default);
             permit.send_replace(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use althing_admin::migration::{MigrationProgress, PreparationAction};
 use althing_admin::staging::{FreezeRequest, StageRequest};
-use althing_admin::tenants::OrderState;
+use althing_admin::tenants::{OrderState, TenantPhase};
 use althing_backup::source::etcd::EtcdSource;
 use althing_backup::source::fence::{EtcdFence, FenceRecord};
 use althing_backup::source::lease_keeper::LeaseKeeper;
@@ -16,6 +16,7 @@ use super::copy::ReadyCopy;
 use super::{Migration, SwitchNote, of_other_source};
 use crate::backup::failure::Failure;
 use crate::backup::import::cutover::{announcement, raise_checked, report_later_writes};
+use crate::backup::meter::{SILENT_ETCD, say_if_slow};
 use crate::backup::reach::Reach;
 use crate::backup::stages::swap_unsaved;
 use crate::backup::tell;
@@ -28,7 +29,7 @@ impl Migration<'_> {
     async fn etcd(&self, from: &Reach) -> Result<EtcdSource, Failure> {
         match from.source().await {
             Err(Error::Unreachable { causes }) => Err(Failure::new(format!(
-                "the etcd accepts no connection; check its address and CA: {}",
+                "the etcd accepts no connection; check its address, and the files of CA, certificate and key: {}",
                 causes.join("; ")
             ))),
             source => Ok(source?.with_prefix(self.args.prefix.clone().unwrap_or_default().into())),
@@ -56,6 +57,17 @@ impl Migration<'_> {
 
     pub(super) async fn import(&self, from: &Reach) -> Result<(), Failure> {
         let (keyspace, state) = (&self.reach.keyspace, self.target.migration().await?);
+        let serves = state
+            .tenant
+            .as_ref()
+            .is_some_and(|tenant| tenant.phase == TenantPhase::Live);
+        if serves && state.loaded_revision > 0 && !self.is_in(&state, OrderState::Done) {
+            return Err(Failure::new(format!(
+                "{keyspace} has had keys: it serves those that were loaded up to revision {}\n  \
+                 if an earlier run of this migration has loaded them, it is complete; otherwise name a new keyspace",
+                state.loaded_revision
+            )));
+        }
         // An order is tried until its mistakes are corrected, and no client may write meanwhile.
         if self.args.order.is_some() && !self.is_in(&state, OrderState::Done) {
             self.close().await?;
@@ -99,7 +111,10 @@ impl Migration<'_> {
     }
 
     async fn take_over(&self, source: &EtcdSource) -> Result<(Revision, MigrationProgress), Failure> {
-        let (keyspace, head) = (&self.reach.keyspace, source.preflight().await?);
+        let (keyspace, head) = (
+            &self.reach.keyspace,
+            say_if_slow(source.preflight(), SILENT_ETCD).await?,
+        );
         if head.keyspace_id.is_some() {
             return Err(Failure::refusal(
                 "the source is no etcd, but a keyspace of Althing\n  name its cluster, with --from-cluster or --from-admin",
@@ -132,10 +147,8 @@ impl Migration<'_> {
                     layout: None,
                 })
                 .await?;
-            if !fence.is_redundant() {
-                eprintln!("{}", announcement(&fence));
-            }
             if self.args.fence {
+                eprintln!("{}", announcement(&fence));
                 self.lease_keeper
                     .get_or_init(|| LeaseKeeper::start(source, work.leases(), work.through()));
             }
