@@ -191,10 +191,7 @@ fn release_scenarios(run: &mut CheckRun, suite: Suite) -> CheckResult {
 
 fn instructions() -> CheckResult {
     let mut bench = Command::new(test_build::binary("althing-bench")?);
-    bench.args(["bench", "instructions", "--check", "--program"]);
-    Ok(run_inherited(
-        bench.arg(test_build::directory().join("examples/fixed_work")),
-    )?)
+    Ok(run_inherited(bench.args(["bench", "instructions", "--check"]))?)
 }
 
 /// Builds and lints them, with the versions of the product's libraries.

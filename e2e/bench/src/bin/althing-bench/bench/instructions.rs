@@ -1,4 +1,4 @@
-//! `cargo xtask bench instructions`, also a check of `cargo xtask ci`.
+//! `cargo xtask bench instructions`, also a check of `cargo xtask long tools`.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -79,15 +79,16 @@ fn refuse_growth(recorded: &Recorded, works: &[Work]) -> Result<()> {
     ))
 }
 
-/// Builds the example as `cargo xtask test` builds it with the tests. So nothing is left to build after these.
+/// Builds the example in a directory of its own. What the tests' build inlines depends on the environment, by up to 15 % of the count.
 fn build_program() -> Result<PathBuf> {
-    let mut cargo = command::linting_cargo();
+    let mut cargo = command::cargo();
     cargo
-        // The whole workspace: with fewer packages, Cargo would give the libraries fewer features, and build them again.
-        .args(["build", "--workspace", "--locked", "--example", PROGRAM])
+        .args(["build", "--package=althing-routing", "--locked", "--example", PROGRAM])
         .arg("--message-format=json-render-diagnostics")
-        // As in CI. Incremental builds have other instructions.
+        .env("CARGO_TARGET_DIR", paths::target().join("instructions"))
         .env("CARGO_INCREMENTAL", "0")
+        // ThinLTO within each crate.
+        .env("CARGO_PROFILE_DEV_LTO", "false")
         .current_dir(paths::checkout())
         .stderr(Stdio::inherit());
     find_program(&run_program(&mut cargo)?, PROGRAM, "example").ok_or_else(|| {
