@@ -39,6 +39,16 @@ pub(crate) fn run(landing: bool) -> Result<()> {
     Ok(())
 }
 
+/// The tutorial's test runs `go get` offline in a new module, which reads more of the module graph than any build.
+fn download_go_client() -> Result<()> {
+    let directory = tempfile::tempdir().map_err(Error::io("create a directory in", &std::env::temp_dir()))?;
+    let client = format!("go.etcd.io/etcd/client/v3@v{}", Binaries::version("etcd"));
+    for arguments in [&["mod", "init", "worker"][..], &["get", &client]] {
+        run_program(command::go().args(arguments).current_dir(&directory))?;
+    }
+    Ok(())
+}
+
 fn install_for_long_checks() -> Result<()> {
     host::install_all()?;
     for target in RUST_TARGETS {
@@ -54,6 +64,7 @@ fn install_for_long_checks() -> Result<()> {
     let mut download = command::go();
     download.args(["mod", "download"]).args(KUBERNETES_MODULES);
     run_program(download.current_dir(paths::checkout().join("e2e/cluster/kubernetes")))?;
+    download_go_client()?;
     let missing = clients::build()?;
     if !missing.is_empty() {
         return Err(Error::refused(
