@@ -271,7 +271,7 @@ pub(super) fn a_cancellation_leaves_the_fence_of_another_migration(family: &str)
             mover.kill().unwrap();
             assert!(put().is_err());
         };
-        // The claims' roles stay.
+        // As by someone who forgets to delete the roles of the claims.
         let lift_by_hand = || {
             bed.old("root", "alarm disarm").unwrap();
             bed.old("root", "role grant-permission a --prefix readwrite /a/")

@@ -3,8 +3,8 @@
 //! A whole etcd gets the alarm `CORRUPT`; `NOSPACE` would let deletions pass. In a shared etcd, the roles lose their right to write
 //! under the prefix. Both go through etcd's log, so a linearizable read afterwards sees every acknowledged write.
 //!
-//! Several commands can rely on one fence. Each leaves its own claim in the etcd, and lifts only what no other claim covers: an
-//! alarm of its own, or a role without users that may read the prefix.
+//! Several commands can rely on one fence. Each leaves a claim in the etcd: an alarm of its own, or a role without users that may
+//! read the prefix. It lifts only what no other claim covers.
 
 use super::Source;
 use super::calls::Calls;
