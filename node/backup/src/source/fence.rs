@@ -5,12 +5,16 @@
 //!
 //! Several commands can rely on one fence. Each leaves a claim in the etcd: an alarm of its own, or a role without users that may
 //! read the prefix. It lifts only what no other claim covers.
+//!
+//! etcd has no transactions over roles. So a command that lifts first adds a role that says so, and then looks for claims; one that
+//! raises first adds its claim, and then waits for such roles to go. At least one of the two sees the other.
 
 use super::Source;
 use super::calls::Calls;
 use super::etcd::EtcdSource;
 use super::prefix::{KeyPrefix, RangeOverlap};
 use crate::BackupError;
+use crate::work::backup::random;
 use althing_admin::text::shell_word;
 use althing_proto::authpb::Permission;
 use althing_proto::authpb::permission::Type;
@@ -23,8 +27,8 @@ use althing_proto::etcdserverpb::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -32,6 +36,10 @@ use tonic::{Code, Status};
 const ALARM_MEMBER: u64 = u64::from_be_bytes(*b"\0althing");
 const CLAIM_MASK: u64 = 0xff_ffff;
 const CLAIM_ROLE_PREFIX: &str = "althing-fence-";
+const LIFTING_ROLE_PREFIX: &str = "althing-unfence-";
+/// Together shorter than the longest freeze.
+const LIFTING_POLL: Duration = Duration::from_millis(100);
+const LIFTING_POLLS_MAX: u32 = 50;
 /// etcd does not look at the permissions of this role.
 const ROOT_ROLE: &str = "root";
 const ROLES_AT_ONCE: usize = 32;
@@ -67,8 +75,6 @@ pub struct FenceRecord {
 pub struct EtcdFence {
     calls: Calls,
     record: FenceRecord,
-    /// Roles that claim a fence which does not stand, because a person has lifted it.
-    stale_claims: Vec<String>,
     is_redundant: bool,
 }
 
@@ -83,6 +89,10 @@ impl FenceRecord {
     fn claim_role(&self) -> Option<String> {
         let claim = self.claim.filter(|_| !self.alarm)?;
         Some(format!("{CLAIM_ROLE_PREFIX}{claim:06x}"))
+    }
+
+    fn lifting_role(&self) -> String {
+        format!("{LIFTING_ROLE_PREFIX}{:06x}", self.claim.unwrap_or_default())
     }
 
     /// The permissions before the fence.
@@ -103,13 +113,6 @@ impl FenceRecord {
     }
 }
 
-fn new_claim() -> Result<u64, FenceError> {
-    let mut bytes = [0; 8];
-    let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| FenceError::Unfit("the system gives no random numbers".to_owned()))?;
-    Ok(u64::from_be_bytes(bytes) & CLAIM_MASK)
-}
-
 /// etcd refuses a change of roles that an earlier try has made.
 fn repeatable<T>(response: Result<T, Status>) -> Result<(), Status> {
     match response {
@@ -118,8 +121,14 @@ fn repeatable<T>(response: Result<T, Status>) -> Result<(), Status> {
     }
 }
 
-fn is_claim_role(role: &str) -> bool {
-    role.starts_with(CLAIM_ROLE_PREFIX)
+/// `roles` are of commands that may be under way, or have been killed.
+fn left_behind(roles: &[RolePermission], what: &str) -> Option<FenceError> {
+    let commands = Vec::from_iter(
+        roles
+            .iter()
+            .map(|(role, _)| format!("\n    etcdctl role delete {role}")),
+    );
+    (!commands.is_empty()).then(|| FenceError::Unfit(format!("{what}, run{}", commands.concat())))
 }
 
 /// Whether the fence of a claim's role ends if this permission is granted.
@@ -159,7 +168,7 @@ impl EtcdFence {
         let head = source.head().await?;
         source.check_progress().await?;
         let mut fence = Self::recorded(source, FenceRecord::default());
-        fence.record.claim = Some(new_claim()?);
+        fence.record.claim = Some(u64::from_be_bytes(random()?) & CLAIM_MASK);
         let permissions = fence.call(|| fence.permissions()).await?;
         let unfit = |why: &str| FenceError::Unfit(why.to_owned());
         if head.keyspace_id.is_some() {
@@ -168,12 +177,14 @@ impl EtcdFence {
         if source.is_shared() {
             let permissions =
                 permissions.ok_or_else(|| unfit("its authentication is off, so only all its keys can be"))?;
-            let (claims, others): (Vec<_>, _) = permissions.into_iter().partition(|(role, _)| is_claim_role(role));
-            let writers = writers(&fence.calls.prefix, others).map_err(FenceError::Unfit)?;
-            let stale = claims
+            let (mut claims, others): (Vec<_>, _) = permissions
                 .into_iter()
-                .filter(|claim| writers.iter().any(|writer| covers(claim, writer)));
-            fence.stale_claims = stale.map(|(role, _)| role).collect();
+                .partition(|(role, _)| role.starts_with(CLAIM_ROLE_PREFIX) || role.starts_with(LIFTING_ROLE_PREFIX));
+            let writers = writers(&fence.calls.prefix, others).map_err(FenceError::Unfit)?;
+            // Such a claim would keep this fence from being lifted. Its command may be about to rely on it.
+            claims.retain(|claim| writers.iter().any(|writer| covers(claim, writer)));
+            let what = "the prefix takes writes, but another command has begun to raise or lift a fence there; if none runs any more";
+            left_behind(&claims, what).map_or(Ok(()), Err)?;
             fence.is_redundant = writers.is_empty();
             let row = |(role, old): RolePermission| (role, old.perm_type, old.key, old.range_end);
             fence.record.permissions = writers.into_iter().map(row).collect();
@@ -198,7 +209,6 @@ impl EtcdFence {
             calls: source.calls.clone(),
             is_redundant: !record.alarm && record.permissions.is_empty(),
             record,
-            stale_claims: Vec::new(),
         }
     }
 
@@ -225,7 +235,7 @@ impl EtcdFence {
         }))
     }
 
-    /// Whether another command relies on it, so that [`Self::lift`] leaves writes stopped.
+    /// Whether another command relies on it, so that it stays after [`Self::lift`].
     ///
     /// # Errors
     /// If the etcd refuses.
@@ -266,22 +276,14 @@ impl EtcdFence {
     /// Stops the writes.
     ///
     /// # Errors
-    /// If the etcd refuses. Some of them may be stopped then.
+    /// If the etcd refuses, or another command does not finish lifting a fence. Some of them may be stopped then.
     pub async fn raise(&self) -> Result<(), FenceError> {
         if let Some(member) = self.record.alarm_member() {
             self.call(|| self.alarm(AlarmAction::Activate, member)).await?;
         }
         if let Some(role) = self.record.claim_role() {
-            let permission = Permission {
-                perm_type: Type::Read.into(),
-                key: self.calls.prefix.start(),
-                range_end: self.calls.prefix.end(),
-            };
-            self.call(|| self.add_role(role.clone())).await?;
-            self.call(|| self.grant((role.clone(), permission.clone()))).await?;
-        }
-        for role in &self.stale_claims {
-            self.call(|| self.delete_role(role.clone())).await?;
+            self.mark_prefix(&role).await?;
+            self.await_lifts().await?;
         }
         for writer in self.record.writers() {
             self.call(|| self.make_read_only(writer.clone())).await?;
@@ -297,13 +299,55 @@ impl EtcdFence {
         if let Some(member) = self.record.alarm_member() {
             self.call(|| self.alarm(AlarmAction::Deactivate, member)).await?;
         }
+        let lifting = (!self.record.permissions.is_empty()).then(|| self.record.lifting_role());
+        if let Some(role) = &lifting {
+            self.mark_prefix(role).await?;
+        }
         if let Some(role) = self.record.claim_role() {
             self.call(|| self.delete_role(role.clone())).await?;
         }
         for writer in self.unclaimed_writers().await? {
             self.call(|| self.grant(writer.clone())).await?;
         }
+        if let Some(role) = &lifting {
+            self.call(|| self.delete_role(role.clone())).await?;
+        }
         Ok(())
+    }
+
+    /// Adds a role without users that may read the prefix.
+    async fn mark_prefix(&self, role: &str) -> Result<(), FenceError> {
+        let permission = Permission {
+            perm_type: Type::Read.into(),
+            key: self.calls.prefix.start(),
+            range_end: self.calls.prefix.end(),
+        };
+        self.call(|| self.add_role(role.to_owned())).await?;
+        self.call(|| self.grant((role.to_owned(), permission.clone()))).await
+    }
+
+    /// The permissions of the roles whose names begin so.
+    async fn marks(&self, kind: &str) -> Result<Vec<RolePermission>, FenceError> {
+        let mut roles = self.call(|| self.roles()).await?;
+        roles.retain(|role| role.starts_with(kind));
+        self.call(|| self.permissions_of(roles.clone())).await
+    }
+
+    /// Waits for the commands that may have looked for claims before this one's was there.
+    async fn await_lifts(&self) -> Result<(), FenceError> {
+        let what =
+            "another command has begun to lift a fence of the prefix; run that one again, or if it is gone for good";
+        let mut polls = 0;
+        loop {
+            let mut lifts = self.marks(LIFTING_ROLE_PREFIX).await?;
+            lifts.retain(|(_, mark)| self.calls.prefix.overlap(&mark.key, &mark.range_end) != RangeOverlap::Outside);
+            match left_behind(&lifts, what) {
+                None => return Ok(()),
+                Some(error) if polls >= LIFTING_POLLS_MAX => return Err(error),
+                Some(_) => polls += 1,
+            }
+            tokio::time::sleep(LIFTING_POLL).await;
+        }
     }
 
     async fn call<T, F: Future<Output = Result<T, Status>>>(&self, call: impl Fn() -> F) -> Result<T, FenceError> {
@@ -315,9 +359,8 @@ impl EtcdFence {
         if self.record.permissions.is_empty() {
             return Ok(Vec::new());
         }
-        let (mut roles, own) = (self.call(|| self.roles()).await?, self.record.claim_role());
-        roles.retain(|role| is_claim_role(role) && Some(role) != own.as_ref());
-        let claims = self.call(|| self.permissions_of(roles.clone())).await?;
+        let (mut claims, own) = (self.marks(CLAIM_ROLE_PREFIX).await?, self.record.claim_role());
+        claims.retain(|(role, _)| Some(role) != own.as_ref());
         let is_unclaimed = |writer: &RolePermission| !claims.iter().any(|claim| covers(claim, writer));
         Ok(self.record.writers().filter(is_unclaimed).collect())
     }

@@ -710,7 +710,7 @@ pub(super) fn is_due(last: u64, every: u64, now: u64) -> bool {
     last.abs_diff(now) >= every
 }
 
-fn random<const BYTES: usize>() -> Result<[u8; BYTES], BackupError> {
+pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], BackupError> {
     let mut bytes = [0; BYTES];
     match SystemRandom::new().fill(&mut bytes) {
         Ok(()) => Ok(bytes),
