@@ -121,7 +121,8 @@ sections:
       NoCommonCA: The tenant's clients would not accept the target's certificates.
       AwaitingSwitch: "The copy follows its source, and waits for `spec.switch: Automatic`."
       SourceInUse: The switch waits, because an etcd without a fence is still written to.
-      LaterWrites: Keys have changed in the etcd after the switch.
+      LaterWrites: Keys have changed in the etcd after the switch, or the source of a move has served beside its target.
+      SourceUnreachable: The target serves, but the source does not answer, and may still have the tenant.
       SourceUnwatched: The keys have arrived, but nothing watches the etcd for later writes.
       Moved: The tenant has left for another cluster. On a layout, that cluster is silent or lacks it.
   - title: Steps and Events

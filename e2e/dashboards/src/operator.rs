@@ -276,7 +276,7 @@ fn migrations() -> Row {
             graph(
                 "Migrations by phase",
                 Unit::Count,
-                "In `Following`, a migration is ready to switch. In `Switching`, its tenant cannot write.",
+                "In `Following`, a migration is ready to switch. In `Switching`, its tenant cannot write until the target serves.",
                 &[(
                     "count by (phase) (max by (namespace, migration, phase) (althing_migration_copied_bytes{CHOSEN}))",
                     "{{phase}}",

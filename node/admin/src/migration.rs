@@ -9,12 +9,15 @@
 //! 5. The target swaps the load in. The source hears of it ([`DepartureAction::Confirm`]), and drops its keys.
 //!
 //! Whoever finds a prepared load asks the source to [`DepartureAction::Thaw`]. The response says whether to swap or to release it.
+//! If the source is lost, a person may swap the load in. So a source that returns much later stays closed until it is told the
+//! [`Departure::settlement`].
+//!
 //! An etcd decides nothing. So its load is prepared before the fence is raised, and aborted before that is lifted.
 //!
 //! The leader of the meta group serves these paths. Each call may be repeated, and responds with the [`MigrationState`].
 
 use crate::KeyspaceRequest;
-use crate::tenants::{Order, TenantInfo};
+use crate::tenants::{Order, TenantInfo, parse_state_id};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -29,7 +32,7 @@ pub const PROGRESS_PATH: &str = "/v1/keyspaces/{name}/migration/progress";
 /// `PUT`, at the target: a [`SwitchRequest`]. It holds for [`SWITCH_SECONDS`].
 pub const SWITCH_PATH: &str = "/v1/keyspaces/{name}/migration/switch";
 
-/// After this time the source thaws a tenant that it has not handed over.
+/// After this time the source thaws a tenant that it has not handed over, unless it was lost meanwhile.
 pub const FREEZE_SECONDS_MAX: u64 = 10;
 /// So that no switch begins long after the caller who redirects the clients has gone.
 pub const SWITCH_SECONDS: u64 = 3;
@@ -72,6 +75,24 @@ pub struct Departure {
     pub operation: u64,
     /// How far it is.
     pub phase: DeparturePhase,
+}
+
+impl Departure {
+    /// What to tell the source, given a state of the target that was read after this. `None` while the load is under way.
+    #[must_use]
+    pub fn settlement(&self, target: &MigrationState) -> Option<DepartureAction> {
+        let (_, load) = parse_state_id(&self.to).filter(|(cluster, _)| *cluster == target.cluster)?;
+        let is_under_way = target.load.as_ref().is_some_and(|present| present.id == load);
+        let tenant = target.tenant.as_ref().filter(|tenant| tenant.uid == self.uid);
+        let arrived_as = tenant.map(|tenant| tenant.keyspace_id).filter(|id| *id >= load);
+        match (self.phase, arrived_as) {
+            (DeparturePhase::Frozen, None) if !is_under_way => Some(DepartureAction::Thaw(self.operation)),
+            // A later keyspace may be an older backup, for which the source's keys must not go.
+            (DeparturePhase::Frozen, Some(id)) if id == load => Some(DepartureAction::HandOver(self.operation)),
+            (DeparturePhase::HandedOver, Some(_)) => Some(DepartureAction::Confirm(self.operation)),
+            _ => None,
+        }
+    }
 }
 
 /// How far a [`Departure`] is.
@@ -195,4 +216,48 @@ pub struct SwitchRequest {
     /// The tenant's port at the target; absent: the one that it has.
     #[serde(default)]
     pub port: Option<u16>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DepartureAction::{Confirm, HandOver, Thaw};
+    use super::DeparturePhase::{Frozen, HandedOver, Moved};
+    use super::*;
+
+    #[test]
+    fn a_source_thaws_only_if_its_target_has_neither_the_load_nor_the_tenant() {
+        for (phase, cluster, load, tenant, action) in [
+            (Frozen, "00000000000000b2", None, None, Some(Thaw(9))),
+            (Frozen, "00000000000000b2", Some(6), Some(("other", 5)), Some(Thaw(9))),
+            (Frozen, "00000000000000b2", Some(5), None, None),
+            (Frozen, "00000000000000c3", None, None, None),
+            (Frozen, "00000000000000b2", None, Some(("u", 5)), Some(HandOver(9))),
+            (Frozen, "00000000000000b2", None, Some(("u", 6)), None),
+            (HandedOver, "00000000000000b2", Some(5), Some(("u", 4)), None),
+            (HandedOver, "00000000000000b2", None, Some(("u", 6)), Some(Confirm(9))),
+            (Moved, "00000000000000b2", None, Some(("u", 5)), None),
+        ] {
+            let departure = Departure {
+                uid: "u".to_owned(),
+                to: "00000000000000b2-5".to_owned(),
+                operation: 9,
+                phase,
+                ..Departure::default()
+            };
+            let target = MigrationState {
+                cluster: cluster.to_owned(),
+                load: load.map(|id| IncomingLoad {
+                    id,
+                    ..IncomingLoad::default()
+                }),
+                tenant: tenant.map(|(uid, keyspace_id)| TenantInfo {
+                    uid: uid.to_owned(),
+                    keyspace_id,
+                    ..TenantInfo::default()
+                }),
+                ..MigrationState::default()
+            };
+            assert_eq!(departure.settlement(&target), action, "{phase:?} {target:?}");
+        }
+    }
 }

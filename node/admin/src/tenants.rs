@@ -53,7 +53,7 @@ pub struct TenantList {
     pub tenants: Vec<TenantInfo>,
     /// Also those of names that no tenant has now.
     pub orders: Vec<Order>,
-    /// Tenants that were handed over to another cluster.
+    /// Tenants that were handed over to another cluster, and frozen ones that stay closed until their target was asked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub departures: Vec<Departure>,
 }

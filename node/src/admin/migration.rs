@@ -118,6 +118,39 @@ fn unknown_action() -> ApiError {
     refuse(ProblemReason::Invalid, "this release does not know the action")
 }
 
+fn is_frozen(departure: &DepartureRecord) -> bool {
+    departure.state == DepartureState::Frozen
+}
+
+fn unsealed(name: &str, error: &KeyspaceError) -> ApiError {
+    refuse(
+        ProblemReason::Unavailable,
+        format!("the shards of keyspace {name:?} do not stop: {error}"),
+    )
+}
+
+/// Has the shards that this operation keeps frozen refuse reads too.
+pub(super) async fn close_departing(context: &Context, name: &str, operation: u64) -> Result<(), ApiError> {
+    let closing = context.update(&|map| Ok(map.close_departure(name, operation))).await?;
+    let departure = closing.tenants().departure(name)?;
+    let Some(frozen) = departure.filter(|frozen| is_frozen(frozen) && frozen.operation == operation) else {
+        return Ok(());
+    };
+    let present = context.present_map().await?;
+    let table = present.table(frozen.id);
+    let table = table.ok_or_else(|| unsealed(name, &KeyspaceError::Stopped))?;
+    KeyspaceRouter::new(frozen.id, &context.layer)
+        .close_frozen(table, operation)
+        .await
+        .map_err(|error| unsealed(name, &error))?;
+    tracing::info!(
+        keyspace = name,
+        to = frozen.to_name,
+        "a tenant is closed for its handover"
+    );
+    Ok(())
+}
+
 /// The tenant of a name, its departure, and the load that is to get the name
 #[utoipa::path(get, path = STATE_PATH,
     params(("name" = String, Path, description = "name of the keyspace")), responses(
@@ -180,57 +213,26 @@ pub(super) async fn depart(
     Path(name): Path<String>,
     Json(action): Json<DepartureAction>,
 ) -> StateResponse {
-    let is_frozen = |departure: &DepartureRecord| departure.state == DepartureState::Frozen;
-    let unsealed = |error: KeyspaceError| {
-        refuse(
-            ProblemReason::Unavailable,
-            format!("the shards of keyspace {name:?} do not stop: {error}"),
-        )
-    };
     let updated = match action {
         DepartureAction::Freeze { from, to, to_name } => {
             let updated = context
-                .update(&|map| map.begin_departure(&name, &from, &to, &to_name))
+                .update(&|map| map.begin_departure_at(&name, &from, &to, &to_name, Some(wall_seconds())))
                 .await?;
             if let Some(frozen) = updated.tenants().departure(&name)?.filter(is_frozen) {
                 // With every shard that the keyspace has by now.
                 let present = context.present_map().await?;
-                let table = present
-                    .table(frozen.id)
-                    .ok_or(KeyspaceError::Stopped)
-                    .map_err(unsealed)?;
+                let table = present.table(frozen.id);
+                let table = table.ok_or_else(|| unsealed(&name, &KeyspaceError::Stopped))?;
                 KeyspaceRouter::new(frozen.id, &context.layer)
                     .seal(table, frozen.operation | FREEZE_BIT)
                     .await
-                    .map_err(unsealed)?;
+                    .map_err(|error| unsealed(&name, &error))?;
             }
             updated
         }
         DepartureAction::HandOver(operation) => {
-            let closing = context.update(&|map| Ok(map.close_departure(&name, operation))).await?;
-            if let Some(frozen) = closing
-                .tenants()
-                .departure(&name)?
-                .filter(|frozen| is_frozen(frozen) && frozen.operation == operation)
-            {
-                let present = context.present_map().await?;
-                let table = present
-                    .table(frozen.id)
-                    .ok_or(KeyspaceError::Stopped)
-                    .map_err(unsealed)?;
-                KeyspaceRouter::new(frozen.id, &context.layer)
-                    .close_frozen(table, operation)
-                    .await
-                    .map_err(unsealed)?;
-                tracing::info!(
-                    keyspace = name,
-                    to = frozen.to_name,
-                    "a tenant is closed for its handover"
-                );
-                context.update(&|map| Ok(map.hand_over(&name, operation))).await?
-            } else {
-                closing
-            }
+            close_departing(&context, &name, operation).await?;
+            context.update(&|map| Ok(map.hand_over(&name, operation))).await?
         }
         DepartureAction::Thaw(operation) => context.update(&|map| Ok(map.thaw_departure(&name, operation))).await?,
         DepartureAction::Confirm(operation) => {

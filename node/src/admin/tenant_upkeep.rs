@@ -4,23 +4,23 @@
 use super::Context;
 use super::error::ApiError;
 use super::layout::check_leads;
-use super::migration::MoverMessages;
+use super::migration::{MoverMessages, close_departing};
 use super::tenants::close_deleted;
 use crate::clock::wall_seconds;
 use althing_admin::migration;
 use althing_admin::staging::{EXPIRY_SECONDS, FREEZE_SECONDS_MAX, RENEW_SECONDS};
 use althing_raft::ids::Now;
 use althing_shard::map::KeyspaceId;
-use althing_shard::meta::tenants::{TenantChange, TenantMap};
+use althing_shard::meta::tenants::{DepartureRecord, TenantChange, TenantMap};
 use futures::StreamExt;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A load that has not been renewed for so long gives way to another, and loses its freeze.
 pub(super) const IDLE_AFTER: Duration = Duration::from_secs(4 * RENEW_SECONDS);
-/// Deleted tenants that are being closed at a time.
+/// Tenants that one loop closes at a time.
 const CLOSES_MAX: usize = 32;
 
 /// When each load was last heard of. A new leader counts from its first look, so no clocks are compared.
@@ -51,7 +51,11 @@ impl LoadRenewals {
 /// Runs until the task is aborted.
 pub(crate) async fn run(context: Context) {
     // Side by side, so that lost shards of a deleted tenant prolong no freeze.
-    tokio::join!(expire_loads(&context), finish_deletions(&context));
+    tokio::join!(
+        expire_loads(&context),
+        close_departures_in_doubt(&context),
+        finish_deletions(&context)
+    );
 }
 
 /// Makes a change, unless it is empty by the cached map: an idle cluster then sends no message for it. The next round repeats a failed one.
@@ -72,6 +76,39 @@ fn new_token() -> Option<String> {
     Some(format!("{:032x}", u128::from_le_bytes(bytes)))
 }
 
+fn frozen_departures(map: TenantMap<'_>) -> Vec<DepartureRecord> {
+    let frozen = map.state().keyspaces.values().filter(|record| record.frozen.is_some());
+    frozen.filter_map(|record| map.departure(&record.name).ok()?).collect()
+}
+
+/// Their targets may serve, so they must not answer reads.
+async fn close_departures_in_doubt(context: &Context) {
+    let mut closed: BTreeSet<u64> = BTreeSet::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if check_leads(context).is_err() {
+            continue;
+        }
+        let mut in_doubt = frozen_departures(context.tenants(&context.shard_maps.current()));
+        in_doubt.retain(|departure| departure.is_in_doubt(wall_seconds()));
+        let before = &closed;
+        let close = |departure: DepartureRecord| async move {
+            let (keyspace, operation) = (&departure.keyspace, departure.operation);
+            if !before.contains(&operation) {
+                close_departing(context, keyspace, operation).await.ok()?;
+                tracing::warn!(
+                    keyspace,
+                    to = departure.to_name,
+                    "the target of an interrupted move may serve, so its tenant stays closed until the migration runs again"
+                );
+            }
+            Some(operation)
+        };
+        let closes = futures::stream::iter(in_doubt).map(close).buffer_unordered(CLOSES_MAX);
+        closed = closes.filter_map(std::future::ready).collect().await;
+    }
+}
+
 async fn expire_loads(context: &Context) {
     let mut frozen_since: BTreeMap<u64, Now> = BTreeMap::new();
     loop {
@@ -89,14 +126,18 @@ async fn expire_loads(context: &Context) {
         let map = context.tenants(&cached);
         context.renewals.all().retain(|id, _| map.load(*id).is_ok());
         context.renewals.movers.retain(|id| map.load(id).is_ok());
-        let frozen = map.state().keyspaces.values().filter(|record| record.frozen.is_some());
-        for departure in Vec::from_iter(frozen.filter_map(|record| map.departure(&record.name).ok()?)) {
+        for departure in frozen_departures(map) {
             let (keyspace, operation) = (&departure.keyspace, departure.operation);
             let since = *frozen_since
                 .entry(operation)
                 .or_insert(before.get(&operation).copied().unwrap_or(now));
             let is_over = now.since(since).as_secs() >= migration::FREEZE_SECONDS_MAX;
-            if is_over && update(context, &|map| map.thaw_departure(keyspace, operation)).await {
+            if is_over
+                && update(context, &|map| {
+                    map.expire_departure(keyspace, operation, wall_seconds())
+                })
+                .await
+            {
                 tracing::warn!(keyspace, "the freeze of a migration has expired");
             }
         }

@@ -168,7 +168,7 @@ pub(super) async fn tenants(
     list.orders = present.tenants.orders().filter(is_wanted).map(order).collect();
     list.departures = map
         .departures()
-        .filter(|departure| departure.state != DepartureState::Frozen)
+        .filter(|departure| departure.state != DepartureState::Frozen || departure.is_in_doubt(wall_seconds()))
         .map(super::migration::departure)
         .collect();
     Ok(Json(list))

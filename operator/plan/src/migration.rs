@@ -1,12 +1,15 @@
 //! Plans one `KeyspaceMigration`. Its order in the target cluster says whether it has switched, so the status may be lost at any time.
 
 use althing_admin::migration::{DeparturePhase, IncomingLoad, MigrationState, MoverPhase};
-use althing_admin::tenants::{OrderState, parse_state_id, state_id};
+use althing_admin::tenants::{OrderState, TenantPhase, parse_state_id, state_id};
 use althing_crds::MigrationPhase;
 
 use crate::backup::run::JobSeen;
 use crate::layout::Obstacle;
 use crate::{ConditionKind, ConditionState, ConditionStatus, Reason};
+
+/// For which a source keeps a tenant that it has served beside the target.
+pub const TWIN_GRACE_SECONDS: u64 = 30 * 86_400;
 
 /// The observed state.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +31,10 @@ pub struct MigrationObserved {
     pub target: Option<MigrationState>,
     /// The same for a source that is a cluster.
     pub source: Option<MigrationState>,
+    /// Whether the source's `RaftCluster` exists, and is not being deleted.
+    pub is_source_declared: bool,
+    /// Whether the source has served the tenant beside the target.
+    pub had_twin: bool,
     /// Whether the layout still means the source.
     pub is_layout_at_source: bool,
     /// `None`: there is none.
@@ -54,6 +61,10 @@ pub enum MigrationStep {
     Swap(u32),
     /// Have the layout follow its tenant.
     Redirect,
+    /// Have the source end this freeze by a handover: a person has swapped its load in.
+    HandOver(u64),
+    /// Delete the tenant in the source, which had thawed it before a person swapped its load in.
+    DeleteTwin,
     /// Tell the source that the tenant of this freeze has arrived.
     Confirm(u64),
     /// Have a Job that finishes or undoes a switch that has begun.
@@ -179,6 +190,12 @@ impl MigrationObserved {
         let told = if self.is_in_place {
             let message = "the tenant was in spec.toCluster already, so this migration has moved nothing; delete it";
             state(Reason::Complete, message, false)
+        } else if self.had_twin {
+            let message = format!(
+                "the tenant has moved, but the source had gone on serving it, so writes may have stayed behind. The source has deleted it, and keeps its keys for {} days",
+                TWIN_GRACE_SECONDS / 86_400
+            );
+            state(Reason::LaterWrites, message, true)
         } else if self.is_move {
             let message = "the tenant has moved; check that a backup schedule of its new cluster covers it, set the layout's spec.clusterRef.name, and delete this migration";
             state(Reason::Complete, message, false)
@@ -189,6 +206,53 @@ impl MigrationObserved {
             step: self.deleting.then_some(MigrationStep::Release),
             phase: Some(MigrationPhase::Complete),
             state: told,
+        }
+    }
+
+    /// The UID and phase of the tenant in the source, if the target serves it and the source has not let it go.
+    #[must_use]
+    pub fn twin(&self) -> Option<(&str, TenantPhase)> {
+        let (source, served) = (self.source.as_ref()?, self.target.as_ref()?.tenant.as_ref()?);
+        let kept = source.tenant.as_ref().filter(|kept| kept.uid == served.uid)?;
+        let has_left = matches!(&source.departure, Some(left) if left.phase != DeparturePhase::Frozen);
+        (served.phase == TenantPhase::Live && !has_left).then_some((&kept.uid, kept.phase))
+    }
+
+    /// The plan once its order is done. A move ends only when the source can serve the tenant no more.
+    fn arrived(&self, target: &MigrationState) -> MigrationPlan {
+        let has_arrived = |to: &str| {
+            parse_state_id(to).is_some_and(|(cluster, id)| {
+                cluster == target.cluster && target.load.as_ref().is_none_or(|load| load.id != id)
+            })
+        };
+        let departure = self.source.as_ref().and_then(|source| source.departure.as_ref());
+        let departure = departure.filter(|departure| has_arrived(&departure.to));
+        let is_kept = self.twin().is_some_and(|(_, phase)| phase == TenantPhase::Live);
+        let step = match departure.map(|departure| (departure.phase, departure.operation)) {
+            // A later migration may have brought the tenant back.
+            _ if self.is_layout_at_source && target.departure.is_none() && target.tenant.is_some() => {
+                MigrationStep::Redirect
+            }
+            Some((DeparturePhase::HandedOver, operation)) => MigrationStep::Confirm(operation),
+            Some((DeparturePhase::Frozen, operation)) if is_kept => MigrationStep::HandOver(operation),
+            _ if is_kept => MigrationStep::DeleteTwin,
+            _ if self.source.is_none() && self.is_source_declared => {
+                let message = "the target serves the tenant. This migration ends once the source answers, and has let the tenant go; if it is lost for good, delete its RaftCluster";
+                return MigrationPlan::new(
+                    Some(MigrationPhase::Switching),
+                    state(Reason::SourceUnreachable, message, false),
+                );
+            }
+            _ => return self.completed(),
+        };
+        MigrationPlan {
+            step: Some(step),
+            phase: Some(MigrationPhase::Switching),
+            state: state(
+                Reason::Running,
+                "the target has the tenant, and its Service follows",
+                false,
+            ),
         }
     }
 
@@ -214,26 +278,7 @@ impl MigrationObserved {
         let departure = self.source.as_ref().and_then(|source| source.departure.as_ref());
         let handed = departure.filter(|departure| departure.phase == DeparturePhase::HandedOver);
         match self.outcome() {
-            Some(OrderState::Done) => {
-                let has_arrived = |to: &str| {
-                    parse_state_id(to).is_some_and(|(cluster, id)| {
-                        cluster == target.cluster && target.load.as_ref().is_none_or(|load| load.id != id)
-                    })
-                };
-                // A later migration may have brought the tenant back.
-                let step = if self.is_layout_at_source && target.departure.is_none() && target.tenant.is_some() {
-                    MigrationStep::Redirect
-                } else if let Some(handed) = handed.filter(|handed| has_arrived(&handed.to)) {
-                    MigrationStep::Confirm(handed.operation)
-                } else {
-                    return self.completed();
-                };
-                return plan(
-                    Some(step),
-                    MigrationPhase::Switching,
-                    running("the target has the tenant, and its Service follows"),
-                );
-            }
+            Some(OrderState::Done) => return self.arrived(target),
             None if self.is_repeated && self.is_move => {
                 let message = "a migration of this name has been carried out before; delete this one, and to move the tenant again, choose another name";
                 return plan(
@@ -400,6 +445,40 @@ mod tests {
                 ..MigrationObserved::default()
             };
             assert_eq!(observed.plan().state.reason, reason.word());
+        }
+    }
+
+    #[test]
+    fn a_move_that_was_swapped_in_by_hand_ends_once_its_source_serves_no_more() {
+        let tenant = |uid: &str, phase: &str| json!({"uid": uid, "name": "blue", "keyspaceId": 5, "phase": phase});
+        let frozen = json!({"keyspace": "blue", "uid": "u", "to": state_id(TARGET, 5), "toName": "", "operation": 9, "phase": "Frozen"});
+        let (live, orders) = (
+            tenant("u", "Live"),
+            [json!({"keyspace": "blue", "id": "", "holder": "", "state": "Done"})],
+        );
+        for (source, is_source_declared, served, step) in [
+            (Value::Null, true, &live, None),
+            (Value::Null, false, &live, Some(Release)),
+            (
+                json!({"tenant": live, "departure": frozen}),
+                true,
+                &live,
+                Some(HandOver(9)),
+            ),
+            (json!({"tenant": live}), true, &live, Some(DeleteTwin)),
+            (json!({"tenant": tenant("u", "Deleted")}), true, &live, Some(Release)),
+            (json!({"tenant": tenant("other", "Live")}), true, &live, Some(Release)),
+            // It has moved back.
+            (json!({"tenant": live}), true, &tenant("u", "Deleted"), Some(Release)),
+        ] {
+            let observed = MigrationObserved {
+                deleting: true,
+                is_source_declared,
+                target: from_value(json!({"cluster": TARGET, "orders": orders, "tenant": served})).unwrap(),
+                source: from_value(source).unwrap(),
+                ..MigrationObserved::default()
+            };
+            assert_eq!(observed.plan().step, step, "{observed:?}");
         }
     }
 

@@ -49,6 +49,7 @@ reasons! {
     NoBackup, Idle, BackupFailed, FollowFailed, TestFailed, Restoring, RestoreFailed, SharedLocation,
     // Migrations
     LayoutNotFound, NoCommonCA, AwaitingSwitch, SourceInUse, LaterWrites, Moved, AnotherMigration, SourceUnwatched,
+    SourceUnreachable,
 }
 
 impl Reason {

@@ -21,6 +21,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use althing_admin::KeyspaceStatus;
+use althing_admin::migration::DeparturePhase;
+use althing_admin::tenants::TenantPhase;
 use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
 use althing_crds::{InvalidResource, TlsMode, ValidatedLayout, names};
 use althing_plan::layout::ownership::{LayoutClaim, rivals, taken};
@@ -173,6 +175,9 @@ async fn run_stages(
         return Ok(NextTurn::Soon);
     }
     if let Some(left) = snapshot.tenants.departure(&layout.keyspace) {
+        if left.phase == DeparturePhase::Frozen {
+            return relocation::settle_freeze(context, &raw, record, &snapshot, left).await;
+        }
         return relocation::follow(context, &raw, record, shared, &left.to_name, Some(left)).await;
     }
     // A snapshot from before a new layout may still list the name's deleted tenant, whose credentials the layout would take.
@@ -180,11 +185,12 @@ async fn run_stages(
     if is_unbound && snapshot.began < first_read && snapshot.tenants.named(&layout.keyspace).is_some() {
         return Ok(NextTurn::Soon);
     }
-    // It would create an empty twin of a tenant that has moved.
+    // It would create an empty twin of a tenant that has moved, or bring a deleted one back.
+    let named = snapshot.tenants.named(&layout.keyspace);
     if is_unbound
         && raw.spec.service.is_some()
         && !layout.deleting
-        && snapshot.tenants.named(&layout.keyspace).is_none()
+        && named.is_none_or(|tenant| tenant.phase == TenantPhase::Deleted)
         && let Some(message) = relocation::tenant_elsewhere(context, &raw)
     {
         status::write(

@@ -271,12 +271,15 @@ pub(super) fn a_cancellation_leaves_the_fence_of_another_migration(family: &str)
             mover.kill().unwrap();
             assert!(put().is_err());
         };
-        // As by someone who forgets to delete the roles of the claims.
+        // As by someone who forgets to delete the roles of the claims, and is told so.
         let lift_by_hand = || {
             bed.old("root", "alarm disarm").unwrap();
             bed.old("root", "role grant-permission a --prefix readwrite /a/")
                 .unwrap();
             put().unwrap();
+            if !prefix.is_empty() {
+                follow_refusal(&bed, &mut migrate("refused", "--fence"));
+            }
         };
         kill_in_switch("killed");
         if is_lifted_by_hand {
@@ -292,8 +295,45 @@ pub(super) fn a_cancellation_leaves_the_fence_of_another_migration(family: &str)
         kill_in_switch("alone");
         run(&mut migrate("alone", "--cancel")).unwrap();
         put().unwrap();
-        assert!(!bed.old("root", "role list").unwrap().contains("althing-fence"));
+        assert!(!bed.old("root", "role list").unwrap().contains("althing-"));
     }
+}
+
+/// Runs the `etcdctl` commands that a refusal names.
+fn follow_refusal(bed: &Bed, migrate: &mut Command) {
+    let refusal = run(migrate).unwrap_err().to_string();
+    let lines = refusal.lines().filter_map(|line| line.trim().strip_prefix("etcdctl "));
+    let lines = Vec::from_iter(lines.filter(|line| line.starts_with("role delete althing-")));
+    assert!(!lines.is_empty(), "{refusal}");
+    lines.into_iter().for_each(|line| drop(bed.old("root", line).unwrap()));
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+fn kept_no_migration_relies_on_a_fence_that_another_is_lifting() {
+    let bed = Bed::start("etcd");
+    bed.old("a", "put /a/key v").unwrap();
+    let root = |line: &str| bed.old("root", line).unwrap();
+    // The other has found no claim, and is about to grant.
+    root("role grant-permission a --prefix read /a/");
+    root("role add althing-unfence-000001");
+    root("role grant-permission althing-unfence-000001 --prefix read /a/");
+    let migrate = || bed.load("migrate --keyspace=blue --prefix=/a/ --from", "root", "--fence");
+    let mover = Background::start(&mut migrate(), &bed.folder.path().join("mover")).unwrap();
+    wait_until("it has its claim", LIMIT, || {
+        let has_claim = root("role list").contains("althing-fence-");
+        has_claim.then_some(()).ok_or_else(|| mover.log())
+    })
+    .unwrap();
+    root("role grant-permission a --prefix readwrite /a/");
+    root("role delete althing-unfence-000001");
+    await_line(&mover, "this run has switched nothing");
+
+    root("role grant-permission a --prefix read /a/");
+    root("role add althing-unfence-000002");
+    root("role grant-permission althing-unfence-000002 --prefix read /a/");
+    follow_refusal(&bed, &mut migrate());
+    run(&mut migrate()).unwrap();
 }
 
 #[test]
@@ -410,4 +450,8 @@ fn kept_a_copy_whose_source_is_lost_in_the_switch_can_be_accepted() {
         .unwrap()
         .contains("kept")
     );
+    let repeated = run(Command::new(&bed.cli).args(line.split(' ')))
+        .unwrap_err()
+        .to_string();
+    assert!(repeated.contains("both clusters have tenant"), "{repeated}");
 }

@@ -132,6 +132,10 @@ impl Site {
         self.process(pod).inspect(|id| id.kill().unwrap()).is_some()
     }
 
+    pub(crate) fn signal(&self, pod: &str, signal: Signal) {
+        self.process(pod).unwrap().signal(signal).unwrap();
+    }
+
     /// All other sequences lose it too.
     pub(crate) fn kill_api_server(&self) {
         self.platform.is_kill_due.store(true, Ordering::Relaxed);
@@ -147,7 +151,7 @@ impl Site {
     /// Stops the operator in order, and starts no other.
     pub(crate) fn stop_operator(&self) {
         *self.installed.lock().unwrap() = None;
-        self.process(OPERATOR).unwrap().signal(Signal::TERM).unwrap();
+        self.signal(OPERATOR, Signal::TERM);
         crate::eventually("the operator has ended", || {
             self.process(OPERATOR).map_or(Ok(()), |_| Err("it runs".to_owned()))
         });
@@ -211,6 +215,12 @@ impl Site {
         let tls = secret.map(|secret| self.tls[side].get_or_init(|| admin::tls_settings(&secret)).clone());
         let address = (self.network.address(member), ADMIN_PORT).into();
         admin::get(address, self.host(PAIR[side]), tls, path).map_err(|error| error.to_string())
+    }
+
+    /// Only without TLS.
+    pub(crate) fn post(&self, member: usize, path: &str, body: &Value) -> Value {
+        let address = (self.network.address(member), ADMIN_PORT).into();
+        serde_json::from_str(&http::call("POST", address, path, &body.to_string()).unwrap()).unwrap()
     }
 
     /// Whether the expression of the alert `AlthingKeyspaceDown` holds.

@@ -3,6 +3,7 @@
 
 mod faults;
 mod from_etcd;
+mod lost_source;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -188,7 +188,7 @@ impl<'a> PlanBuilder<'a> {
     fn reshape(&mut self, id: KeyspaceId, keyspace: &KeyspaceRecord) -> bool {
         if keyspace.frozen.is_some() {
             let reason = format!(
-                "it is frozen for a rollback, and refuses writes; if none runs, send DELETE /v1/keyspaces/{}/freeze",
+                "it is frozen for a rollback or a move, and refuses writes; if neither runs, send DELETE /v1/keyspaces/{}/freeze",
                 keyspace.name
             );
             self.wait(Subject::Keyspace(id), reason);

@@ -1,5 +1,6 @@
 //! `althing tenants` and `althing purge`. They ask the members, because a deleted tenant has no layout.
 
+use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantList, TenantPhase, state_id};
 use althing_crds::RaftCluster;
 use althing_crds::latest::ShardLayout;
@@ -78,7 +79,8 @@ pub(super) async fn purge(
     let (leader, listed) = read(&members, cluster).await?;
     if let Some(left) = listed.departures.iter().find(|left| left.uid == *uid) {
         let declared = layouts.iter().find(|layout| layout.spec.keyspace == left.keyspace);
-        if let Some(layout) = declared.filter(|_| !force) {
+        // The member refuses to forget one that has not moved, and says why.
+        if let Some(layout) = declared.filter(|_| !force && left.phase == DeparturePhase::Moved) {
             return Err(Error::DayTwo(format!(
                 "ShardLayout {} still declares {} in {cluster}, and would get a new, empty tenant without users at its address\n  \
                  first move the layout to {}, or add --force if you want that",

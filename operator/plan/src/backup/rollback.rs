@@ -1,6 +1,7 @@
 //! Plans a `RaftRestore` with `spec.replace`. Git and Velero recreate objects without their status, so the database records the
 //! order before its Job starts, and that record says how it has ended.
 
+use althing_admin::migration::{Departure, DeparturePhase};
 use althing_admin::tenants::{OrderState, TenantList, TenantPhase, state_id};
 use althing_crds::KeyspaceReplacement;
 use althing_crds::names::DEFAULT_KEYSPACE;
@@ -199,11 +200,12 @@ impl Rollback {
                 "this rollback was declared before the restore of RaftCluster {cluster} ended"
             ));
         }
-        if let Some(left) = tenants.departure(name) {
-            return Some(format!(
-                "keyspace {name} has moved to RaftCluster {}, so name that cluster",
-                left.to_name
-            ));
+        if let Some(Departure { phase, to_name, .. }) = tenants.departure(name) {
+            return Some(if *phase == DeparturePhase::Frozen {
+                format!("keyspace {name} is switching to RaftCluster {to_name}, so end that migration first")
+            } else {
+                format!("keyspace {name} has moved to RaftCluster {to_name}, so name that cluster")
+            });
         }
         let tenant = tenants.named(name);
         let Some(tenant) = tenant.filter(|one| !matches!(one.phase, TenantPhase::Deleted | TenantPhase::Dropping))

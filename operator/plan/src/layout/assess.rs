@@ -242,7 +242,7 @@ fn judged(
             False,
             Reason::Frozen,
             format!(
-                "keyspace {0} is frozen for a rollback, and refuses writes; if none runs, send DELETE /v1/keyspaces/{0}/freeze to the admin port of the meta group's leader, which other members name",
+                "keyspace {0} is frozen for a rollback or a move, and refuses writes; if neither runs, send DELETE /v1/keyspaces/{0}/freeze to the admin port of the meta group's leader, which other members name",
                 present.name
             ),
         ),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use althing_admin::migration::MigrationState;
+use althing_admin::migration::{DEPARTURE_PATH, DepartureAction, MigrationState};
 use althing_crds::latest::ShardLayout;
 use althing_crds::{RaftCluster, TlsMode, names};
 use althing_plan::Reason;
@@ -24,6 +24,25 @@ pub(in crate::layout) struct MigrationCluster {
     pub(in crate::layout) snapshot: Arc<ClusterSnapshot>,
     /// As of now, unlike the snapshot. `None` if no leader answers.
     pub(in crate::layout) state: Option<MigrationState>,
+}
+
+fn leader(snapshot: &ClusterSnapshot) -> Result<&str, Error> {
+    let leader = snapshot.listeners.leader.as_deref();
+    leader.ok_or_else(|| Error::Stale("there is no leader to ask".into()))
+}
+
+/// Tells the source of a move.
+pub(in crate::layout) async fn depart(
+    snapshot: &ClusterSnapshot,
+    keyspace: &str,
+    action: &DepartureAction,
+) -> Result<(), Error> {
+    let path = DEPARTURE_PATH.replace("{name}", keyspace);
+    let told = snapshot.admin.post(leader(snapshot)?, &path, action).await;
+    told.map_err(|source| Error::Node {
+        doing: format!("migrate keyspace {keyspace}"),
+        source,
+    })
 }
 
 impl MigrationCluster {
@@ -54,11 +73,7 @@ impl MigrationCluster {
     }
 
     pub(super) fn leader(&self) -> Result<&str, Error> {
-        self.snapshot
-            .listeners
-            .leader
-            .as_deref()
-            .ok_or_else(|| Error::Stale("there is no leader to ask".into()))
+        leader(&self.snapshot)
     }
 
     /// Unless it is gone, or being deleted.

@@ -8,14 +8,14 @@ mod queue;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use althing_admin::migration::{DEPARTURE_PATH, DepartureAction, SWITCH_SECONDS};
+use althing_admin::migration::{DepartureAction, SWITCH_SECONDS};
 use althing_admin::staging::{SWAP_PATH, SwapRequest};
-use althing_admin::tenants::{Order, OrderState};
+use althing_admin::tenants::{Order, OrderState, TenantPhase};
 use althing_crds::latest::ShardLayout;
 use althing_crds::{KeyspaceMigration, KeyspaceMigrationStatus, MigrationPhase, MigrationSwitch, names};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
-use althing_plan::migration::{MigrationObserved, MigrationPlan, MigrationStep, state};
+use althing_plan::migration::{MigrationObserved, MigrationPlan, MigrationStep, TWIN_GRACE_SECONDS, state};
 use althing_plan::status::conditions;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -25,7 +25,7 @@ use kube::core::DeserializeGuard;
 use kube::runtime::controller::Action;
 use kube::{Api, ResourceExt};
 
-pub(super) use self::cluster::MigrationCluster;
+pub(super) use self::cluster::{MigrationCluster, depart};
 pub(super) use self::queue::{MigrationQueue, open_migrations};
 use crate::admin::AdminError;
 use crate::apply::namespace_of;
@@ -82,6 +82,10 @@ pub(crate) async fn finish_switches(context: &Context) {
     }
 }
 
+fn is_in_place(status: &KeyspaceMigrationStatus) -> bool {
+    status.source_cluster.is_some() && status.source_cluster == status.target_cluster
+}
+
 struct MigrationTurn<'a> {
     context: &'a Context,
     raw: KeyspaceMigration,
@@ -105,7 +109,9 @@ impl<'a> MigrationTurn<'a> {
         observed.is_move = raw.spec.to_cluster.is_some();
         observed.may_switch = raw.spec.switch == MigrationSwitch::Automatic;
         observed.is_fenced = raw.spec.from_etcd.as_ref().is_some_and(|etcd| etcd.fence);
-        observed.is_in_place = status.source_cluster.is_some() && status.source_cluster == status.target_cluster;
+        observed.is_in_place = is_in_place(&status);
+        let reports_writes = |reason: &str| reason == Reason::LaterWrites.word();
+        observed.had_twin = observed.is_move && status.conditions.iter().any(|one| reports_writes(&one.reason));
         let jobs: Api<Job> = Api::namespaced(context.client.clone(), &namespace);
         let job = jobs
             .get_opt(&name)
@@ -142,8 +148,8 @@ impl<'a> MigrationTurn<'a> {
         self.status.keyspace = Some(layout.spec.keyspace.clone());
         self.status.source_cluster = to.as_ref().map(|_| present.clone());
         self.status.target_cluster = to.or(Some(present));
-        if self.status.source_cluster == self.status.target_cluster {
-            self.observed.is_in_place = true;
+        self.observed.is_in_place = is_in_place(&self.status);
+        if self.observed.is_in_place {
             return self.observed.completed();
         }
         pending(state(Reason::Waiting, "it begins", false))
@@ -242,7 +248,10 @@ impl<'a> MigrationTurn<'a> {
         );
         self.observe(source.as_ref(), &target);
         let mut plan = self.observed.plan();
-        if let Some(phase) = plan.phase.filter(|_| source.is_some()) {
+        if plan.state.reason == Reason::SourceUnreachable.word() {
+            // It holds up neither other tenants nor a stopping operator.
+            context.layout_cache.migrations().step_aside(&self.key());
+        } else if let Some(phase) = plan.phase.filter(|_| source.is_some()) {
             context.layout_cache.migrations().note_phase(&self.key(), phase);
         }
         if plan.step == Some(MigrationStep::Release) {
@@ -275,6 +284,11 @@ impl<'a> MigrationTurn<'a> {
         self.observed.obstacle = target.obstacle().or_else(refusal);
         (self.observed.target, self.observed.source) =
             (target.state.clone(), source.and_then(|source| source.state.clone()));
+        self.observed.is_source_declared = source.is_some_and(|source| source.raw().is_some());
+        self.observed.had_twin |= self
+            .observed
+            .twin()
+            .is_some_and(|(_, phase)| phase == TenantPhase::Deleted);
         let (mut orders, prefix) = (
             target.state.iter().flat_map(|state| &state.orders),
             job::order_prefix(&self.raw),
@@ -309,14 +323,20 @@ impl<'a> MigrationTurn<'a> {
                 .await
                 .map_err(failed)?,
             (MigrationStep::Redirect, Some(source)) => self.redirect(source, target),
+            (MigrationStep::HandOver(operation), Some(source)) => {
+                depart(&source.snapshot, keyspace, &DepartureAction::HandOver(operation)).await?;
+            }
             (MigrationStep::Confirm(operation), Some(source)) => {
-                let path = DEPARTURE_PATH.replace("{name}", keyspace);
-                source
-                    .snapshot
-                    .admin
-                    .post(source.leader()?, &path, &DepartureAction::Confirm(operation))
-                    .await
-                    .map_err(failed)?;
+                depart(&source.snapshot, keyspace, &DepartureAction::Confirm(operation)).await?;
+            }
+            (MigrationStep::DeleteTwin, Some(source)) => {
+                if let Some((uid, _)) = self.observed.twin() {
+                    let deletion = source
+                        .snapshot
+                        .admin
+                        .delete_tenant(source.leader()?, uid, TWIN_GRACE_SECONDS);
+                    deletion.await.map_err(failed)?;
+                }
             }
             (MigrationStep::SpendOrder, _) => {
                 let (id, mut order) = (&self.observed.order, Order::default());
@@ -479,7 +499,11 @@ impl<'a> MigrationTurn<'a> {
         Ok(match plan.phase {
             Some(MigrationPhase::Complete | MigrationPhase::Failed) => RARELY,
             _ if plan.state.reason == Reason::SourceInUse => WHILE_COPYING / 2,
-            Some(MigrationPhase::Switching) if plan.state.stuck => WHILE_COPYING,
+            Some(MigrationPhase::Switching)
+                if plan.state.stuck || plan.state.reason == Reason::SourceUnreachable.word() =>
+            {
+                WHILE_COPYING
+            }
             _ if plan.state.stuck
                 || Reason::includes(&[Reason::AwaitingSwitch, Reason::AnotherMigration], plan.state.reason) =>
             {

@@ -81,6 +81,13 @@ impl MigrationQueue {
         None
     }
 
+    /// For one that has switched, and only waits.
+    pub(super) fn step_aside(&mut self, key: &str) {
+        if let Some(open) = self.open.get_mut(key) {
+            (open.has_turn, open.switch) = (false, SwitchState::default());
+        }
+    }
+
     pub(super) fn leave(&mut self, key: &str) {
         self.open.remove(key);
     }

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 const DEPARTURES_MAX: usize = 10_000;
 /// For how long the closed shards stay after the move: watches get their last progress notification from them.
 const LINGER_SECONDS: u64 = 5;
+/// A freeze of this age has outlasted a loss of its cluster. Twice the longest freeze, with an election in between, is less.
+const IN_DOUBT_SECONDS: u64 = 30;
 
 /// A tenant that leaves, or has left.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -33,6 +35,18 @@ pub struct DepartureRecord {
     pub operation: u64,
     /// How far it is.
     pub state: DepartureState,
+    /// The leader's time of day at the freeze, in seconds since 1970. Earlier builds record none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    frozen_at: Option<u64>,
+}
+
+impl DepartureRecord {
+    /// Whether a person may have let the target serve by now, so that the freeze must not expire.
+    #[must_use]
+    pub fn is_in_doubt(&self, wall_seconds: u64) -> bool {
+        let age = self.frozen_at.map_or(0, |at| at.abs_diff(wall_seconds));
+        self.state == DepartureState::Frozen && age >= IN_DOUBT_SECONDS
+    }
 }
 
 /// How far a departure is.
@@ -98,9 +112,9 @@ impl TenantMap<'_> {
             return Ok(());
         };
         Err(match state {
-            DepartureState::Frozen => {
-                TenantError::NotNow(format!("keyspace {name:?} is switching to cluster {to_name}"))
-            }
+            DepartureState::Frozen => TenantError::NotNow(format!(
+                "keyspace {name:?} is switching to cluster {to_name}; if its migration has stopped, run that again"
+            )),
             DepartureState::HandedOver => TenantError::Conflict(format!(
                 "tenant {uid} of keyspace {name:?} was handed over to cluster {to_name}; finish its migration"
             )),
@@ -116,11 +130,26 @@ impl TenantMap<'_> {
         }
     }
 
+    /// [`Self::begin_departure_at`] without a time, so it is never [in doubt](DepartureRecord::is_in_doubt).
+    ///
+    /// # Errors
+    /// The same.
+    pub fn begin_departure(self, name: &str, from: &str, to: &str, to_name: &str) -> Result<TenantChange, TenantError> {
+        self.begin_departure_at(name, from, to, to_name, None)
+    }
+
     /// Records that a keyspace is to refuse all changes, because it moves `to` a load. `from` is the state id of what was copied.
     ///
     /// # Errors
     /// If the name has another keyspace by now, or something else is being done to it.
-    pub fn begin_departure(self, name: &str, from: &str, to: &str, to_name: &str) -> Result<TenantChange, TenantError> {
+    pub fn begin_departure_at(
+        self,
+        name: &str,
+        from: &str,
+        to: &str,
+        to_name: &str,
+        wall_seconds: Option<u64>,
+    ) -> Result<TenantChange, TenantError> {
         check_text("to", to)?;
         check_text("toName", to_name)?;
         self.check_migrations()?;
@@ -161,6 +190,7 @@ impl TenantMap<'_> {
             to_name: to_name.to_owned(),
             operation: change.keyspace(self.state, id).frozen.unwrap_or_default() & !FREEZE_BIT,
             state: DepartureState::Frozen,
+            frozen_at: wall_seconds,
         };
         put(&mut change, departure, DepartureState::Frozen);
         Ok(change)
@@ -175,6 +205,15 @@ impl TenantMap<'_> {
             self.end_departure(name, &mut change);
         }
         change
+    }
+
+    /// Thaws a freeze that has lasted too long, unless it is in doubt.
+    #[must_use]
+    pub fn expire_departure(self, name: &str, operation: u64, wall_seconds: u64) -> TenantChange {
+        match self.departure_in(name, operation, DepartureState::Frozen) {
+            Some(frozen) if frozen.is_in_doubt(wall_seconds) => TenantChange::default(),
+            Some(_) | None => self.thaw_departure(name, operation),
+        }
     }
 
     /// Records that the shards which this operation has frozen are to close.

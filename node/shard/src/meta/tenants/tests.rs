@@ -254,6 +254,26 @@ fn a_thaw_excludes_the_handover_also_after_another_freeze() {
 }
 
 #[test]
+fn a_freeze_that_has_outlasted_a_loss_of_its_cluster_ends_only_when_told() {
+    let mut meta = Meta::new();
+    meta.run(|map| map.begin_departure_at("blue", UID, "00000000000000c2-5", "next", Some(1_000)));
+    let (map, frozen) = (meta.map(), meta.map().departure("blue").unwrap().unwrap());
+    let expires = |now| !map.expire_departure("blue", frozen.operation, now).is_empty();
+    assert_eq!(
+        [0, 995, 1_010, 1_029, 1_030].map(expires),
+        [false, true, true, true, false]
+    );
+    assert!(!map.thaw_departure("blue", frozen.operation).is_empty());
+    let (earlier_build, operation) = Meta::leaving();
+    assert!(
+        !earlier_build
+            .map()
+            .expire_departure("blue", operation, 1 << 40)
+            .is_empty()
+    );
+}
+
+#[test]
 fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_only_by_a_move() {
     let (mut meta, operation) = Meta::leaving();
     meta.run(|map| Ok(map.hand_over("blue", operation)));

@@ -7,7 +7,7 @@ use althing_admin::migration::{
     DepartureAction, DeparturePhase, FREEZE_SECONDS_MAX, MigrationState, PreparationAction,
 };
 use althing_admin::staging::{FreezeRequest, StageRequest};
-use althing_admin::tenants::{OrderState, TenantPhase, parse_state_id, state_id};
+use althing_admin::tenants::{OrderState, TenantPhase, state_id};
 use althing_backup::Source;
 use althing_backup::target::admin::{AdminTarget, settings};
 use indicatif::HumanCount;
@@ -35,21 +35,14 @@ fn freeze_ended() -> Failure {
 
 /// Tells the source what has become of a load that is not under way any more.
 pub(super) async fn settle_departure(source: &AdminTarget, target: &AdminTarget) -> Result<(), Failure> {
-    let Some(departure) = source.migration().await?.departure else {
-        return Ok(());
-    };
-    let state = target.migration().await?;
-    let Some((_, load)) = parse_state_id(&departure.to).filter(|(cluster, _)| *cluster == state.cluster) else {
-        return Ok(());
-    };
-    if departure.phase == DeparturePhase::Frozen && state.load.is_none_or(|present| present.id != load) {
-        source.depart(DepartureAction::Thaw(departure.operation)).await?;
-    } else if departure.phase == DeparturePhase::HandedOver
-        && state
-            .tenant
-            .is_some_and(|tenant| tenant.uid == departure.uid && tenant.keyspace_id >= load)
-    {
-        source.depart(DepartureAction::Confirm(departure.operation)).await?;
+    let mut departure = source.migration().await?.departure;
+    // A handover is followed by its confirmation.
+    for _ in 0..2 {
+        let Some(left) = departure else { break };
+        let Some(action) = left.settlement(&target.migration().await?) else {
+            break;
+        };
+        departure = source.depart(action).await?.departure;
     }
     Ok(())
 }
@@ -73,6 +66,10 @@ impl Migration<'_> {
         let source = from.target()?;
         if source.migration().await?.cluster != cluster {
             return Err(of_other_source(cluster));
+        }
+        // A person may have swapped it in while the source was silent.
+        if self.target.migration().await?.load.is_none_or(|kept| kept.id != load) {
+            return Ok(());
         }
         if is_handed_over(&source.depart(DepartureAction::Thaw(operation)).await?, operation) {
             self.target.swap_prepared(load).await?;
@@ -115,6 +112,13 @@ impl Migration<'_> {
                 .unwrap_or_default();
             return Err(Failure::new(format!("the source serves no keyspace {keyspace}{gone}")));
         };
+        if present.is_some_and(|twin| twin.uid == tenant.uid && twin.phase == TenantPhase::Live) {
+            return Err(Failure::new(format!(
+                "both clusters have tenant {}, and each may have writes that the other lacks\n  \
+                 point all clients at one, back up the other, and delete it there",
+                tenant.uid
+            )));
+        }
         if let Some(other) = present {
             return Err(Failure::new(format!(
                 "the target has a keyspace {keyspace} already, of tenant {}\n  a move creates it, so choose another cluster. Delete and purge that tenant only if nobody needs its keys: it may be the one that has moved before",

@@ -1,0 +1,160 @@
+//! The source of a move is lost in the switch, and returns.
+
+use std::thread::sleep;
+use std::time::{Duration, UNIX_EPOCH};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::faults::ask;
+use super::{MovingTenant, NAME, PORT, await_object, await_reason, in_site, plan, remove};
+use crate::bed::api::{LAYOUT, MIGRATION, is_ready};
+use crate::bed::{PAIR, Site};
+use crate::{Plan, eventually, run_with};
+
+/// Beyond that, a source does not thaw by itself.
+const LOSS: Duration = Duration::from_secs(31);
+/// Longer than any freeze that expires.
+const FREEZE: Duration = Duration::from_secs(13);
+
+/// A move that follows its source, and whose switch the test makes.
+struct ManualSwitch<'a> {
+    moving: MovingTenant<'a>,
+    source: usize,
+    target: usize,
+    load: Value,
+}
+
+impl<'a> ManualSwitch<'a> {
+    fn begin(site: &'a Site, plan: &'a Plan) -> Self {
+        let mut moving = MovingTenant::create(site, plan);
+        moving.check();
+        moving.order("move", "Manual");
+        await_reason(site, MIGRATION, "move", "AwaitingSwitch");
+        let [source, target] = [0, 1].map(|side| site.hosts_of(side)[0]);
+        let load = ask(site, &mut [target])["load"]["id"].take();
+        Self {
+            moving,
+            source,
+            target,
+            load,
+        }
+    }
+
+    /// Returns its operation.
+    fn freeze(&self) -> Value {
+        let site = self.moving.site;
+        let [source, target] = [self.source, self.target].map(|host| ask(site, &mut [host]));
+        let state_id = |state: &Value, id: &Value| format!("{}-{id}", state["cluster"].as_str().unwrap());
+        let (from, to) = (
+            state_id(&source, &source["tenant"]["keyspaceId"]),
+            state_id(&target, &self.load),
+        );
+        let freeze = json!({"freeze": {"from": from, "to": to, "toName": PAIR[1]}});
+        site.post(self.source, &format!("/v1/keyspaces/{NAME}/departure"), &freeze)["departure"]["operation"].take()
+    }
+
+    fn prepare(&self, operation: &Value) {
+        let site = self.moving.site;
+        let note = json!({"cluster": {"id": ask(site, &mut [self.source])["cluster"], "operation": operation}});
+        let layout = json!({"shards": 1, "replicas": 1, "port": PORT});
+        let prepare = json!({"prepare": {"id": self.load, "note": note.to_string(), "layout": layout}});
+        site.post(self.target, &format!("/v1/keyspaces/{NAME}/preparation"), &prepare);
+    }
+
+    fn signal_source(&self, signal: Signal) {
+        let site = self.moving.site;
+        site.signal(&site.member(self.source).1, signal);
+    }
+
+    /// As the manual says.
+    fn force_swap(&mut self) {
+        let site = self.moving.site;
+        let revision = (UNIX_EPOCH.elapsed().unwrap().as_secs() - 1_757_225_600) * 100_000;
+        for (step, body) in [
+            ("end", json!({"revision": revision, "compacted": revision})),
+            ("swap", json!({})),
+        ] {
+            site.post(self.target, &format!("/v1/loads/{}/{step}", self.load), &body);
+        }
+        await_reason(site, MIGRATION, "move", "SourceUnreachable");
+        await_object(site, LAYOUT, NAME, |layout| layout["status"]["movedTo"] == PAIR[1]);
+        self.moving.side = 1;
+        eventually("the target serves", || self.moving.tenant.put(self.target));
+    }
+
+    /// Lets the source return while neither the operator nor a Job can tell it anything.
+    fn return_alone(&mut self) {
+        let site = self.moving.site;
+        site.stop_operator();
+        let (network, tenant) = (&site.network, &mut self.moving.tenant);
+        network.refuse(&[self.source], network.address(network.jobs()), "2379:2381");
+        sleep(LOSS);
+        site.signal(&site.member(self.source).1, Signal::CONT);
+        sleep(FREEZE);
+        assert_eq!(ask(site, &mut [self.source])["departure"]["phase"], "Frozen");
+        assert!(tenant.put(self.source).is_err() && tenant.read(self.source).is_err());
+        site.install(Some(&site.platform.current));
+    }
+}
+
+fn a_frozen_source_stays_closed_and_hands_over(mut switch: ManualSwitch<'_>) {
+    switch.prepare(&switch.freeze());
+    switch.signal_source(Signal::STOP);
+    switch.force_swap();
+    switch.return_alone();
+    let site = switch.moving.site;
+    await_reason(site, MIGRATION, "move", "Complete");
+    assert_eq!(ask(site, &mut [switch.source])["departure"]["phase"], "Moved");
+    site.network.heal(&[switch.source]);
+    switch.moving.check();
+    switch.moving.order("back", "Automatic");
+    await_object(site, MIGRATION, "back", is_ready);
+    switch.moving.side = 0;
+    switch.moving.check();
+}
+
+fn a_source_that_had_thawed_deletes_its_twin(mut switch: ManualSwitch<'_>) {
+    switch.prepare(&json!(1));
+    switch.signal_source(Signal::STOP);
+    switch.force_swap();
+    switch.signal_source(Signal::CONT);
+    let site = switch.moving.site;
+    await_reason(site, MIGRATION, "move", "LaterWrites");
+    switch.moving.check();
+
+    remove(site, LAYOUT, NAME);
+    let tenant = &mut switch.moving.tenant;
+    tenant.layout["spec"]["tenantUID"] = tenant.uid.clone();
+    site.api.create(&tenant.layout);
+    await_reason(site, LAYOUT, NAME, "NameTaken");
+    assert_eq!(ask(site, &mut [switch.source])["tenant"]["phase"], "Deleted");
+    await_reason(site, MIGRATION, "move", "LaterWrites");
+}
+
+fn a_frozen_source_whose_move_is_deleted_serves_again(mut switch: ManualSwitch<'_>) {
+    let site = switch.moving.site;
+    switch.freeze();
+    switch.signal_source(Signal::STOP);
+    remove(site, MIGRATION, "move");
+    switch.return_alone();
+    switch.moving.check();
+}
+
+#[test]
+#[ignore = "needs root, etcd and kube-apiserver: cargo xtask long migrations"]
+fn long_only_one_cluster_serves_after_the_return_of_a_source_that_was_lost_in_the_switch() {
+    // These seeds have one shard, and no TLS.
+    let plans = [0, 4, 6].map(|seed| Plan {
+        members: 1,
+        ..plan(seed, 0)
+    });
+    run_with(&plans, plans.len(), |platform, plan, _| {
+        let story = match plan.seed {
+            0 => a_frozen_source_stays_closed_and_hands_over,
+            4 => a_source_that_had_thawed_deletes_its_twin,
+            _ => a_frozen_source_whose_move_is_deleted_serves_again,
+        };
+        in_site(platform, plan, |site| story(ManualSwitch::begin(site, plan)))
+    });
+}
