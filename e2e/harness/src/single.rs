@@ -106,6 +106,12 @@ impl Member {
         Ok(())
     }
 
+    /// The id of its process.
+    #[must_use]
+    pub fn id(&self) -> u32 {
+        self.process.id()
+    }
+
     /// Its address for clients, without a scheme.
     #[must_use]
     pub fn endpoint(&self) -> String {

@@ -75,6 +75,12 @@ pub struct Departure {
     pub operation: u64,
     /// How far it is.
     pub phase: DeparturePhase,
+    /// Id of the keyspace that leaves. Earlier builds say 0.
+    #[serde(default)]
+    pub keyspace_id: u32,
+    /// Whether its freeze has outlasted a loss of the source, and so does not expire.
+    #[serde(default)]
+    pub is_in_doubt: bool,
 }
 
 impl Departure {
@@ -83,8 +89,10 @@ impl Departure {
     pub fn settlement(&self, target: &MigrationState) -> Option<DepartureAction> {
         let (_, load) = parse_state_id(&self.to).filter(|(cluster, _)| *cluster == target.cluster)?;
         let is_under_way = target.load.as_ref().is_some_and(|present| present.id == load);
-        let tenant = target.tenant.as_ref().filter(|tenant| tenant.uid == self.uid);
-        let arrived_as = tenant.map(|tenant| tenant.keyspace_id).filter(|id| *id >= load);
+        let present = target.tenant.iter().map(|tenant| (&tenant.uid, tenant.keyspace_id));
+        let moved_on = target.departure.iter().map(|next| (&next.uid, next.keyspace_id));
+        let mut keyspaces = present.chain(moved_on);
+        let arrived_as = keyspaces.find_map(|(uid, id)| (*uid == self.uid && id >= load).then_some(id));
         match (self.phase, arrived_as) {
             (DeparturePhase::Frozen, None) if !is_under_way => Some(DepartureAction::Thaw(self.operation)),
             // A later keyspace may be an older backup, for which the source's keys must not go.
@@ -258,6 +266,16 @@ mod tests {
                 ..MigrationState::default()
             };
             assert_eq!(departure.settlement(&target), action, "{phase:?} {target:?}");
+            let moved_on = MigrationState {
+                departure: tenant.map(|(uid, keyspace_id)| Departure {
+                    uid: uid.to_owned(),
+                    keyspace_id,
+                    ..Departure::default()
+                }),
+                tenant: None,
+                ..target
+            };
+            assert_eq!(departure.settlement(&moved_on), action, "{phase:?} {moved_on:?}");
         }
     }
 }

@@ -56,6 +56,7 @@ impl MoverMessages {
 
 pub(super) fn departure(record: DepartureRecord) -> Departure {
     let mut departure = Departure::default();
+    (departure.keyspace_id, departure.is_in_doubt) = (record.id.0, record.is_in_doubt(wall_seconds()));
     (departure.keyspace, departure.uid, departure.operation) = (record.keyspace, record.uid, record.operation);
     (departure.to, departure.to_name) = (record.to, record.to_name);
     if record.state == DepartureState::Moved {

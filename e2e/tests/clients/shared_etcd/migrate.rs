@@ -11,8 +11,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use althing_harness::background::Background;
 use althing_harness::command::{run, wait_until};
+use althing_harness::http;
 use althing_harness::ports::free_addresses;
+use althing_harness::process::ProcessId;
 use althing_harness::single::Member;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{Bed, LIMIT, etcdctl, keys};
@@ -428,13 +431,13 @@ fn kept_a_copy_whose_source_is_lost_in_the_switch_can_be_accepted() {
         &state["load"]["id"],
         (UNIX_EPOCH.elapsed().unwrap().as_secs() - 1_757_225_600) * 100_000,
     );
+    let swap = || admin(&format!("loads/{id}/swap"), Some(json!({})));
     let layout = json!({"shards": 1, "replicas": 1, "port": address.port()});
     admin(
         "keyspaces/blue/preparation",
         Some(json!({"prepare": {"id": id, "note": "", "layout": layout}})),
     )
     .unwrap();
-    let swap = || admin(&format!("loads/{id}/swap"), Some(json!({})));
     assert!(swap().is_err());
     admin(
         &format!("loads/{id}/end"),
@@ -450,8 +453,84 @@ fn kept_a_copy_whose_source_is_lost_in_the_switch_can_be_accepted() {
         .unwrap()
         .contains("kept")
     );
-    let repeated = run(Command::new(&bed.cli).args(line.split(' ')))
-        .unwrap_err()
-        .to_string();
-    assert!(repeated.contains("both clusters have tenant"), "{repeated}");
+    for line in [line.clone(), line.replace("--manual", "--cancel")] {
+        let refusal = run(Command::new(&bed.cli).args(line.split(' ')))
+            .unwrap_err()
+            .to_string();
+        assert!(refusal.contains("both clusters have tenant"), "{refusal}");
+    }
+}
+
+#[test]
+#[ignore = "needs etcd: cargo xtask setup"]
+#[expect(clippy::disallowed_methods, reason = "the source is lost for a real time")]
+fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
+    let (bed, next, third) = (
+        Bed::start("etcd"),
+        Member::start_own().unwrap(),
+        Member::start_own().unwrap(),
+    );
+    bed.old("a", "put /a/key kept").unwrap();
+    let admin = |member: &Member, method: &str, path: &str, body: &Value| -> Value {
+        let response = http::call(method, member.admin(), &format!("/v1/{path}"), &body.to_string());
+        serde_json::from_str(&response.unwrap()).unwrap()
+    };
+    let state = |member: &Member, name: &str| admin(member, "GET", &format!("keyspaces/{name}/migration"), &json!({}));
+    let migrate = |from: &Member, to: &Member, name: &str, flags: &str| {
+        let line = format!(
+            "migrate --keyspace={name} --from={} --from-admin={} --admin={} {flags}",
+            from.endpoint(),
+            from.admin_url(),
+            to.admin_url()
+        );
+        let mut command = Command::new(&bed.cli);
+        command.args(line.split_whitespace());
+        command
+    };
+    let (names, source) = (["blue", "red", "green"], &bed.althing);
+    let loads = names.map(|name| {
+        run(&mut bed.import("a", &format!("--keyspace={name} --prefix=/a/"))).unwrap();
+        let log = bed.folder.path().join(name);
+        let mut mover = Background::start(&mut migrate(source, &next, name, "--manual"), &log).unwrap();
+        await_line(&mover, "changes follow");
+        mover.kill().unwrap();
+        state(&next, name)["load"]["id"].take()
+    });
+    for (name, load) in names.iter().zip(&loads) {
+        let (there, here) = (state(source, name), state(&next, name));
+        let state_id = |state: &Value, id: &Value| format!("{}-{id}", state["cluster"].as_str().unwrap());
+        let (from, to) = (state_id(&there, &there["tenant"]["keyspaceId"]), state_id(&here, load));
+        let freeze = json!({"freeze": {"from": from, "to": to, "toName": "next"}});
+        admin(source, "POST", &format!("keyspaces/{name}/departure"), &freeze);
+    }
+    let process = ProcessId::of(source.id()).unwrap();
+    process.signal(Signal::STOP).unwrap();
+    std::thread::sleep(Duration::from_secs(31));
+
+    // Blue and red move on, and the name of red is freed. The load of green was never prepared.
+    let revision = (UNIX_EPOCH.elapsed().unwrap().as_secs() - 1_757_225_600) * 100_000;
+    for (name, load) in names.iter().zip(&loads).take(2) {
+        let prepare = json!({"prepare": {"id": load, "note": ""}});
+        admin(&next, "POST", &format!("keyspaces/{name}/preparation"), &prepare);
+        let end = json!({"revision": revision, "compacted": revision});
+        admin(&next, "POST", &format!("loads/{load}/end"), &end);
+        admin(&next, "POST", &format!("loads/{load}/swap"), &json!({}));
+        run(&mut migrate(&next, &third, name, "")).unwrap();
+        wait_until("its keys are dropped", LIMIT, || {
+            let state = state(&next, name);
+            state["tenant"].is_null().then_some(()).ok_or_else(|| state.to_string())
+        })
+        .unwrap();
+    }
+    let forget = json!({"forget": state(&next, "red")["departure"]["operation"]});
+    admin(&next, "POST", "keyspaces/red/departure", &forget);
+    process.signal(Signal::CONT).unwrap();
+
+    let cancelled = run(&mut migrate(source, &next, "blue", "--cancel")).unwrap();
+    assert!(cancelled.contains("swapped in by hand"), "{cancelled}");
+    let refusal = run(&mut migrate(source, &next, "red", "")).unwrap_err().to_string();
+    assert!(refusal.contains("never swapped in"), "{refusal}");
+    run(&mut migrate(source, &next, "green", "")).unwrap();
+    let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
+    assert_eq!(phases, ["Moved", "Frozen", "Moved"]);
 }

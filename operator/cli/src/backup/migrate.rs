@@ -9,8 +9,8 @@ mod from_etcd;
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
 
-use althing_admin::migration::{MigrationState, MoverPhase, PreparationAction, SwitchRequest};
-use althing_admin::tenants::{Order, OrderState, TenantPhase};
+use althing_admin::migration::{DepartureAction, MigrationState, MoverPhase, PreparationAction, SwitchRequest};
+use althing_admin::tenants::{Order, OrderState, TenantPhase, state_id};
 use althing_backup::source::fence::FenceRecord;
 use althing_backup::source::lease_keeper::LeaseKeeper;
 use althing_backup::target::admin::AdminTarget;
@@ -41,6 +41,10 @@ const IN_DOUBT: &str = "the source may still be stopped: run the migration again
 enum Settlement {
     /// It serves that load.
     Switched,
+    /// It served a load that a person had swapped in, and the source has let the tenant go now.
+    Forced,
+    /// It has nothing of the name, and the source has ended a freeze.
+    Thawed,
     /// It serves other keys under the name.
     Serving,
     /// It refuses clients until another load is swapped in.
@@ -165,7 +169,9 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
     };
     if let Some(id) = migration.load.get() {
         failure.add_line(&match migration.undo(&source, id).await {
-            Some(Settlement::Switched) => "the switch was complete by then: the target serves".to_owned(),
+            Some(Settlement::Switched | Settlement::Forced) => {
+                "the switch was complete by then: the target serves".to_owned()
+            }
             Some(left) => format!(
                 "this run has switched nothing, and {}",
                 migration.describe(left, &source).await
@@ -195,19 +201,21 @@ impl Migration<'_> {
         if self.is_in(&state, OrderState::Failed) {
             return Err(Failure::refusal("this migration was cancelled"));
         }
-        // Any other load gives way once its loader is silent.
-        let left = state
-            .load
-            .filter(|load| load.note.is_some() || (load.order.is_some() && load.order == self.args.order));
+        let mut in_doubt = None;
         if let MigrationSource::Cluster(from) = source {
-            say_if_slow(
-                from.target()?.migration(),
-                "waits for the source's members; check --from-admin",
-            )
-            .await?;
+            let waits = "waits for the source's members; check --from-admin";
+            let departure = say_if_slow(from.target()?.migration(), waits).await?.departure;
+            in_doubt = departure.filter(|left| left.is_in_doubt).map(|left| left.to);
         }
+        // Any other load gives way once its loader is silent.
+        let left = state.load.filter(|load| {
+            load.note.is_some()
+                || (load.order.is_some() && load.order == self.args.order)
+                || in_doubt == Some(state_id(&state.cluster, load.id))
+        });
         let was_switching = left.as_ref().is_some_and(|load| load.note.is_some());
-        if self.settle(source, left.map(|load| load.id)).await? == Settlement::Switched {
+        let settled = self.settle(source, left.map(|load| load.id)).await?;
+        if matches!(settled, Settlement::Switched | Settlement::Forced) {
             eprintln!("has finished an interrupted switch");
         } else if was_switching {
             eprintln!("has undone an interrupted switch, with its fence or freeze, and begins anew");
@@ -268,11 +276,19 @@ impl Migration<'_> {
                 self.target.prepare(PreparationAction::Release(id)).await?;
             }
         }
+        let mut told = None;
         if let MigrationSource::Cluster(from) = source {
-            from_cluster::settle_departure(&from.target()?, &self.target).await?;
+            // With an order, the target remembers a swap. `--cancel` is a person's word that there was none.
+            let is_unswapped =
+                self.args.order.is_some() && !self.is_in(&self.target.migration().await?, OrderState::Done);
+            let was_dropped = id.is_some() || is_unswapped || self.args.cancel;
+            told = from_cluster::settle_departure(&from.target()?, &self.target, was_dropped).await?;
         }
         Ok(match self.target.migration().await?.tenant {
+            _ if matches!(told, Some(DepartureAction::HandOver(_))) => Settlement::Forced,
+            _ if matches!(told, Some(DepartureAction::Confirm(_))) && id.is_none() => Settlement::Switched,
             Some(tenant) if Some(tenant.keyspace_id) == id => Settlement::Switched,
+            None if matches!(told, Some(DepartureAction::Thaw(_))) => Settlement::Thawed,
             Some(tenant) if tenant.phase == TenantPhase::Live => Settlement::Serving,
             Some(tenant) if tenant.phase == TenantPhase::Loading => Settlement::Closed,
             Some(_) | None => Settlement::Absent,
@@ -287,11 +303,11 @@ impl Migration<'_> {
             MigrationSource::Etcd(_) | MigrationSource::Cluster(_) => "it leaves the source as it was",
         };
         match left {
-            Settlement::Serving | Settlement::Switched => {
+            Settlement::Serving | Settlement::Switched | Settlement::Forced => {
                 format!("{of_source}. The target serves a keyspace {keyspace}: another run may have switched")
             }
             Settlement::Closed => format!("{of_source}. {keyspace} refuses clients until a migration fills it"),
-            Settlement::Absent => of_source.to_owned(),
+            Settlement::Absent | Settlement::Thawed => of_source.to_owned(),
         }
     }
 
@@ -302,11 +318,20 @@ impl Migration<'_> {
             .filter(|load| load.order == self.args.order)
             .map(|load| load.id);
         let left = self.settle(source, load).await?;
-        let has_switched = left == Settlement::Switched;
+        let has_switched = matches!(left, Settlement::Switched | Settlement::Forced);
         if let Some(order) = self.order(OrderState::Failed) {
             self.target.record(&order).await?;
         }
+        if let MigrationSource::Cluster(from) = source
+            && self.args.order.is_none()
+        {
+            from_cluster::check_no_twin(&from.target()?.migration().await?, &self.target.migration().await?)?;
+        }
         let sentence = match load {
+            _ if left == Settlement::Forced => {
+                "the copy was swapped in by hand, so the migration is finished: the source drops its keys".to_owned()
+            }
+            None if left == Settlement::Thawed => "the migration is cancelled, and the source serves again".to_owned(),
             _ if has_switched => "the migration was past its switch, and is finished: the target serves".to_owned(),
             Some(_) => format!("the migration is cancelled, and {}", self.describe(left, source).await),
             None => "no migration is under way".to_owned(),

@@ -306,6 +306,11 @@ impl<'a> TenantMap<'a> {
         self.check_upgraded()?;
         self.check_target(&load.wanted.name, load.replaces)?;
         self.check_uid(&tenant.uid, load.replaces)?;
+        if tenant.has_moved_in && load.replaces.is_none() && !self.is_prepared(id) {
+            return Err(TenantError::Conflict(format!(
+                "load {id} is not prepared, so its source may never have stopped; run its migration again, or restore a backup"
+            )));
+        }
         if tenant.loaded_revision == 0 {
             return Err(TenantError::Conflict(format!("load {id} has not ended its keys")));
         }

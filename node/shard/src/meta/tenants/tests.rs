@@ -302,6 +302,9 @@ fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_
     );
     meta.run(|map| map.stage(&back(true), |_| false));
     meta.run(|map| map.end_load(LOAD, 7));
+    let unprepared = meta.map().swap(LOAD, ClosedShards::Unknown);
+    assert!(unprepared.is_err(), "its source may still serve");
+    meta.run(|map| map.prepare(LOAD, "note", None));
     meta.run(|map| map.swap(LOAD, ClosedShards::Unknown));
     assert_eq!(
         (meta.map().find(UID), meta.map().departure("blue")),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use althing_admin::KeyspaceRequest;
 use althing_admin::migration::{
-    DepartureAction, DeparturePhase, FREEZE_SECONDS_MAX, MigrationState, PreparationAction,
+    Departure, DepartureAction, DeparturePhase, FREEZE_SECONDS_MAX, MigrationState, PreparationAction,
 };
 use althing_admin::staging::{FreezeRequest, StageRequest};
 use althing_admin::tenants::{OrderState, TenantPhase, state_id};
@@ -29,22 +29,55 @@ fn is_handed_over(state: &MigrationState, operation: u64) -> bool {
 
 fn freeze_ended() -> Failure {
     Failure::new(format!(
-        "the source has thawed the keyspace, as it does if a switch takes more than {FREEZE_SECONDS_MAX} s"
+        "the switch was undone, or has taken more than {FREEZE_SECONDS_MAX} s, after which a source that is up thaws the keyspace"
     ))
 }
 
-/// Tells the source what has become of a load that is not under way any more.
-pub(super) async fn settle_departure(source: &AdminTarget, target: &AdminTarget) -> Result<(), Failure> {
-    let mut departure = source.migration().await?.departure;
-    // A handover is followed by its confirmation.
-    for _ in 0..2 {
-        let Some(left) = departure else { break };
-        let Some(action) = left.settlement(&target.migration().await?) else {
-            break;
-        };
-        departure = source.depart(action).await?.departure;
+/// Tells the source what has become of a load that is not under way any more. Returns the first thing that it was told.
+///
+/// A target forgets a tenant that has moved on and is purged. So a freeze in doubt is thawed only if the load `was_dropped`.
+pub(super) async fn settle_departure(
+    source: &AdminTarget,
+    target: &AdminTarget,
+    was_dropped: bool,
+) -> Result<Option<DepartureAction>, Failure> {
+    let Some(left) = source.migration().await?.departure else {
+        return Ok(None);
+    };
+    let Some(action) = left.settlement(&target.migration().await?) else {
+        return Ok(None);
+    };
+    if left.is_in_doubt && !was_dropped && matches!(action, DepartureAction::Thaw(_)) {
+        return Err(in_doubt(&left));
     }
-    Ok(())
+    let told = source.depart(action.clone()).await?;
+    if matches!(action, DepartureAction::HandOver(_)) && is_handed_over(&told, left.operation) {
+        source.depart(DepartureAction::Confirm(left.operation)).await?;
+    }
+    Ok(Some(action))
+}
+
+fn in_doubt(left: &Departure) -> Failure {
+    let (keyspace, to) = (&left.keyspace, &left.to_name);
+    Failure::new(format!(
+        "{keyspace} is closed, because its cluster was lost in a switch to cluster {to}\n  \
+         only if its copy there was never swapped in, and no backup has taken its place, run that migration with --cancel"
+    ))
+}
+
+/// Fails if both clusters have the tenant, and neither has let it go.
+pub(super) fn check_no_twin(source: &MigrationState, target: &MigrationState) -> Result<(), Failure> {
+    let served = |state: &MigrationState| {
+        let tenant = state.tenant.clone().filter(|tenant| tenant.phase == TenantPhase::Live);
+        tenant.map(|tenant| tenant.uid)
+    };
+    match served(source).filter(|uid| served(target).as_ref() == Some(uid)) {
+        Some(uid) => Err(Failure::new(format!(
+            "both clusters have tenant {uid}, and each may have writes that the other lacks\n  \
+             point all clients at one, back up the other, and delete it there"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// The tenant's settings at the member that has answered last, which is the leader.
@@ -82,23 +115,21 @@ impl Migration<'_> {
     pub(super) async fn move_tenant(&self, from: &Reach) -> Result<(), Failure> {
         let (keyspace, admin) = (&self.reach.keyspace, from.target()?);
         // The mover that has brought it to the source may have died before its last step.
-        settle_departure(&self.target, &admin).await?;
+        settle_departure(&self.target, &admin, false).await?;
         let (there, here) = (supported(&admin).await?, self.target.migration().await?);
         if there.cluster == here.cluster {
             return Err(Failure::refusal("source and target are the same cluster"));
         }
         let left = there
             .departure
+            .as_ref()
             .filter(|departure| departure.phase != DeparturePhase::Frozen);
         let present = here
             .tenant
             .as_ref()
             .filter(|tenant| tenant.phase != TenantPhase::Dropping);
         if self.is_in(&here, OrderState::Done)
-            || left
-                .as_ref()
-                .zip(present)
-                .is_some_and(|(left, present)| left.uid == present.uid)
+            || left.zip(present).is_some_and(|(left, present)| left.uid == present.uid)
         {
             return Ok(tell(
                 self.args.output,
@@ -106,19 +137,16 @@ impl Migration<'_> {
                 &json!({"keyspace": keyspace, "switched": true}),
             )?);
         }
+        check_no_twin(&there, &here)?;
+        if let Some(closed) = there.departure.as_ref().filter(|departure| departure.is_in_doubt) {
+            return Err(in_doubt(closed));
+        }
         let Some(tenant) = there.tenant.filter(|tenant| tenant.phase == TenantPhase::Live) else {
             let gone = left
                 .map(|left| format!(": it has left for cluster {}", left.to_name))
                 .unwrap_or_default();
             return Err(Failure::new(format!("the source serves no keyspace {keyspace}{gone}")));
         };
-        if present.is_some_and(|twin| twin.uid == tenant.uid && twin.phase == TenantPhase::Live) {
-            return Err(Failure::new(format!(
-                "both clusters have tenant {}, and each may have writes that the other lacks\n  \
-                 point all clients at one, back up the other, and delete it there",
-                tenant.uid
-            )));
-        }
         if let Some(other) = present {
             return Err(Failure::new(format!(
                 "the target has a keyspace {keyspace} already, of tenant {}\n  a move creates it, so choose another cluster. Delete and purge that tenant only if nobody needs its keys: it may be the one that has moved before",
