@@ -534,9 +534,10 @@ impl Node {
         }
     }
 
-    /// Ends when the meta group has a leader.
+    /// Ends when the meta group has a leader. `all_led` would not do: it holds until the event loop has first reported.
     pub(crate) async fn has_leader(&self) {
-        while !self.member.status.all_led([GroupId::META]) {
+        let leader = || self.member.status.soft(GroupId::META)?.leader;
+        while leader().is_none() {
             tokio::time::sleep(READY_INTERVAL).await;
         }
     }
