@@ -37,8 +37,8 @@ const ALARM_MEMBER: u64 = u64::from_be_bytes(*b"\0althing");
 const CLAIM_MASK: u64 = 0xff_ffff;
 const CLAIM_ROLE_PREFIX: &str = "althing-fence-";
 const LIFTING_ROLE_PREFIX: &str = "althing-unfence-";
-/// Together shorter than the longest freeze.
 const LIFTING_POLL: Duration = Duration::from_millis(100);
+/// A lift is a few calls, so one that takes longer has probably been killed.
 const LIFTING_POLLS_MAX: u32 = 50;
 /// etcd does not look at the permissions of this role.
 const ROOT_ROLE: &str = "root";

@@ -358,6 +358,14 @@ fn a_prepared_load_keeps_its_name_and_port_until_it_is_swapped_or_released() {
 }
 
 #[test]
+fn a_departure_in_format_1_keeps_the_time_of_its_freeze() {
+    let row = r#"{"format":1,"keyspace":"red","id":7,"uid":"u","to":"t","toName":"next","operation":9,"state":"Frozen","frozenAt":1000}"#;
+    let departure: DepartureRecord = crate::meta::rows::decode(b"", row.as_bytes()).unwrap();
+    assert_eq!([1_000, 2_000].map(|now| departure.is_in_doubt(now)), [false, true]);
+    assert_eq!(crate::meta::rows::encode(&departure), row);
+}
+
+#[test]
 fn the_rows_of_migrations_in_format_1_are_read() {
     let mut meta = Meta::new();
     let departure =
