@@ -529,7 +529,7 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     let cancelled = run(&mut migrate(source, &next, "blue", "--cancel")).unwrap();
     assert!(cancelled.contains("swapped in by hand"), "{cancelled}");
     let refusal = run(&mut migrate(source, &next, "red", "")).unwrap_err().to_string();
-    assert!(refusal.contains("never swapped in"), "{refusal}");
+    assert!(refusal.contains("if no other cluster has served it"), "{refusal}");
     run(&mut migrate(source, &next, "green", "")).unwrap();
     let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
     assert_eq!(phases, ["Moved", "Frozen", "Moved"]);

@@ -36,6 +36,9 @@ const SILENT_POLLS_MAX: u32 = 240;
 
 const IN_DOUBT: &str = "the source may still be stopped: run the migration again, or with --cancel";
 
+const SILENT_SOURCE: &str = "waits for the source's members; check --from-admin";
+const FORCED: &str = "the copy was swapped in by hand, so the migration is finished: the source drops its keys";
+
 /// What the target is after the end of a load.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Settlement {
@@ -203,8 +206,7 @@ impl Migration<'_> {
         }
         let mut in_doubt = None;
         if let MigrationSource::Cluster(from) = source {
-            let waits = "waits for the source's members; check --from-admin";
-            let departure = say_if_slow(from.target()?.migration(), waits).await?.departure;
+            let departure = say_if_slow(from.target()?.migration(), SILENT_SOURCE).await?.departure;
             in_doubt = departure.filter(|left| left.is_in_doubt).map(|left| left.to);
         }
         // Any other load gives way once its loader is silent.
@@ -215,7 +217,10 @@ impl Migration<'_> {
         });
         let was_switching = left.as_ref().is_some_and(|load| load.note.is_some());
         let settled = self.settle(source, left.map(|load| load.id)).await?;
-        if matches!(settled, Settlement::Switched | Settlement::Forced) {
+        if settled == Settlement::Forced {
+            let fields = json!({"keyspace": self.reach.keyspace, "switched": true});
+            return Ok(tell(self.args.output, FORCED, &fields)?);
+        } else if settled == Settlement::Switched {
             eprintln!("has finished an interrupted switch");
         } else if was_switching {
             eprintln!("has undone an interrupted switch, with its fence or freeze, and begins anew");
@@ -300,7 +305,8 @@ impl Migration<'_> {
         let keyspace = &self.reach.keyspace;
         let of_source = match source {
             MigrationSource::Etcd(from) if self.is_fenced(from).await => FOREIGN_FENCE,
-            MigrationSource::Etcd(_) | MigrationSource::Cluster(_) => "it leaves the source as it was",
+            MigrationSource::Etcd(_) => "it leaves the source as it was",
+            MigrationSource::Cluster(_) => "it keeps no freeze at the source",
         };
         match left {
             Settlement::Serving | Settlement::Switched | Settlement::Forced => {
@@ -317,7 +323,8 @@ impl Migration<'_> {
             .load
             .filter(|load| load.order == self.args.order)
             .map(|load| load.id);
-        let left = self.settle(source, load).await?;
+        let waits = "waits for the source or the target; a switch that has begun needs both";
+        let left = say_if_slow(self.settle(source, load), waits).await?;
         let has_switched = matches!(left, Settlement::Switched | Settlement::Forced);
         if let Some(order) = self.order(OrderState::Failed) {
             self.target.record(&order).await?;
@@ -325,13 +332,14 @@ impl Migration<'_> {
         if let MigrationSource::Cluster(from) = source
             && self.args.order.is_none()
         {
-            from_cluster::check_no_twin(&from.target()?.migration().await?, &self.target.migration().await?)?;
+            from_cluster::check_settled(&from.target()?.migration().await?, &self.target.migration().await?)?;
         }
         let sentence = match load {
-            _ if left == Settlement::Forced => {
-                "the copy was swapped in by hand, so the migration is finished: the source drops its keys".to_owned()
+            _ if left == Settlement::Forced => FORCED.to_owned(),
+            None if left == Settlement::Thawed => {
+                "the migration is cancelled, and the source serves again; no other cluster may serve the tenant"
+                    .to_owned()
             }
-            None if left == Settlement::Thawed => "the migration is cancelled, and the source serves again".to_owned(),
             _ if has_switched => "the migration was past its switch, and is finished: the target serves".to_owned(),
             Some(_) => format!("the migration is cancelled, and {}", self.describe(left, source).await),
             None => "no migration is under way".to_owned(),

@@ -171,7 +171,7 @@ impl<'a> Binding<'a> {
                 format!("tenant {uid} has moved to cluster {to}; delete this layout, and declare it there")
             } else {
                 format!(
-                    "tenant {uid} is switching to cluster {to}, and may not serve; if its migration has stopped, run that again"
+                    "tenant {uid} is switching to cluster {to}, and may not serve; if its migration has stopped, and no other cluster serves it from a backup, run that again"
                 )
             };
             return stuck(Reason::Moved, message);

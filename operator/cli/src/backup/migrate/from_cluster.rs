@@ -61,12 +61,16 @@ fn in_doubt(left: &Departure) -> Failure {
     let (keyspace, to) = (&left.keyspace, &left.to_name);
     Failure::new(format!(
         "{keyspace} is closed, because its cluster was lost in a switch to cluster {to}\n  \
-         only if its copy there was never swapped in, and no backup has taken its place, run that migration with --cancel"
+         if no other cluster has served it since, by a swap or from a backup, run that migration with --cancel\n  \
+         otherwise see \"If the source keeps the tenant closed\" in docs/operate/move-tenants.md"
     ))
 }
 
-/// Fails if both clusters have the tenant, and neither has let it go.
-pub(super) fn check_no_twin(source: &MigrationState, target: &MigrationState) -> Result<(), Failure> {
+/// Fails if the source keeps the tenant closed, or serves it beside the target.
+pub(super) fn check_settled(source: &MigrationState, target: &MigrationState) -> Result<(), Failure> {
+    if let Some(closed) = source.departure.as_ref().filter(|left| left.is_in_doubt) {
+        return Err(in_doubt(closed));
+    }
     let served = |state: &MigrationState| {
         let tenant = state.tenant.clone().filter(|tenant| tenant.phase == TenantPhase::Live);
         tenant.map(|tenant| tenant.uid)
@@ -137,10 +141,7 @@ impl Migration<'_> {
                 &json!({"keyspace": keyspace, "switched": true}),
             )?);
         }
-        check_no_twin(&there, &here)?;
-        if let Some(closed) = there.departure.as_ref().filter(|departure| departure.is_in_doubt) {
-            return Err(in_doubt(closed));
-        }
+        check_settled(&there, &here)?;
         let Some(tenant) = there.tenant.filter(|tenant| tenant.phase == TenantPhase::Live) else {
             let gone = left
                 .map(|left| format!(": it has left for cluster {}", left.to_name))
