@@ -60,6 +60,7 @@ use althing_raft::ids::{GroupId, MemberId, Term};
 use althing_raft::message::Message;
 use althing_routing::auto_compaction::AutoCompactor;
 use althing_routing::health::HealthMonitor;
+use althing_routing::keyspace::LoggedTerms;
 use althing_routing::keyspace::publish_terms;
 use althing_routing::lifecycle::{LifecycleError, ReplicaRegister, forget_groups};
 use althing_routing::member_info::MemberInfo;
@@ -350,6 +351,10 @@ impl Node {
         };
         let threads = replicas.start(&steps, volume.wal, &disk, boot, network, &net);
         let (threads, born) = threads.map_err(NodeError::Thread)?;
+        let logged_terms = LoggedTerms::of(volume.groups.get(&GroupId::META).into_iter().flat_map(|meta| {
+            let applied = meta.store.applied().position.index;
+            meta.start.entries.iter().filter(move |entry| entry.index > applied)
+        }));
         // The replicas before the ports are served: a peer or an operator that calls finds the cluster that the volume names.
         let node = Arc::clone(&setup.node);
         let initial_cluster = setup.config.initial_cluster.clone();
@@ -378,6 +383,7 @@ impl Node {
         if options.calls_in_plain_text {
             member.peer_scheme = scheme(false);
         }
+        member.logged_terms = logged_terms;
         member.has_etcd_certificates = options.replaces_etcd;
         member.certificates_log_in = !options.ignores_certificate_users;
         member.takeover.set_pending(options.awaits_takeover);

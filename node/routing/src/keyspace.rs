@@ -17,7 +17,7 @@ pub(crate) mod quota;
 mod staged;
 mod terms;
 
-pub use terms::publish_terms;
+pub use terms::{LoggedTerms, publish_terms};
 
 use crate::cross_shard::CrossShard;
 use crate::encoding::encoded;

@@ -116,7 +116,7 @@ fn newest_revision<S: StateStore>(shard: &FoundGroup<S>) -> Revision {
     jumps.fold(shard.store.current_revision(), Revision::max)
 }
 
-fn command_in(payload: &Bytes) -> Option<Command> {
+pub(crate) fn command_in(payload: &Bytes) -> Option<Command> {
     decode_command(Envelope::decode(payload.clone()).ok()?.command).ok()
 }
 

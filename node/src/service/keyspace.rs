@@ -48,6 +48,7 @@ pub(crate) struct RoutedKeyspace {
     router: KeyspaceRouter<Member>,
     scratch_places: ScratchPlaces,
     memory: Arc<dyn ResponseMemory>,
+    lowest_term: u64,
 }
 
 impl RoutedKeyspace {
@@ -55,6 +56,7 @@ impl RoutedKeyspace {
         Self {
             id,
             scratch_places: member.scratch_places.for_another(),
+            lowest_term: member.logged_terms.get(id),
             member,
             router: KeyspaceRouter::new(id, &layer),
             memory: layer.platform.response_memory(id),
@@ -154,7 +156,10 @@ impl RoutedKeyspace {
             cluster_id: self.member.node.cluster().unwrap_or_default(),
             member_id: self.member.listed_id(),
             revision,
-            raft_term: self.router.term(|group| self.member.status.term(group)),
+            raft_term: self
+                .router
+                .term(|group| self.member.status.term(group))
+                .max(self.lowest_term),
         }
     }
 }

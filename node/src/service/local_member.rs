@@ -21,6 +21,7 @@ use crate::transport::Transport;
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::group_status::GroupStatus;
 use althing_routing::health::MemberHealth;
+use althing_routing::keyspace::LoggedTerms;
 use althing_routing::member_info::MemberInfo;
 use althing_routing::tenants::Tenants;
 use althing_shard::lessor::shortest_ttl;
@@ -70,6 +71,7 @@ pub(crate) struct LocalMember {
     pub(crate) takeover: Arc<TakeoverGate>,
     pub(crate) has_etcd_certificates: bool,
     pub(crate) certificates_log_in: bool,
+    pub(crate) logged_terms: LoggedTerms,
     /// Knows the connected peers, if clients' changes of the membership must leave a connected quorum.
     pub(crate) reconfiguration_check: Option<Arc<Transport>>,
     listed_id: OnceLock<u64>,
@@ -185,6 +187,7 @@ impl LocalMember {
             takeover: Arc::default(),
             has_etcd_certificates: false,
             certificates_log_in: true,
+            logged_terms: LoggedTerms::default(),
             reconfiguration_check: None,
             listed_id: OnceLock::new(),
             awaits_root: AtomicBool::new(setup.config.logins.root_password_file.is_some()),

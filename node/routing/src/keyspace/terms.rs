@@ -8,8 +8,10 @@ use super::KeyspaceRouter;
 use crate::encoding::encoded;
 use crate::platform::Platform;
 use crate::request_layer::RequestLayer;
+use crate::revision_jump::command_in;
 use crate::scheduler::Scheduler;
 use crate::shard_map::ShardMap;
+use althing_raft::entry::{Entry, Payload};
 use althing_raft::ids::GroupId;
 use althing_raft::mutant::Mutant;
 use althing_shard::map::{KeyspaceId, RouteTable};
@@ -37,6 +39,40 @@ pub(super) struct TermCache {
     shown: AtomicU64,
 }
 
+/// The terms that a member may have shown before its start. It applies their entries again only once it hears that they are
+/// committed, and its shards may serve before that.
+#[derive(Debug, Default)]
+pub struct LoggedTerms(BTreeMap<Bytes, u64>);
+
+impl LoggedTerms {
+    /// From the entries of the meta group's log. A term whose entry is never committed was real all the same.
+    pub fn of<'a>(unapplied: impl IntoIterator<Item = &'a Entry>) -> Self {
+        let commands = unapplied.into_iter().filter_map(|entry| match &entry.payload {
+            Payload::Command(bytes) => command_in(bytes),
+            Payload::Noop | Payload::Config(_) | Payload::Reads(_) => None,
+        });
+        let (mut terms, rows) = (BTreeMap::<Bytes, u64>::new(), term_rows());
+        for command in commands {
+            let Command::Txn(txn) = command else { continue };
+            for op in txn.success {
+                if let Op::Put(Put { key, value, .. }) = op
+                    && rows.contains(&key)
+                {
+                    let highest = terms.entry(key).or_default();
+                    *highest = parse_term(&value.unwrap_or_default()).max(*highest);
+                }
+            }
+        }
+        Self(terms)
+    }
+
+    /// The lowest term for the headers of a keyspace.
+    #[must_use]
+    pub fn get(&self, id: KeyspaceId) -> u64 {
+        self.0.get(&term_key(id)).copied().unwrap_or_default()
+    }
+}
+
 fn is_everywhere(map: &ShardMap, table: &RouteTable) -> bool {
     table.shards()[0].replicas.len() >= map.state.members.len()
 }
@@ -50,9 +86,13 @@ fn needs_row(map: &ShardMap, table: &RouteTable) -> bool {
     !is_everywhere(map, table) || floor(map, table.keyspace) > 0
 }
 
-fn term_of(row: &KeyValue) -> u64 {
-    let text = std::str::from_utf8(&row.value).unwrap_or_default();
+fn parse_term(value: &[u8]) -> u64 {
+    let text = std::str::from_utf8(value).unwrap_or_default();
     text.parse().unwrap_or_default()
+}
+
+fn term_of(row: &KeyValue) -> u64 {
+    parse_term(&row.value)
 }
 
 fn rows(platform: &impl Platform, keys: KeyRange) -> Option<Vec<KeyValue>> {
@@ -150,5 +190,39 @@ pub async fn publish_terms<P: Platform>(layer: Arc<RequestLayer<P>>, scheduler: 
         {
             tracing::debug!(%error, "the terms of keyspaces are not published yet");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lifecycle::command_entry;
+    use althing_raft::ids::{Index, Term};
+
+    #[test]
+    fn a_restarted_member_finds_the_highest_term_of_each_keyspace_in_its_log() {
+        let entry = |key: Bytes, term: &'static str| {
+            let mut txn = Txn::default();
+            txn.success.push(Op::Put(Put {
+                key,
+                value: Some(term.into()),
+                lease: Some(0),
+                prev_kv: false,
+            }));
+            Entry {
+                term: Term(1),
+                index: Index(1),
+                payload: command_entry(&Command::Txn(txn)),
+            }
+        };
+        let [blue, red, green] = [2, 3, 4].map(KeyspaceId);
+        let terms = LoggedTerms::of(&[
+            entry(term_key(blue), "6000003"),
+            entry(term_key(blue), "6000002"),
+            entry(term_key(red), "2"),
+            entry("counters".into(), "9"),
+        ]);
+        assert_eq!([blue, red, green].map(|id| terms.get(id)), [6_000_003, 2, 0]);
+        assert_eq!(terms.0.len(), 2);
     }
 }
