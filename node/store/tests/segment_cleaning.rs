@@ -70,7 +70,7 @@ fn kept_cleaning_keeps_the_file_small_under_scattered_removals() {
 
 #[test]
 fn a_store_that_is_killed_during_a_cleaning_opens_with_all_rows() {
-    let (dir, copies) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
     let mut objects = Objects::create(dir.path());
     objects.store.checkpoint().unwrap();
     for _ in 0..2 {
@@ -79,24 +79,34 @@ fn a_store_that_is_killed_during_a_cleaning_opens_with_all_rows() {
             .clean_segments(|| panic!("the file has not grown"))
             .unwrap();
     }
-    objects.update(500);
-    objects.store.checkpoint().unwrap();
-    let (rows, mut slices) = (scan_prefix(&objects.store, b""), 0_u32);
+    // One cleaning in twenty finds few pages to move, by the timing of sled's writes, and leaves them to the next.
+    let has_long_cleaning = (0..8).any(|_| {
+        objects.update(500);
+        kill_during_cleaning(&objects.store, dir.path()) >= 64
+    });
+    assert!(has_long_cleaning);
+}
+
+/// Opens copies of the files as they are after some slices. Returns the number of slices.
+fn kill_during_cleaning(store: &SledStore, dir: &Path) -> u32 {
+    store.checkpoint().unwrap();
+    let (copies, rows, mut slices) = (tempfile::tempdir().unwrap(), scan_prefix(store, b""), 0_u32);
     let kill = || {
         slices += 1;
         if slices.is_power_of_two() {
             // No write may be under way while the files are copied.
-            objects.store.checkpoint().unwrap();
+            store.checkpoint().unwrap();
             let copy = copies.path().join(slices.to_string());
-            copy_directory(dir.path(), &copy);
-            let (store, opened) = SledStore::open(&copy, OPTIONS).unwrap();
+            copy_directory(dir, &copy);
+            let (killed, opened) = SledStore::open(&copy, OPTIONS).unwrap();
             assert_eq!(opened, Opened::Existing);
-            assert_eq!(scan_prefix(&store, b""), rows);
+            assert_eq!(scan_prefix(&killed, b""), rows);
         }
         true
     };
-    objects.store.clean_segments(kill).unwrap();
-    assert!(slices >= 32, "{slices}");
+    store.clean_segments(kill).unwrap();
+    println!("{slices} slices");
+    slices
 }
 
 fn copy_directory(from: &Path, to: &Path) {
