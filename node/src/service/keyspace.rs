@@ -48,7 +48,6 @@ pub(crate) struct RoutedKeyspace {
     router: KeyspaceRouter<Member>,
     scratch_places: ScratchPlaces,
     memory: Arc<dyn ResponseMemory>,
-    lowest_term: u64,
 }
 
 impl RoutedKeyspace {
@@ -56,9 +55,8 @@ impl RoutedKeyspace {
         Self {
             id,
             scratch_places: member.scratch_places.for_another(),
-            lowest_term: member.logged_terms.get(id),
+            router: KeyspaceRouter::new(id, &layer).with_logged_terms(&member.logged_terms),
             member,
-            router: KeyspaceRouter::new(id, &layer),
             memory: layer.platform.response_memory(id),
             layer,
         }
@@ -156,10 +154,7 @@ impl RoutedKeyspace {
             cluster_id: self.member.node.cluster().unwrap_or_default(),
             member_id: self.member.listed_id(),
             revision,
-            raft_term: self
-                .router
-                .term(|group| self.member.status.term(group))
-                .max(self.lowest_term),
+            raft_term: self.router.term(|group| self.member.status.term(group)),
         }
     }
 }

@@ -101,6 +101,13 @@ fn rows(platform: &impl Platform, keys: KeyRange) -> Option<Vec<KeyValue>> {
 }
 
 impl<P: Platform> KeyspaceRouter<P> {
+    /// Shows no lower term than this member may have shown before its start.
+    #[must_use]
+    pub fn with_logged_terms(self, logged: &LoggedTerms) -> Self {
+        self.term.shown.fetch_max(logged.get(self.id), Ordering::Relaxed);
+        self
+    }
+
     /// The term for a header; 0 if it is not known yet. `local` gives the term of a replica here, and 0 without one.
     pub fn term(&self, local: impl Fn(GroupId) -> u64) -> u64 {
         let (map, cache) = (self.shard_maps.last_found(), &self.term);
