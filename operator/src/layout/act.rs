@@ -26,8 +26,8 @@ pub(super) async fn run(
 ) -> Result<Option<Obstacle>, Error> {
     if let Some(step) = tenant_step {
         let answer = match step.grace_seconds {
-            Some(grace) => world.admin.delete_tenant(leader(world)?, &step.uid, grace).await,
-            None => world.admin.undelete_tenant(leader(world)?, &step.uid).await,
+            Some(grace) => world.admin.delete_tenant(world.leader()?, &step.uid, grace).await,
+            None => world.admin.undelete_tenant(world.leader()?, &step.uid).await,
         };
         if let (Some(_), Err(AdminError::Refused { problem, .. })) = (step.grace_seconds, &answer)
             && problem.reason == ProblemReason::Unavailable
@@ -67,14 +67,14 @@ pub(super) async fn run(
             LayoutStep::Put(request) => {
                 let answer = world
                     .admin
-                    .put_keyspace(leader(world)?, &layout.keyspace, request)
+                    .put_keyspace(world.leader()?, &layout.keyspace, request)
                     .await;
                 if let Some(refused) = answered(layout, answer)? {
                     return Ok(Some(refused));
                 }
             }
             LayoutStep::Drop => {
-                let answer = world.admin.drop_keyspace(leader(world)?, &layout.keyspace).await;
+                let answer = world.admin.drop_keyspace(world.leader()?, &layout.keyspace).await;
                 if let Some(refused) = answered(layout, answer)? {
                     return Ok(Some(refused));
                 }
@@ -97,14 +97,6 @@ pub(super) fn changes_map(step: &LayoutStep) -> bool {
         LayoutStep::Put(_) | LayoutStep::Drop => true,
         LayoutStep::AddFinalizer | LayoutStep::RemoveFinalizer => false,
     }
-}
-
-fn leader(world: &ClusterSnapshot) -> Result<&str, Error> {
-    world
-        .listeners
-        .leader
-        .as_deref()
-        .ok_or_else(|| Error::Stale("there is no leader to ask".into()))
 }
 
 /// Sorts a member's answer: success, an obstacle to report, or an error that the next reconciliation may resolve.

@@ -84,6 +84,11 @@ impl SnapshotSlot {
 }
 
 impl ClusterSnapshot {
+    pub(super) fn leader(&self) -> Result<&str, Error> {
+        let leader = self.listeners.leader.as_deref();
+        leader.ok_or_else(|| Error::Stale("there is no leader to ask".into()))
+    }
+
     async fn take(context: &Context, namespace: &str, name: &str) -> Result<Self, Error> {
         let (began, key) = (Instant::now(), format!("{namespace}/{name}"));
         let (cluster, valid, objects) = if let Some(inputs) = context.memory().recall(&key) {

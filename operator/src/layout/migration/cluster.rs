@@ -26,11 +26,6 @@ pub(in crate::layout) struct MigrationCluster {
     pub(in crate::layout) state: Option<MigrationState>,
 }
 
-fn leader(snapshot: &ClusterSnapshot) -> Result<&str, Error> {
-    let leader = snapshot.listeners.leader.as_deref();
-    leader.ok_or_else(|| Error::Stale("there is no leader to ask".into()))
-}
-
 /// Tells the source of a move.
 pub(in crate::layout) async fn depart(
     snapshot: &ClusterSnapshot,
@@ -38,7 +33,7 @@ pub(in crate::layout) async fn depart(
     action: &DepartureAction,
 ) -> Result<(), Error> {
     let path = DEPARTURE_PATH.replace("{name}", keyspace);
-    let told = snapshot.admin.post(leader(snapshot)?, &path, action).await;
+    let told = snapshot.admin.post(snapshot.leader()?, &path, action).await;
     told.map_err(|source| Error::Node {
         doing: format!("migrate keyspace {keyspace}"),
         source,
@@ -65,15 +60,16 @@ impl MigrationCluster {
     }
 
     pub(super) async fn read(&self, keyspace: &str) -> Option<MigrationState> {
-        match self.snapshot.admin.migration(self.leader().ok()?, keyspace).await {
+        match self
+            .snapshot
+            .admin
+            .migration(self.snapshot.leader().ok()?, keyspace)
+            .await
+        {
             // A leader of an earlier release.
             Err(AdminError::Strange { status: 404, .. }) => Some(MigrationState::default()),
             state => state.ok(),
         }
-    }
-
-    pub(super) fn leader(&self) -> Result<&str, Error> {
-        leader(&self.snapshot)
     }
 
     /// Unless it is gone, or being deleted.

@@ -312,7 +312,7 @@ impl<'a> MigrationTurn<'a> {
             doing: format!("migrate keyspace {keyspace}"),
             source,
         };
-        let (admin, leader) = (&target.snapshot.admin, target.leader()?);
+        let (admin, leader) = (&target.snapshot.admin, target.snapshot.leader()?);
         match (step, source) {
             (MigrationStep::Swap(load), _) => admin
                 .post(
@@ -331,10 +331,11 @@ impl<'a> MigrationTurn<'a> {
             }
             (MigrationStep::DeleteTwin, Some(source)) => {
                 if let Some((uid, _)) = self.observed.twin() {
-                    let deletion = source
-                        .snapshot
-                        .admin
-                        .delete_tenant(source.leader()?, uid, TWIN_GRACE_SECONDS);
+                    let deletion =
+                        source
+                            .snapshot
+                            .admin
+                            .delete_tenant(source.snapshot.leader()?, uid, TWIN_GRACE_SECONDS);
                     deletion.await.map_err(failed)?;
                 }
             }
