@@ -51,6 +51,8 @@ pub struct EtcdSource {
     lost_keys: Option<Arc<Mutex<BTreeSet<Bytes>>>>,
     /// The only tenant that may answer.
     tenant: Option<String>,
+    /// The only keyspace that may answer.
+    keyspace_id: Option<u32>,
 }
 
 impl EtcdSource {
@@ -71,6 +73,7 @@ impl EtcdSource {
             reports_progress: Arc::default(),
             lost_keys: None,
             tenant: None,
+            keyspace_id: None,
         }
     }
 
@@ -119,6 +122,11 @@ impl EtcdSource {
         let (head, tenant) = self.identify().await?;
         self.tenant.clone_from(&tenant);
         Ok((head, tenant))
+    }
+
+    /// From now on, [`Source::head`] also fails after a rollback, which keeps the tenant and replaces this keyspace.
+    pub fn pin_keyspace(&mut self, head: &Head) {
+        self.keyspace_id = head.keyspace_id;
     }
 
     /// Whether the server knows UIDs.
@@ -404,7 +412,8 @@ pub(super) fn row(kv: KeyValue) -> Row {
 impl Source for EtcdSource {
     async fn head(&self) -> Result<Head, BackupError> {
         let (head, tenant) = self.identify().await?;
-        if self.tenant.is_some() && self.tenant != tenant {
+        let ids = self.keyspace_id.zip(head.keyspace_id);
+        if (self.tenant.is_some() && self.tenant != tenant) || ids.is_some_and(|(pinned, present)| pinned != present) {
             return Err(BackupError::Read {
                 from: self.calls.address.clone(),
                 why: "another keyspace has taken its place; run the command again".to_owned(),

@@ -122,7 +122,7 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Failure> 
                     continue;
                 }
                 ended = save_all::follow(&run, &reach, &status), if args.all_keyspaces => ended,
-                ended = run.follow(&reach, &name, &status), if !args.all_keyspaces => {
+                ended = run.follow(&reach, &name, None, &status), if !args.all_keyspaces => {
                     ended?;
                     continue;
                 }
@@ -232,6 +232,10 @@ impl BackupRun<'_> {
     async fn identify(&self, source: EtcdSource, reach: &Reach, name: &str) -> Result<Connected, Error> {
         let mut source = source.without_lost_values();
         let (head, mut uid) = source.pin_tenant().await?;
+        // Their progress is recorded under this head's id.
+        if self.args.follow || self.args.changes {
+            source.pin_keyspace(&head);
+        }
         // After a downgrade of this member, the others still know which tenant a rollback has given the keyspace.
         if !source.tells_tenant().await {
             uid = reach.target()?.members.tenant_of(&head).await.or(uid);
@@ -254,11 +258,25 @@ impl BackupRun<'_> {
     }
 
     /// Saves the changes of one keyspace until that fails, or a rollback or the next tenant of its name replaces it.
-    pub(super) async fn follow(&self, reach: &Reach, name: &str, status: &FollowerStatus) -> Result<(), Error> {
+    /// With `listed`, it saves only the keyspace of that id.
+    pub(super) async fn follow(
+        &self,
+        reach: &Reach,
+        name: &str,
+        listed: Option<u32>,
+        status: &FollowerStatus,
+    ) -> Result<(), Error> {
         let args = self.args;
         let Connected {
             source, head, folder, ..
         } = self.identify(reach.source().await?, reach, name).await?;
+        let id = head.keyspace_id.or(listed).unwrap_or_default();
+        if listed.is_some_and(|listed| listed != id) {
+            return Err(Error::Data(
+                "a member serves another keyspace of this name than the cluster lists, as just after a rollback"
+                    .to_owned(),
+            ));
+        }
         let meter = Meter::new("backing up");
         lacks_users(&source, &meter).await?;
         meter.say(&format!(
@@ -270,7 +288,6 @@ impl BackupRun<'_> {
             full_seconds: args.full_every.saturating_mul(HOUR_SECONDS),
             retention: self.retention(),
         };
-        let id = head.keyspace_id.unwrap_or_default();
         status.state().cluster.clone_from(&head.cluster);
         let has_backup = tokio::sync::Notify::new();
         let report = |progress| meter.show(progress);

@@ -220,17 +220,19 @@ async fn follow_keyspace(run: &BackupRun<'_>, reach: Reach, id: u32, status: &Fo
                 }
             }
         };
-        let error: Error = tokio::select! {
-            // A keyspace that has replaced this one gets its own follower.
-            Err(error) = run.follow(&reach, name, status) => error,
+        // Only the list ends this loop: a member that lags may show an earlier keyspace as this one's successor.
+        let ended = tokio::select! {
+            ended = run.follow(&reach, name, Some(id), status) => ended,
             never = clear_failure => never,
         };
-        let failure = format!("keyspace {name}: {error}");
-        eprintln!("{failure}");
-        status.state().saved.remove(&id);
-        // A single failure is normal, as when a tenant enables authentication.
-        if std::mem::replace(&mut has_failed, true) {
-            status.state().failures.insert(id, failure);
+        if let Err(error) = ended {
+            let failure = format!("keyspace {name}: {error}");
+            eprintln!("{failure}");
+            status.state().saved.remove(&id);
+            // A single failure is normal, as when a tenant enables authentication.
+            if std::mem::replace(&mut has_failed, true) {
+                status.state().failures.insert(id, failure);
+            }
         }
         tokio::time::sleep(LIST_INTERVAL).await;
     }
