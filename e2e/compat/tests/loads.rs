@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use althing_harness::command::{run, wait_until};
+use althing_harness::http;
+use althing_harness::ports::free_addresses;
 use serde_json::{Value, json};
 
 use crate::backups::wait_for_backup;
@@ -249,6 +251,62 @@ async fn a_member_that_lists_every_keyspace_as_being_created_costs_no_backup() {
     assert_eq!(names(&client).await, "good");
     cli.succeeds("restore all --name=before --keyspace=copy");
     assert_eq!(names(&cluster.client(0, "copy")).await, "good unsaved");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_continuous_backup_reports_the_keyspace_of_a_rollback_also_if_it_has_begun_at_a_member_that_lags() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
+    cli.succeeds(BACK_UP);
+    let replaced = blue(&cluster)["keyspaceId"].as_u64().unwrap();
+    let proxy = Proxy::new(cli.admin, Fault::RolledBackTo(replaced + 1));
+    let follow = |cli: Cli<'_>, line: &str| {
+        let [status, ..] = free_addresses(Ipv4Addr::LOCALHOST).unwrap();
+        let line = format!("backup {line} --follow --every=1 --status-port={}", status.port());
+        (Running(cli.command(&line).spawn().unwrap()), status)
+    };
+    let await_ids = |(_, status): &(Running, SocketAddr), ids: Value| {
+        wait_until(&format!("it follows {ids}"), TIMEOUT, || {
+            let report = http::call("GET", *status, "/", "").map_err(|error| error.to_string())?;
+            let is_so = serde_json::from_str::<Value>(&report).unwrap()["keyspaceIds"] == ids;
+            is_so.then_some(()).ok_or(report)
+        })
+        .unwrap();
+    };
+    let (all, one) = (
+        follow(cli.through(&proxy), "every --all-keyspaces"),
+        follow(cli, "one --keyspace=blue"),
+    );
+    await_ids(&all, json!([1]));
+    await_ids(&one, json!([replaced]));
+    client.put("mistake", "").await.unwrap();
+    cli.succeeds(ROLL_BACK);
+    await_ids(&all, json!([1, replaced + 1]));
+    await_ids(&one, json!([replaced + 1]));
+    for (location, copy) in [("every", "first"), ("one", "second")] {
+        cli.succeeds(&format!("restore {location} --name=blue --keyspace={copy}"));
+        assert_eq!(names(&cluster.client(0, copy)).await, "good");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_is_not_reported_as_finished_if_its_freeze_expires_just_before_the_handover() {
+    let source = Cluster::bootstrap(&Build::Current);
+    create_blue(&source, "good").await;
+    Cli::of(&source).succeeds(BACK_UP);
+    let target = Cluster::bootstrap_as(&Build::Current, &[], "00000000000000c2");
+    let cli = Cli {
+        directory: source.directory(),
+        ..Cli::of(&target)
+    };
+    cli.succeeds("restore all --keyspace=blue");
+    let load = blue(&target)["keyspaceId"].as_u64().unwrap();
+    let proxy = Proxy::new(source.admin_address(0), Fault::ExpiringFreeze(load));
+    let (endpoint, admin) = (source.client_address(0), proxy.address);
+    for flag in ["", " --cancel"] {
+        let line = format!("migrate --keyspace=blue --from={endpoint} --from-admin=http://{admin}{flag}");
+        cli.fails(&line, "both clusters have tenant");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
+use serde_json::{Value, json};
+
 use crate::cluster::TIMEOUT;
 
 #[derive(Clone, Copy)]
@@ -15,6 +17,10 @@ pub(crate) enum Fault {
     JustStarted,
     /// The same, without the list of tenants, as a member of 0.1.0.
     JustStartedRelease,
+    /// Lists the tenant `blue` with this keyspace, as a member that has seen a rollback before the others.
+    RolledBackTo(u64),
+    /// Shows a freeze for this load of cluster `c2` that has expired by the next request.
+    ExpiringFreeze(u64),
 }
 
 pub(crate) struct Proxy {
@@ -55,17 +61,35 @@ fn forward(mut client: TcpStream, member: SocketAddr, fault: Fault, hold: &Sende
     upstream.write_all(head.replacen("HTTP/1.1", "HTTP/1.0", 1).as_bytes())?;
     io::copy(&mut reader.take(length.unwrap_or(0)), &mut upstream)?;
     upstream.read_to_end(&mut response)?;
-    if let Fault::Hold(end) = fault {
-        if path.ends_with(end) && response.starts_with(b"HTTP/1.0 200") {
+    match (fault, path) {
+        (Fault::Hold(end), _) if path.ends_with(end) && response.starts_with(b"HTTP/1.0 200") => {
             return hold.send(client).map_err(io::Error::other);
         }
-    } else if ["/v1/layout", "/v1/keyspaces"].contains(&path) {
-        let text = String::from_utf8(response).unwrap();
-        let mut listed: serde_json::Value = serde_json::from_str(text.split_once("\r\n\r\n").unwrap().1)?;
-        for keyspace in listed["keyspaces"].as_array_mut().unwrap() {
-            keyspace["state"] = "Creating".into();
+        (Fault::JustStarted | Fault::JustStartedRelease, "/v1/layout" | "/v1/keyspaces") => {
+            edit(&mut response, |body| {
+                for keyspace in body["keyspaces"].as_array_mut().unwrap() {
+                    keyspace["state"] = "Creating".into();
+                }
+            })
         }
-        response = format!("HTTP/1.0 200 OK\r\n\r\n{listed}").into();
+        (Fault::RolledBackTo(id), "/v1/tenants") => edit(&mut response, |body| {
+            let mut tenants = body["tenants"].as_array_mut().unwrap().iter_mut();
+            tenants.find(|tenant| tenant["name"] == "blue").unwrap()["keyspaceId"] = id.into();
+        }),
+        (Fault::ExpiringFreeze(load), "/v1/keyspaces/blue/migration") => edit(&mut response, |body| {
+            body["departure"] = json!({
+                "keyspace": "blue", "uid": body["tenant"]["uid"], "to": format!("00000000000000c2-{load}"), "toName": "next",
+                "operation": 99, "phase": "Frozen",
+            });
+        }),
+        _ => {}
     }
     client.write_all(&response)
+}
+
+fn edit(response: &mut Vec<u8>, change: impl FnOnce(&mut Value)) {
+    let text = std::str::from_utf8(response).unwrap();
+    let mut body: Value = serde_json::from_str(text.split_once("\r\n\r\n").unwrap().1).unwrap();
+    change(&mut body);
+    *response = format!("HTTP/1.0 200 OK\r\n\r\n{body}").into();
 }

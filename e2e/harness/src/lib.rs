@@ -39,6 +39,7 @@ pub mod discovery;
 pub mod edge;
 pub mod error;
 mod etcd_flags;
+pub mod forced_swap;
 pub mod host;
 pub mod image;
 pub mod machine;

@@ -52,6 +52,8 @@ pub struct MigrationState {
     pub loaded_revision: i64,
     /// Its way out.
     pub departure: Option<Departure>,
+    /// The highest id of a keyspace of any name that has left, and was purged here; 0 without one.
+    pub highest_forgotten: u32,
     /// The load that is to get the name.
     pub load: Option<IncomingLoad>,
     /// The orders of the name.
@@ -84,7 +86,14 @@ pub struct Departure {
 }
 
 impl Departure {
-    /// What to tell the source, given a state of the target that was read after this. `None` while the load is under way.
+    /// Whether the target may have swapped the load in, passed the tenant on, and forgotten it.
+    #[must_use]
+    pub fn may_have_moved_on(&self, target: &MigrationState) -> bool {
+        self.is_in_doubt && parse_state_id(&self.to).is_some_and(|(_, load)| load <= target.highest_forgotten)
+    }
+
+    /// What to tell the source, given a state of the target that was read after this. `None` while the load is under way, and
+    /// if the tenant [may have moved on](Self::may_have_moved_on).
     #[must_use]
     pub fn settlement(&self, target: &MigrationState) -> Option<DepartureAction> {
         let (_, load) = parse_state_id(&self.to).filter(|(cluster, _)| *cluster == target.cluster)?;
@@ -94,7 +103,9 @@ impl Departure {
         let mut keyspaces = present.chain(moved_on);
         let arrived_as = keyspaces.find_map(|(uid, id)| (*uid == self.uid && id >= load).then_some(id));
         match (self.phase, arrived_as) {
-            (DeparturePhase::Frozen, None) if !is_under_way => Some(DepartureAction::Thaw(self.operation)),
+            (DeparturePhase::Frozen, None) if !is_under_way && !self.may_have_moved_on(target) => {
+                Some(DepartureAction::Thaw(self.operation))
+            }
             // A later keyspace may be an older backup, for which the source's keys must not go.
             (DeparturePhase::Frozen, Some(id)) if id == load => Some(DepartureAction::HandOver(self.operation)),
             (DeparturePhase::HandedOver, Some(_)) => Some(DepartureAction::Confirm(self.operation)),
@@ -276,6 +287,29 @@ mod tests {
                 ..target
             };
             assert_eq!(departure.settlement(&moved_on), action, "{phase:?} {moved_on:?}");
+        }
+    }
+
+    #[test]
+    fn a_source_in_doubt_stays_closed_if_its_target_may_have_passed_the_tenant_on() {
+        for (is_in_doubt, highest_forgotten, action) in [
+            (true, 4, Some(Thaw(9))),
+            (true, 5, None),
+            (true, 6, None),
+            (false, 5, Some(Thaw(9))),
+        ] {
+            let departure = Departure {
+                to: "00000000000000b2-5".to_owned(),
+                operation: 9,
+                is_in_doubt,
+                ..Departure::default()
+            };
+            let target = MigrationState {
+                cluster: "00000000000000b2".to_owned(),
+                highest_forgotten,
+                ..MigrationState::default()
+            };
+            assert_eq!(departure.settlement(&target), action, "{departure:?} {target:?}");
         }
     }
 }

@@ -74,6 +74,7 @@ fn respond(context: &Context, map: TenantMap<'_>, rows: &TenantRows, name: &str)
         (state.tenant, state.loaded_revision) = (Some(info(map, id)), map.tenant(id).loaded_revision);
     }
     state.departure = map.departure(name)?.map(departure);
+    state.highest_forgotten = map.highest_forgotten()?.map_or(0, |id| id.0);
     state.orders = rows
         .orders()
         .filter(|order| order.keyspace == name)

@@ -219,6 +219,8 @@ impl MigrationObserved {
     }
 
     /// The plan once its order is done. A move ends only when the source can serve the tenant no more.
+    ///
+    /// The order proves the swap. So unlike `Departure::settlement`, this holds after a rollback or a purge at the target too.
     fn arrived(&self, target: &MigrationState) -> MigrationPlan {
         let has_arrived = |to: &str| {
             parse_state_id(to).is_some_and(|(cluster, id)| {

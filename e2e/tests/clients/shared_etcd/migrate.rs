@@ -11,6 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use althing_harness::background::Background;
 use althing_harness::command::{run, wait_until};
+use althing_harness::forced_swap::{end_request, freeze_request};
 use althing_harness::http;
 use althing_harness::ports::free_addresses;
 use althing_harness::process::ProcessId;
@@ -427,10 +428,7 @@ fn kept_a_copy_whose_source_is_lost_in_the_switch_can_be_accepted() {
         run(curl.args(body.iter().flat_map(|body| ["--json".to_owned(), body.to_string()])))
     };
     let state: Value = serde_json::from_str(&admin("keyspaces/blue/migration", None).unwrap()).unwrap();
-    let (id, revision) = (
-        &state["load"]["id"],
-        (UNIX_EPOCH.elapsed().unwrap().as_secs() - 1_757_225_600) * 100_000,
-    );
+    let id = &state["load"]["id"];
     let swap = || admin(&format!("loads/{id}/swap"), Some(json!({})));
     let layout = json!({"shards": 1, "replicas": 1, "port": address.port()});
     admin(
@@ -439,11 +437,7 @@ fn kept_a_copy_whose_source_is_lost_in_the_switch_can_be_accepted() {
     )
     .unwrap();
     assert!(swap().is_err());
-    admin(
-        &format!("loads/{id}/end"),
-        Some(json!({"revision": revision, "compacted": revision})),
-    )
-    .unwrap();
+    admin(&format!("loads/{id}/end"), Some(end_request())).unwrap();
     swap().unwrap();
     assert!(
         etcdctl(
@@ -487,7 +481,7 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
         command.args(line.split_whitespace());
         command
     };
-    let (names, source) = (["blue", "red", "green"], &bed.althing);
+    let (names, source) = (["blue", "red", "green", "white"], &bed.althing);
     let loads = names.map(|name| {
         run(&mut bed.import("a", &format!("--keyspace={name} --prefix=/a/"))).unwrap();
         let log = bed.folder.path().join(name);
@@ -496,24 +490,19 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
         mover.kill().unwrap();
         state(&next, name)["load"]["id"].take()
     });
-    for (name, load) in names.iter().zip(&loads) {
-        let (there, here) = (state(source, name), state(&next, name));
-        let state_id = |state: &Value, id: &Value| format!("{}-{id}", state["cluster"].as_str().unwrap());
-        let (from, to) = (state_id(&there, &there["tenant"]["keyspaceId"]), state_id(&here, load));
-        let freeze = json!({"freeze": {"from": from, "to": to, "toName": "next"}});
+    for name in names {
+        let freeze = freeze_request(&state(source, name), &state(&next, name), "next");
         admin(source, "POST", &format!("keyspaces/{name}/departure"), &freeze);
     }
     let process = ProcessId::of(source.id()).unwrap();
     process.signal(Signal::STOP).unwrap();
     std::thread::sleep(Duration::from_secs(31));
 
-    // Blue and red move on, and the name of red is freed. The load of green was never prepared.
-    let revision = (UNIX_EPOCH.elapsed().unwrap().as_secs() - 1_757_225_600) * 100_000;
+    // Blue and red move on, and the name of red is freed. The loads of green and white were never prepared, and the latter is gone.
     for (name, load) in names.iter().zip(&loads).take(2) {
         let prepare = json!({"prepare": {"id": load, "note": ""}});
         admin(&next, "POST", &format!("keyspaces/{name}/preparation"), &prepare);
-        let end = json!({"revision": revision, "compacted": revision});
-        admin(&next, "POST", &format!("loads/{load}/end"), &end);
+        admin(&next, "POST", &format!("loads/{load}/end"), &end_request());
         admin(&next, "POST", &format!("loads/{load}/swap"), &json!({}));
         run(&mut migrate(&next, &third, name, "")).unwrap();
         wait_until("its keys are dropped", LIMIT, || {
@@ -524,13 +513,23 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     }
     let forget = json!({"forget": state(&next, "red")["departure"]["operation"]});
     admin(&next, "POST", "keyspaces/red/departure", &forget);
+    let cancel_load = format!("/v1/loads/{}", loads[3]);
+    http::call("DELETE", next.admin(), &cancel_load, "").unwrap();
     process.signal(Signal::CONT).unwrap();
 
     let cancelled = run(&mut migrate(source, &next, "blue", "--cancel")).unwrap();
     assert!(cancelled.contains("swapped in by hand"), "{cancelled}");
-    let refusal = run(&mut migrate(source, &next, "red", "")).unwrap_err().to_string();
-    assert!(refusal.contains("if no other cluster has served it"), "{refusal}");
+    for (name, flags, advice) in [
+        ("red", "", "a third cluster may serve"),
+        ("red", "--cancel", "a third cluster may serve"),
+        ("red", "--order=next", "a third cluster may serve"),
+        ("white", "", "run that migration with --cancel"),
+    ] {
+        let refusal = run(&mut migrate(source, &next, name, flags)).unwrap_err().to_string();
+        assert!(refusal.contains(advice), "{refusal}");
+    }
+    run(&mut migrate(source, &next, "white", "--cancel")).unwrap();
     run(&mut migrate(source, &next, "green", "")).unwrap();
     let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
-    assert_eq!(phases, ["Moved", "Frozen", "Moved"]);
+    assert_eq!(json!(phases), json!(["Moved", "Frozen", "Moved", null]));
 }

@@ -1,8 +1,9 @@
 //! The source of a move is lost in the switch, and returns.
 
 use std::thread::sleep;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
+use althing_harness::forced_swap::{end_request, freeze_request};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -45,12 +46,7 @@ impl<'a> ManualSwitch<'a> {
     fn freeze(&self) -> Value {
         let site = self.moving.site;
         let [source, target] = [self.source, self.target].map(|host| ask(site, &mut [host]));
-        let state_id = |state: &Value, id: &Value| format!("{}-{id}", state["cluster"].as_str().unwrap());
-        let (from, to) = (
-            state_id(&source, &source["tenant"]["keyspaceId"]),
-            state_id(&target, &self.load),
-        );
-        let freeze = json!({"freeze": {"from": from, "to": to, "toName": PAIR[1]}});
+        let freeze = freeze_request(&source, &target, PAIR[1]);
         site.post(self.source, &format!("/v1/keyspaces/{NAME}/departure"), &freeze)["departure"]["operation"].take()
     }
 
@@ -70,11 +66,7 @@ impl<'a> ManualSwitch<'a> {
     /// As the manual says.
     fn force_swap(&mut self) {
         let site = self.moving.site;
-        let revision = (UNIX_EPOCH.elapsed().unwrap().as_secs() - 1_757_225_600) * 100_000;
-        for (step, body) in [
-            ("end", json!({"revision": revision, "compacted": revision})),
-            ("swap", json!({})),
-        ] {
+        for (step, body) in [("end", end_request()), ("swap", json!({}))] {
             site.post(self.target, &format!("/v1/loads/{}/{step}", self.load), &body);
         }
         await_reason(site, MIGRATION, "move", "SourceUnreachable");

@@ -286,8 +286,11 @@ impl Migration<'_> {
             // With an order, the target remembers a swap. `--cancel` is a person's word that there was none.
             let is_unswapped =
                 self.args.order.is_some() && !self.is_in(&self.target.migration().await?, OrderState::Done);
-            let was_dropped = id.is_some() || is_unswapped || self.args.cancel;
-            told = from_cluster::settle_departure(&from.target()?, &self.target, was_dropped).await?;
+            let grounds = from_cluster::ThawGrounds {
+                ended_load: id,
+                is_vouched: is_unswapped || self.args.cancel,
+            };
+            told = from_cluster::settle_departure(&from.target()?, &self.target, grounds).await?;
         }
         Ok(match self.target.migration().await?.tenant {
             _ if matches!(told, Some(DepartureAction::HandOver(_))) => Settlement::Forced,

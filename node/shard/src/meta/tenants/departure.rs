@@ -61,6 +61,17 @@ pub enum DepartureState {
     Moved,
 }
 
+/// All that stays of the tenants that have left and whose names are free again.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ForgottenDepartures {
+    highest_id: KeyspaceId,
+}
+
+fn forgotten_key() -> Bytes {
+    format!("{MIGRATIONS}forgotten").into()
+}
+
 fn key(name: &str) -> Bytes {
     format!("{MIGRATIONS}departures/{name}").into()
 }
@@ -96,6 +107,16 @@ impl TenantMap<'_> {
             self.departure(std::str::from_utf8(key.strip_prefix(&prefix[..])?).ok()?)
                 .ok()?
         })
+    }
+
+    /// The highest id of a keyspace that has left, and of which no departure tells any more.
+    ///
+    /// # Errors
+    /// If its row is of a newer format.
+    pub fn highest_forgotten(self) -> Result<Option<KeyspaceId>, TenantError> {
+        let row = self.rows.migrations.get_key_value(&forgotten_key());
+        let found: Option<ForgottenDepartures> = row.map(|(key, value)| rows::decode(key, value)).transpose()?;
+        Ok(found.map(|found| found.highest_id))
     }
 
     fn departure_in(self, name: &str, operation: u64, state: DepartureState) -> Option<DepartureRecord> {
@@ -274,6 +295,10 @@ impl TenantMap<'_> {
         };
         if self.record(moved.id).is_some() {
             change.keyspace(self.state, moved.id).state = KeyspaceState::Dropping;
+        }
+        if self.highest_forgotten()? < Some(moved.id) {
+            let forgotten = ForgottenDepartures { highest_id: moved.id };
+            change.rows.insert(forgotten_key(), Some(rows::encode(&forgotten)));
         }
         self.end_departure(name, &mut change);
         Ok(change)

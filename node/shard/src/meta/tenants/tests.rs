@@ -274,6 +274,24 @@ fn a_freeze_that_has_outlasted_a_loss_of_its_cluster_ends_only_when_told() {
 }
 
 #[test]
+fn a_cluster_remembers_the_highest_keyspace_whose_departure_it_has_forgotten() {
+    const KEY: &[u8] = b"tenants/migrations/forgotten";
+    for (before, highest) in [(None, BLUE), (Some(r#"{"format":1,"highestId":9}"#), KeyspaceId(9))] {
+        let (mut meta, operation) = Meta::leaving();
+        meta.1.set(KEY, before.map(str::as_bytes)).unwrap();
+        meta.run(|map| Ok(map.hand_over("blue", operation)));
+        meta.run(|map| Ok(map.confirm_departure("blue", operation, 0)));
+        meta.run(|map| map.forget_departure("blue", operation));
+        assert_eq!(meta.map().highest_forgotten(), Ok(Some(highest)));
+        assert_eq!(
+            meta.1.migrations[KEY],
+            format!(r#"{{"format":1,"highestId":{highest}}}"#)
+        );
+        assert_eq!(meta.map().departures().count(), 0);
+    }
+}
+
+#[test]
 fn a_tenant_that_is_handed_over_keeps_its_keys_until_it_has_arrived_and_returns_only_by_a_move() {
     let (mut meta, operation) = Meta::leaving();
     meta.run(|map| Ok(map.hand_over("blue", operation)));

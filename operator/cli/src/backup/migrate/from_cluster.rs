@@ -7,7 +7,7 @@ use althing_admin::migration::{
     Departure, DepartureAction, DeparturePhase, FREEZE_SECONDS_MAX, MigrationState, PreparationAction,
 };
 use althing_admin::staging::{FreezeRequest, StageRequest};
-use althing_admin::tenants::{OrderState, TenantPhase, state_id};
+use althing_admin::tenants::{OrderState, TenantPhase, parse_state_id, state_id};
 use althing_backup::Source;
 use althing_backup::target::admin::{AdminTarget, settings};
 use indicatif::HumanCount;
@@ -33,43 +33,67 @@ fn freeze_ended() -> Failure {
     ))
 }
 
-/// Tells the source what has become of a load that is not under way any more. Returns the first thing that it was told.
-///
-/// A target forgets a tenant that has moved on and is purged. So a freeze in doubt is thawed only if the load `was_dropped`.
+/// What a run knows of a switch beside the states of both clusters.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ThawGrounds {
+    /// The load that it has ended itself.
+    pub(super) ended_load: Option<u32>,
+    /// Whether a person or the operator says that no other cluster has served the tenant from a backup.
+    pub(super) is_vouched: bool,
+}
+
+/// Tells the source what has become of a load that is not under way any more. Returns the first step that it has taken.
 pub(super) async fn settle_departure(
     source: &AdminTarget,
     target: &AdminTarget,
-    was_dropped: bool,
+    grounds: ThawGrounds,
 ) -> Result<Option<DepartureAction>, Failure> {
     let Some(left) = source.migration().await?.departure else {
         return Ok(None);
     };
-    let Some(action) = left.settlement(&target.migration().await?) else {
+    let mut here = target.migration().await?;
+    let was_dropped = grounds
+        .ended_load
+        .is_some_and(|id| left.to == state_id(&here.cluster, id));
+    if was_dropped {
+        // It was there a moment ago, so it is none of those.
+        here.highest_forgotten = 0;
+    }
+    let Some(action) = left.settlement(&here) else {
         return Ok(None);
     };
-    if left.is_in_doubt && !was_dropped && matches!(action, DepartureAction::Thaw(_)) {
-        return Err(in_doubt(&left));
+    if left.is_in_doubt && !was_dropped && !grounds.is_vouched && matches!(action, DepartureAction::Thaw(_)) {
+        return Err(in_doubt(&left, &here));
     }
     let told = source.depart(action.clone()).await?;
-    if matches!(action, DepartureAction::HandOver(_)) && is_handed_over(&told, left.operation) {
+    if matches!(action, DepartureAction::HandOver(_)) {
+        // The freeze may have expired just before.
+        if !is_handed_over(&told, left.operation) {
+            return Ok(None);
+        }
         source.depart(DepartureAction::Confirm(left.operation)).await?;
     }
     Ok(Some(action))
 }
 
-fn in_doubt(left: &Departure) -> Failure {
+fn in_doubt(left: &Departure, target: &MigrationState) -> Failure {
     let (keyspace, to) = (&left.keyspace, &left.to_name);
+    let is_meant = parse_state_id(&left.to).is_some_and(|(cluster, _)| cluster == target.cluster);
+    let advice = if is_meant && left.may_have_moved_on(target) {
+        "a tenant has left that cluster since and is purged there, so a third cluster may serve this one\n  "
+    } else {
+        "if no other cluster has served it since, by a swap or from a backup, run that migration with --cancel\n  otherwise "
+    };
     Failure::new(format!(
         "{keyspace} is closed, because its cluster was lost in a switch to cluster {to}\n  \
-         if no other cluster has served it since, by a swap or from a backup, run that migration with --cancel\n  \
-         otherwise see \"If the source keeps the tenant closed\" in docs/operate/move-tenants.md"
+         {advice}see \"If the source keeps the tenant closed\" in docs/operate/move-tenants.md"
     ))
 }
 
 /// Fails if the source keeps the tenant closed, or serves it beside the target.
 pub(super) fn check_settled(source: &MigrationState, target: &MigrationState) -> Result<(), Failure> {
     if let Some(closed) = source.departure.as_ref().filter(|left| left.is_in_doubt) {
-        return Err(in_doubt(closed));
+        return Err(in_doubt(closed, target));
     }
     let served = |state: &MigrationState| {
         let tenant = state.tenant.clone().filter(|tenant| tenant.phase == TenantPhase::Live);
@@ -119,7 +143,7 @@ impl Migration<'_> {
     pub(super) async fn move_tenant(&self, from: &Reach) -> Result<(), Failure> {
         let (keyspace, admin) = (&self.reach.keyspace, from.target()?);
         // The mover that has brought it to the source may have died before its last step.
-        settle_departure(&self.target, &admin, false).await?;
+        settle_departure(&self.target, &admin, ThawGrounds::default()).await?;
         let (there, here) = (supported(&admin).await?, self.target.migration().await?);
         if there.cluster == here.cluster {
             return Err(Failure::refusal("source and target are the same cluster"));
