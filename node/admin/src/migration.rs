@@ -17,7 +17,7 @@
 //! The leader of the meta group serves these paths. Each call may be repeated, and responds with the [`MigrationState`].
 
 use crate::KeyspaceRequest;
-use crate::tenants::{Order, TenantInfo, parse_state_id};
+use crate::tenants::{Order, TenantInfo, TenantPhase, parse_state_id};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -93,7 +93,7 @@ impl Departure {
     }
 
     /// What to tell the source, given a state of the target that was read after this. `None` while the load is under way, and
-    /// if the tenant [may have moved on](Self::may_have_moved_on).
+    /// if a person has to decide, as when the tenant [may have moved on](Self::may_have_moved_on).
     #[must_use]
     pub fn settlement(&self, target: &MigrationState) -> Option<DepartureAction> {
         let (_, load) = parse_state_id(&self.to).filter(|(cluster, _)| *cluster == target.cluster)?;
@@ -102,12 +102,18 @@ impl Departure {
         let moved_on = target.departure.iter().map(|next| (&next.uid, next.keyspace_id));
         let mut keyspaces = present.chain(moved_on);
         let arrived_as = keyspaces.find_map(|(uid, id)| (*uid == self.uid && id >= load).then_some(id));
+        // A tenant that has moved on looks deleted too.
+        let is_deleted = target.departure.is_none()
+            && (target.tenant.as_ref())
+                .is_some_and(|tenant| matches!(tenant.phase, TenantPhase::Deleted | TenantPhase::Dropping));
         match (self.phase, arrived_as) {
             (DeparturePhase::Frozen, None) if !is_under_way && !self.may_have_moved_on(target) => {
                 Some(DepartureAction::Thaw(self.operation))
             }
-            // A later keyspace may be an older backup, for which the source's keys must not go.
-            (DeparturePhase::Frozen, Some(id)) if id == load => Some(DepartureAction::HandOver(self.operation)),
+            // The source's keys must not go for a deleted copy, or for a later keyspace, which may be an older backup.
+            (DeparturePhase::Frozen, Some(id)) if id == load && !is_deleted => {
+                Some(DepartureAction::HandOver(self.operation))
+            }
             (DeparturePhase::HandedOver, Some(_)) => Some(DepartureAction::Confirm(self.operation)),
             _ => None,
         }
@@ -287,6 +293,33 @@ mod tests {
                 ..target
             };
             assert_eq!(departure.settlement(&moved_on), action, "{phase:?} {moved_on:?}");
+        }
+    }
+
+    #[test]
+    fn a_frozen_source_keeps_its_keys_if_its_copy_is_deleted() {
+        let departure = |keyspace_id| Departure {
+            uid: "u".to_owned(),
+            to: "00000000000000b2-5".to_owned(),
+            operation: 9,
+            keyspace_id,
+            ..Departure::default()
+        };
+        for phase in [TenantPhase::Deleted, TenantPhase::Dropping] {
+            for (next, action) in [(None, None), (Some(departure(5)), Some(HandOver(9)))] {
+                let target = MigrationState {
+                    cluster: "00000000000000b2".to_owned(),
+                    tenant: Some(TenantInfo {
+                        uid: "u".to_owned(),
+                        keyspace_id: 5,
+                        phase,
+                        ..TenantInfo::default()
+                    }),
+                    departure: next,
+                    ..MigrationState::default()
+                };
+                assert_eq!(departure(2).settlement(&target), action, "{target:?}");
+            }
         }
     }
 

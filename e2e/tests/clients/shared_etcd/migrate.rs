@@ -481,7 +481,7 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
         command.args(line.split_whitespace());
         command
     };
-    let (names, source) = (["blue", "red", "green", "white"], &bed.althing);
+    let (names, source) = (["blue", "red", "green", "white", "black"], &bed.althing);
     let loads = names.map(|name| {
         run(&mut bed.import("a", &format!("--keyspace={name} --prefix=/a/"))).unwrap();
         let log = bed.folder.path().join(name);
@@ -499,11 +499,19 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     std::thread::sleep(Duration::from_secs(31));
 
     // Blue and red move on, and the name of red is freed. The loads of green and white were never prepared, and the latter is gone.
-    for (name, load) in names.iter().zip(&loads).take(2) {
+    // The copy of black is deleted.
+    let swap = |name: &str, load: &Value| {
         let prepare = json!({"prepare": {"id": load, "note": ""}});
         admin(&next, "POST", &format!("keyspaces/{name}/preparation"), &prepare);
         admin(&next, "POST", &format!("loads/{load}/end"), &end_request());
         admin(&next, "POST", &format!("loads/{load}/swap"), &json!({}));
+    };
+    swap("black", &loads[4]);
+    let black = state(&next, "black")["tenant"]["uid"].take();
+    let deletion = format!("/v1/tenants/{}/deletion", black.as_str().unwrap());
+    http::call("PUT", next.admin(), &deletion, r#"{"graceSeconds": 600}"#).unwrap();
+    for (name, load) in names.iter().zip(&loads).take(2) {
+        swap(name, load);
         run(&mut migrate(&next, &third, name, "")).unwrap();
         wait_until("its keys are dropped", LIMIT, || {
             let state = state(&next, name);
@@ -523,7 +531,9 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
         ("red", "", "a third cluster may serve"),
         ("red", "--cancel", "a third cluster may serve"),
         ("red", "--order=next", "a third cluster may serve"),
-        ("white", "", "run that migration with --cancel"),
+        ("black", "", "its copy in next is deleted"),
+        ("black", "--cancel", "its copy in next is deleted"),
+        ("white", "", "run the migration to next with --cancel"),
     ] {
         let refusal = run(&mut migrate(source, &next, name, flags)).unwrap_err().to_string();
         assert!(refusal.contains(advice), "{refusal}");
@@ -531,5 +541,5 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     run(&mut migrate(source, &next, "white", "--cancel")).unwrap();
     run(&mut migrate(source, &next, "green", "")).unwrap();
     let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
-    assert_eq!(json!(phases), json!(["Moved", "Frozen", "Moved", null]));
+    assert_eq!(json!(phases), json!(["Moved", "Frozen", "Moved", null, "Frozen"]));
 }

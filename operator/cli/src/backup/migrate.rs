@@ -340,7 +340,7 @@ impl Migration<'_> {
         let sentence = match load {
             _ if left == Settlement::Forced => FORCED.to_owned(),
             None if left == Settlement::Thawed => {
-                "the migration is cancelled, and the source serves again; no other cluster may serve the tenant"
+                "the migration is cancelled, and the source serves again; make sure that no other cluster serves the tenant"
                     .to_owned()
             }
             _ if has_switched => "the migration was past its switch, and is finished: the target serves".to_owned(),

@@ -273,7 +273,7 @@ impl BackupRun<'_> {
         let id = head.keyspace_id.or(listed).unwrap_or_default();
         if listed.is_some_and(|listed| listed != id) {
             return Err(Error::Data(
-                "a member serves another keyspace of this name than the cluster lists, as just after a rollback"
+                "a member serves another keyspace of this name than the cluster lists, as just after a restore"
                     .to_owned(),
             ));
         }

@@ -168,7 +168,9 @@ impl<'a> Binding<'a> {
         if let Some(left) = self.tenants.departure(name) {
             let (uid, to) = (&left.uid, &left.to_name);
             let message = if left.phase == DeparturePhase::Moved {
-                format!("tenant {uid} has moved to cluster {to}; delete this layout, and declare it there")
+                format!(
+                    "tenant {uid} has moved to cluster {to}; delete this layout, and declare it there with spec.tenantUID: {uid}"
+                )
             } else {
                 format!(
                     "tenant {uid} is switching to cluster {to}, and may not serve; if its migration has stopped, and no other cluster serves it from a backup, run that again"

@@ -77,16 +77,27 @@ pub(super) async fn settle_departure(
 }
 
 fn in_doubt(left: &Departure, target: &MigrationState) -> Failure {
-    let (keyspace, to) = (&left.keyspace, &left.to_name);
+    let (keyspace, uid, to) = (&left.keyspace, &left.uid, &left.to_name);
     let is_meant = parse_state_id(&left.to).is_some_and(|(cluster, _)| cluster == target.cluster);
-    let advice = if is_meant && left.may_have_moved_on(target) {
-        "a tenant has left that cluster since and is purged there, so a third cluster may serve this one\n  "
-    } else {
-        "if no other cluster has served it since, by a swap or from a backup, run that migration with --cancel\n  otherwise "
+    let copy = target.tenant.as_ref().filter(|tenant| tenant.uid == *uid);
+    let advice = match copy.map(|copy| copy.phase) {
+        Some(TenantPhase::Deleted | TenantPhase::Dropping) if is_meant && target.departure.is_none() => {
+            format!("its copy in {to} is deleted: undo that deletion and run the migration again, or")
+        }
+        Some(TenantPhase::Live) if is_meant => {
+            format!("{to} serves the tenant, but not from that switch's copy, so it may lack keys;")
+        }
+        _ if is_meant && left.may_have_moved_on(target) => format!(
+            "{to} has purged a tenant that has moved on since, so a third cluster may serve this one\n  \
+             look for {uid} with `althing tenants` in each cluster, and"
+        ),
+        _ => format!(
+            "if no other cluster has served it since, by a swap or from a backup, run the migration to {to} with --cancel\n  otherwise"
+        ),
     };
     Failure::new(format!(
         "{keyspace} is closed, because its cluster was lost in a switch to cluster {to}\n  \
-         {advice}see \"If the source keeps the tenant closed\" in docs/operate/move-tenants.md"
+         {advice} see \"If the source keeps the tenant closed\" in docs/operate/move-tenants.md"
     ))
 }
 
