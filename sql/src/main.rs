@@ -16,6 +16,7 @@ mod escape;
 mod filter;
 mod language;
 mod limits;
+mod memory;
 mod server;
 mod session;
 mod size;

@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::limits::{Budget, JoinsYield, UNBOUNDED_FUNCTIONS};
+use crate::memory::session_runtime;
 use crate::size::is_too_large;
 use crate::store::{Store, View};
 use crate::tables::Tables;
@@ -34,7 +35,7 @@ impl Session {
         config.options_mut().sql_parser.dialect = Dialect::PostgreSQL;
         let state = SessionStateBuilder::new()
             .with_config(config)
-            .with_runtime_env(Arc::clone(&budget.runtime))
+            .with_runtime_env(session_runtime(&budget.runtime)?)
             .with_default_features()
             .with_physical_optimizer_rule(Arc::new(JoinsYield));
         let mut context = SessionContext::new_with_state(state.build());

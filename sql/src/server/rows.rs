@@ -2,6 +2,7 @@
 //! statement also if its client does not read.
 
 use crate::error::Error;
+use crate::memory::MemoryBaseline;
 use datafusion::error::DataFusionError;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::prelude::SessionContext;
@@ -77,18 +78,24 @@ impl Delivery {
 
     /// The answer to a question. Its rows are computed from the moment when the first one is taken.
     pub(super) async fn answer(&self, context: &SessionContext, plan: LogicalPlan) -> PgWireResult<QueryResponse> {
+        let baseline = MemoryBaseline::of(context);
         let rows = context.execute_logical_plan(plan).await.map_err(Error::from)?;
         let answer = encode_dataframe(rows, &self.format, Some(Arc::clone(&self.options))).await;
         let mut answer = answer.map_err(explained)?;
         let rows = mem::replace(&mut answer.data_rows, stream::empty().boxed());
         let (deadline, connection) = (self.deadline, self.connection.clone());
-        let rows = stream::once(async move { computed(rows, deadline, connection) });
+        let rows = stream::once(async move { computed(rows, deadline, connection, baseline) });
         answer.data_rows = rows.flatten().boxed();
         Ok(answer)
     }
 }
 
-fn computed(mut rows: Rows, deadline: Deadline, connection: Option<Arc<ConnectionHandle>>) -> Rows {
+fn computed(
+    mut rows: Rows,
+    deadline: Deadline,
+    connection: Option<Arc<ConnectionHandle>>,
+    baseline: Option<MemoryBaseline>,
+) -> Rows {
     let (mut sender, receiver) = mpsc::channel(WAITING_MAX);
     let sent = async move {
         while let Some(row) = rows.try_next().await.map_err(explained)? {
@@ -116,10 +123,14 @@ fn computed(mut rows: Rows, deadline: Deadline, connection: Option<Arc<Connectio
         }
     }));
     let failure = async move {
-        match task.join_next().await? {
-            Ok(ended) => ended.err(),
-            Err(panic) => Some(PgWireError::ApiError(Box::new(panic))),
+        let failure = match task.join_next().await? {
+            Ok(ended) => ended.err()?,
+            Err(panic) => PgWireError::ApiError(Box::new(panic)),
+        };
+        if let Some(baseline) = baseline {
+            baseline.reached().await;
         }
+        Some(failure)
     };
     let failure = stream::once(failure).filter_map(|failure| ready(failure.map(Err)));
     receiver.chain(failure).boxed()
