@@ -6,7 +6,7 @@ use std::time::Duration;
 use althing_admin::conditions::{self, Conditions, legacy};
 use althing_admin::http::{describe, direct, read_body};
 use althing_admin::load::{RootToken, TOKEN_PATH};
-use althing_admin::migration::{self, MigrationState, SwitchRequest};
+use althing_admin::migration::{self, DepartureAction, MigrationState, SwitchRequest};
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::tenants::{self, DeletionRequest, KeyspaceQuery, Order, RevocationRequest, TenantList};
 use althing_admin::{
@@ -270,6 +270,16 @@ impl AdminClient {
 
     pub(crate) async fn migration(&self, base: &str, keyspace: &str) -> Result<MigrationState, AdminError> {
         self.get(base, &migration::STATE_PATH.replace("{name}", keyspace)).await
+    }
+
+    pub(crate) async fn depart(
+        &self,
+        base: &str,
+        keyspace: &str,
+        action: &DepartureAction,
+    ) -> Result<MigrationState, AdminError> {
+        let url = format!("{base}{}", migration::DEPARTURE_PATH.replace("{name}", keyspace));
+        self.read(&url, self.http.post(&url).json(action), CHANGE_TIMEOUT).await
     }
 
     pub(crate) async fn request_switch(&self, base: &str, keyspace: &str, port: Option<u16>) -> Result<(), AdminError> {

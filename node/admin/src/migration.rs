@@ -10,7 +10,7 @@
 //!
 //! Whoever finds a prepared load asks the source to [`DepartureAction::Thaw`]. The response says whether to swap or to release it.
 //! If the source is lost, a person may swap the load in. So a source that returns much later stays closed until it is told the
-//! [`Departure::settlement`].
+//! [`Departure::settlement`]. No mover thaws it by itself, because a third cluster may serve the tenant from a backup.
 //!
 //! An etcd decides nothing. So its load is prepared before the fence is raised, and aborted before that is lifted.
 //!
@@ -92,32 +92,66 @@ impl Departure {
         self.is_in_doubt && parse_state_id(&self.to).is_some_and(|(_, load)| load <= target.highest_forgotten)
     }
 
-    /// What to tell the source, given a state of the target that was read after this. `None` while the load is under way, and
-    /// if a person has to decide, as when the tenant [may have moved on](Self::may_have_moved_on).
+    /// What has become of its load, given a state of the target that was read after this. `None` for another cluster's state.
     #[must_use]
-    pub fn settlement(&self, target: &MigrationState) -> Option<DepartureAction> {
+    pub fn outcome(&self, target: &MigrationState) -> Option<LoadOutcome> {
         let (_, load) = parse_state_id(&self.to).filter(|(cluster, _)| *cluster == target.cluster)?;
-        let is_under_way = target.load.as_ref().is_some_and(|present| present.id == load);
         let present = target.tenant.iter().map(|tenant| (&tenant.uid, tenant.keyspace_id));
         let moved_on = target.departure.iter().map(|next| (&next.uid, next.keyspace_id));
         let mut keyspaces = present.chain(moved_on);
         let arrived_as = keyspaces.find_map(|(uid, id)| (*uid == self.uid && id >= load).then_some(id));
         // A tenant that has moved on looks deleted too.
-        let is_deleted = target.departure.is_none()
-            && (target.tenant.as_ref())
-                .is_some_and(|tenant| matches!(tenant.phase, TenantPhase::Deleted | TenantPhase::Dropping));
-        match (self.phase, arrived_as) {
-            (DeparturePhase::Frozen, None) if !is_under_way && !self.may_have_moved_on(target) => {
-                Some(DepartureAction::Thaw(self.operation))
+        let kept = target.tenant.as_ref().filter(|_| target.departure.is_none());
+        Some(match (arrived_as, kept.map(|tenant| tenant.phase)) {
+            (None, _) if target.load.as_ref().is_some_and(|present| present.id == load) => LoadOutcome::UnderWay,
+            (None, _) if self.may_have_moved_on(target) => LoadOutcome::Forgotten,
+            (None, _) => LoadOutcome::Dropped,
+            (Some(_), Some(TenantPhase::Dropping)) => LoadOutcome::Purging,
+            (Some(id), _) if id != load => LoadOutcome::Replaced,
+            (Some(_), Some(TenantPhase::Deleted)) => LoadOutcome::Deleted,
+            (Some(_), _) => LoadOutcome::Arrived,
+        })
+    }
+
+    /// What to tell the source. `None` while the load is under way, and if a person has to decide.
+    #[must_use]
+    pub fn action_after(&self, outcome: LoadOutcome) -> Option<DepartureAction> {
+        use LoadOutcome::{Arrived, Deleted, Dropped, Purging, Replaced};
+        match (self.phase, outcome) {
+            (DeparturePhase::Frozen, Dropped) => Some(DepartureAction::Thaw(self.operation)),
+            (DeparturePhase::Frozen, Arrived) => Some(DepartureAction::HandOver(self.operation)),
+            (DeparturePhase::HandedOver, Arrived | Replaced | Deleted | Purging) => {
+                Some(DepartureAction::Confirm(self.operation))
             }
-            // The source's keys must not go for a deleted copy, or for a later keyspace, which may be an older backup.
-            (DeparturePhase::Frozen, Some(id)) if id == load && !is_deleted => {
-                Some(DepartureAction::HandOver(self.operation))
-            }
-            (DeparturePhase::HandedOver, Some(_)) => Some(DepartureAction::Confirm(self.operation)),
             _ => None,
         }
     }
+
+    /// The [action after](Self::action_after) its [outcome](Self::outcome).
+    #[must_use]
+    pub fn settlement(&self, target: &MigrationState) -> Option<DepartureAction> {
+        self.action_after(self.outcome(target)?)
+    }
+}
+
+/// What the target knows of the load of a [`Departure`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LoadOutcome {
+    /// It may still be swapped in.
+    UnderWay,
+    /// There is no trace of it.
+    Dropped,
+    /// There is no trace of it, but the tenant [may have moved on](Departure::may_have_moved_on).
+    Forgotten,
+    /// It was swapped in. The tenant may have moved on since.
+    Arrived,
+    /// The tenant has a later keyspace there, which may be an older backup.
+    Replaced,
+    /// It was swapped in and deleted, and can be brought back.
+    Deleted,
+    /// The tenant's keys are being removed there.
+    Purging,
 }
 
 /// How far a [`Departure`] is.
@@ -305,8 +339,14 @@ mod tests {
             keyspace_id,
             ..Departure::default()
         };
-        for phase in [TenantPhase::Deleted, TenantPhase::Dropping] {
-            for (next, action) in [(None, None), (Some(departure(5)), Some(HandOver(9)))] {
+        for (phase, gone) in [
+            (TenantPhase::Deleted, LoadOutcome::Deleted),
+            (TenantPhase::Dropping, LoadOutcome::Purging),
+        ] {
+            for (next, outcome, action) in [
+                (None, gone, None),
+                (Some(departure(5)), LoadOutcome::Arrived, Some(HandOver(9))),
+            ] {
                 let target = MigrationState {
                     cluster: "00000000000000b2".to_owned(),
                     tenant: Some(TenantInfo {
@@ -318,6 +358,7 @@ mod tests {
                     departure: next,
                     ..MigrationState::default()
                 };
+                assert_eq!(departure(2).outcome(&target), Some(outcome));
                 assert_eq!(departure(2).settlement(&target), action, "{target:?}");
             }
         }

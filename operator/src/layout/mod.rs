@@ -8,6 +8,7 @@ mod act;
 mod cache;
 mod declared;
 mod delivery;
+mod lost_source;
 pub(crate) mod migration;
 mod publish;
 mod relocation;
@@ -176,7 +177,7 @@ async fn run_stages(
     }
     if let Some(left) = snapshot.tenants.departure(&layout.keyspace) {
         if left.phase == DeparturePhase::Frozen {
-            return relocation::settle_freeze(context, &raw, record, &snapshot, left).await;
+            return lost_source::settle_freeze(context, &raw, record, &snapshot, left).await;
         }
         return relocation::follow(context, &raw, record, shared, &left.to_name, Some(left)).await;
     }

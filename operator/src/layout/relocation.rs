@@ -18,9 +18,8 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::cache::{LayoutRecord, SharedRecord};
-use super::migration::{MigrationCluster, depart};
+use super::migration::MigrationCluster;
 use super::service::ANNOTATION_MEMBERS;
-use super::snapshot::ClusterSnapshot;
 use super::{NextTurn, status};
 use crate::apply::namespace_of;
 use crate::apply_status::Unseen;
@@ -30,30 +29,6 @@ use crate::finalizer::set_finalizer;
 use crate::ownership::is_cluster;
 use crate::tenant_mark::TenantMark;
 use crate::{build, events, turn};
-
-/// Ends a freeze whose load is gone: a source that was lost meanwhile does not end it by itself, and its migration may be deleted.
-pub(super) async fn settle_freeze(
-    context: &Context,
-    raw: &ShardLayout,
-    record: &mut LayoutRecord,
-    source: &ClusterSnapshot,
-    left: &Departure,
-) -> Result<NextTurn, Error> {
-    let (keyspace, to) = (&left.keyspace, &left.to_name);
-    let target = MigrationCluster::observe(context, &namespace_of(raw), to, keyspace).await?;
-    if let Some(action) = target.state.as_ref().and_then(|state| left.settlement(state)) {
-        depart(source, keyspace, &action).await?;
-        record.stepped_at = Some(Instant::now());
-    } else if target.state.is_none_or(|state| state.load.is_none()) {
-        let message = format!(
-            "tenant {} was switching to cluster {to}, which does not say how that has ended, so it may not serve; if that lasts, see \"If the switch is interrupted\" in docs/operate/move-tenants.md",
-            left.uid
-        );
-        status::write(context, raw, record, None, &status::blocked(Reason::Moved, &message)).await?;
-        return Ok(NextTurn::Regular);
-    }
-    Ok(NextTurn::Soon)
-}
 
 /// `left` is what the present cluster says. Without it, a migration has seen its order done.
 pub(super) async fn follow(

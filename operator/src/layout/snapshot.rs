@@ -89,6 +89,11 @@ impl ClusterSnapshot {
         leader.ok_or_else(|| Error::Stale("there is no leader to ask".into()))
     }
 
+    /// Whether the leader has answered.
+    pub(super) fn has_map(&self) -> bool {
+        matches!(self.map, Seen::Layout(_))
+    }
+
     async fn take(context: &Context, namespace: &str, name: &str) -> Result<Self, Error> {
         let (began, key) = (Instant::now(), format!("{namespace}/{name}"));
         let (cluster, valid, objects) = if let Some(inputs) = context.memory().recall(&key) {

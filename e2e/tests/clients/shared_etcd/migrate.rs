@@ -485,7 +485,9 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
     let loads = names.map(|name| {
         run(&mut bed.import("a", &format!("--keyspace={name} --prefix=/a/"))).unwrap();
         let log = bed.folder.path().join(name);
-        let mut mover = Background::start(&mut migrate(source, &next, name, "--manual"), &log).unwrap();
+        let order = if name == "green" { "--order=first" } else { "" };
+        let mut command = migrate(source, &next, name, &format!("--manual {order}"));
+        let mut mover = Background::start(&mut command, &log).unwrap();
         await_line(&mover, "changes follow");
         mover.kill().unwrap();
         state(&next, name)["load"]["id"].take()
@@ -534,12 +536,16 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
         ("black", "", "its copy in next is deleted"),
         ("black", "--cancel", "its copy in next is deleted"),
         ("white", "", "run the migration to next with --cancel"),
+        ("white", "--order=next", "the operator opens it"),
+        ("green", "", "run the migration to next with --cancel"),
+        ("green", "--order=first", "the operator opens it"),
     ] {
         let refusal = run(&mut migrate(source, &next, name, flags)).unwrap_err().to_string();
         assert!(refusal.contains(advice), "{refusal}");
     }
     run(&mut migrate(source, &next, "white", "--cancel")).unwrap();
-    run(&mut migrate(source, &next, "green", "")).unwrap();
+    run(&mut migrate(source, &next, "green", "--cancel")).unwrap();
+    run(&mut migrate(source, &next, "green", "--order=first")).unwrap();
     let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
     assert_eq!(json!(phases), json!(["Moved", "Frozen", "Moved", null, "Frozen"]));
 }

@@ -33,6 +33,9 @@ pub(crate) const CLUSTER_NAME: &str = "db";
 /// A site with [`PAIR_HOSTS`] has both, each on half of them.
 pub(crate) const PAIR: [&str; 2] = [CLUSTER_NAME, "next"];
 pub(crate) const PAIR_HOSTS: usize = 6;
+/// A cluster of one member, on a host that smaller clusters of the pair leave free.
+pub(crate) const THIRD: &str = "third";
+pub(crate) const THIRD_HOST: usize = PAIR_HOSTS - 1;
 pub(crate) const BACKUP_CLAIM: &str = "backups";
 pub(crate) const OPERATOR: &str = "operator";
 /// The name of the continuous backup.
@@ -45,6 +48,9 @@ const TICK: Duration = Duration::from_millis(80);
 /// The host of a member; `None` for the pod of a Job.
 fn ordinal(pod: &Value) -> Option<usize> {
     let (cluster, ordinal) = name(pod).rsplit_once('-')?;
+    if (cluster, ordinal) == (THIRD, "0") {
+        return Some(THIRD_HOST);
+    }
     Some(PAIR.iter().position(|one| *one == cluster)? * PAIR_HOSTS / 2 + ordinal.parse::<usize>().ok()?)
 }
 
@@ -105,6 +111,7 @@ impl Site {
                     .map(|host| line(host, cluster)),
             );
         }
+        hosts.extend([&format!("{THIRD}-0.{THIRD}-peers"), THIRD].map(|service| line(THIRD_HOST, service)));
         fs::write(folder.join("hosts"), hosts).unwrap();
         self.network.command(host, &folder.join("hosts"))
     }
@@ -218,9 +225,13 @@ impl Site {
     }
 
     /// Only without TLS.
-    pub(crate) fn post(&self, member: usize, path: &str, body: &Value) -> Value {
+    pub(crate) fn call(&self, method: &str, member: usize, path: &str, body: &Value) -> Value {
         let address = (self.network.address(member), ADMIN_PORT).into();
-        serde_json::from_str(&http::call("POST", address, path, &body.to_string()).unwrap()).unwrap()
+        serde_json::from_str(&http::call(method, address, path, &body.to_string()).unwrap()).unwrap()
+    }
+
+    pub(crate) fn post(&self, member: usize, path: &str, body: &Value) -> Value {
+        self.call("POST", member, path, body)
     }
 
     /// Whether the expression of the alert `AlthingKeyspaceDown` holds.

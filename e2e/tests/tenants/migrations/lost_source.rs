@@ -8,9 +8,10 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::faults::ask;
-use super::{MovingTenant, NAME, PORT, await_object, await_reason, in_site, plan, remove};
-use crate::bed::api::{LAYOUT, MIGRATION, is_ready};
-use crate::bed::{PAIR, Site};
+use super::{MovingTenant, NAME, PORT, await_object, await_reason, cluster, in_site, plan, remove};
+use crate::bed::api::{CLUSTER, LAYOUT, MIGRATION, is_ready};
+use crate::bed::{PAIR, Site, THIRD, THIRD_HOST};
+use crate::sequence::summary;
 use crate::{Plan, eventually, run_with};
 
 /// Beyond that, a source does not thaw by itself.
@@ -133,11 +134,45 @@ fn a_frozen_source_whose_move_is_deleted_serves_again(mut switch: ManualSwitch<'
     switch.moving.check();
 }
 
+/// The Job is still there, and the load prepared.
+fn a_frozen_source_stays_closed_while_a_third_cluster_may_serve(mut switch: ManualSwitch<'_>) {
+    let site = switch.moving.site;
+    site.api.create(&cluster(site, switch.moving.plan, THIRD));
+    await_object(site, CLUSTER, THIRD, is_ready);
+    switch.prepare(&switch.freeze());
+    switch.signal_source(Signal::STOP);
+    let uid = switch.moving.tenant.uid.as_str().unwrap().to_owned();
+    let awaits_restore = json!({"shards": 1, "replicas": 1, "loading": true});
+    site.call(
+        "PUT",
+        THIRD_HOST,
+        &format!("/v1/keyspaces/{NAME}?uid={uid}"),
+        &awaits_restore,
+    );
+    switch.return_alone();
+    let await_message =
+        |kind, name, text: &str| await_object(site, kind, name, |object| summary(object).contains(text));
+    await_message(LAYOUT, NAME, "RaftCluster third has it too");
+    site.network.heal(&[switch.source]);
+    await_message(MIGRATION, "move", "the operator opens it");
+
+    let third = format!("{THIRD}-0");
+    site.signal(&third, Signal::STOP);
+    await_message(LAYOUT, NAME, "RaftCluster third does not answer");
+    assert_eq!(ask(site, &mut [switch.source])["departure"]["phase"], "Frozen");
+    site.signal(&third, Signal::CONT);
+
+    let deletion = format!("/v1/tenants/{uid}/deletion");
+    site.call("PUT", THIRD_HOST, &deletion, &json!({"graceSeconds": 600}));
+    switch.moving.check();
+    await_reason(site, MIGRATION, "move", "AwaitingSwitch");
+}
+
 #[test]
 #[ignore = "needs root, etcd and kube-apiserver: cargo xtask long migrations"]
 fn long_only_one_cluster_serves_after_the_return_of_a_source_that_was_lost_in_the_switch() {
     // These seeds have one shard, and no TLS.
-    let plans = [0, 4, 6].map(|seed| Plan {
+    let plans = [0, 4, 6, 10].map(|seed| Plan {
         members: 1,
         ..plan(seed, 0)
     });
@@ -145,7 +180,8 @@ fn long_only_one_cluster_serves_after_the_return_of_a_source_that_was_lost_in_th
         let story = match plan.seed {
             0 => a_frozen_source_stays_closed_and_hands_over,
             4 => a_source_that_had_thawed_deletes_its_twin,
-            _ => a_frozen_source_whose_move_is_deleted_serves_again,
+            6 => a_frozen_source_whose_move_is_deleted_serves_again,
+            _ => a_frozen_source_stays_closed_while_a_third_cluster_may_serve,
         };
         in_site(platform, plan, |site| story(ManualSwitch::begin(site, plan)))
     });

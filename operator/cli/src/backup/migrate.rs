@@ -9,8 +9,10 @@ mod from_etcd;
 use std::cell::{Cell, OnceCell};
 use std::time::Duration;
 
-use althing_admin::migration::{DepartureAction, MigrationState, MoverPhase, PreparationAction, SwitchRequest};
-use althing_admin::tenants::{Order, OrderState, TenantPhase, state_id};
+use althing_admin::migration::{
+    DepartureAction, LoadOutcome, MigrationState, MoverPhase, PreparationAction, SwitchRequest,
+};
+use althing_admin::tenants::{Order, OrderState, TenantPhase};
 use althing_backup::source::fence::FenceRecord;
 use althing_backup::source::lease_keeper::LeaseKeeper;
 use althing_backup::target::admin::AdminTarget;
@@ -18,6 +20,7 @@ use althing_crds::names::DEFAULT_KEYSPACE;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use self::from_cluster::Caller;
 use super::args::{Members, Migrate};
 use super::destination::{FEATURE_WAIT, LIST_PAUSE};
 use super::failure::Failure;
@@ -195,6 +198,14 @@ impl Migration<'_> {
         Some(order)
     }
 
+    fn caller(&self) -> Caller {
+        match (&self.args.order, self.args.cancel) {
+            (Some(_), _) => Caller::Job,
+            (None, false) => Caller::Person,
+            (None, true) => Caller::CancellingPerson,
+        }
+    }
+
     fn is_in(&self, state: &MigrationState, wanted: OrderState) -> bool {
         self.order(wanted).is_some_and(|order| state.orders.contains(&order))
     }
@@ -204,17 +215,17 @@ impl Migration<'_> {
         if self.is_in(&state, OrderState::Failed) {
             return Err(Failure::refusal("this migration was cancelled"));
         }
-        let mut in_doubt = None;
-        if let MigrationSource::Cluster(from) = source {
-            let departure = say_if_slow(from.target()?.migration(), SILENT_SOURCE).await?.departure;
-            in_doubt = departure.filter(|left| left.is_in_doubt).map(|left| left.to);
+        if let MigrationSource::Cluster(from) = source
+            && let Some(left) = say_if_slow(from.target()?.migration(), SILENT_SOURCE).await?.departure
+            && let outcome @ Some(LoadOutcome::UnderWay) = left.outcome(&self.target.migration().await?)
+        {
+            // Its load stays, because that proves to whoever thaws it that it was not swapped in.
+            from_cluster::check_thaw(&left, outcome, self.caller())?;
         }
         // Any other load gives way once its loader is silent.
-        let left = state.load.filter(|load| {
-            load.note.is_some()
-                || (load.order.is_some() && load.order == self.args.order)
-                || in_doubt == Some(state_id(&state.cluster, load.id))
-        });
+        let left = state
+            .load
+            .filter(|load| load.note.is_some() || (load.order.is_some() && load.order == self.args.order));
         let was_switching = left.as_ref().is_some_and(|load| load.note.is_some());
         let settled = self.settle(source, left.map(|load| load.id)).await?;
         if settled == Settlement::Forced {
@@ -283,14 +294,7 @@ impl Migration<'_> {
         }
         let mut told = None;
         if let MigrationSource::Cluster(from) = source {
-            // With an order, the target remembers a swap. `--cancel` is a person's word that there was none.
-            let is_unswapped =
-                self.args.order.is_some() && !self.is_in(&self.target.migration().await?, OrderState::Done);
-            let grounds = from_cluster::ThawGrounds {
-                ended_load: id,
-                is_vouched: is_unswapped || self.args.cancel,
-            };
-            told = from_cluster::settle_departure(&from.target()?, &self.target, grounds).await?;
+            told = from_cluster::settle_departure(&from.target()?, &self.target, self.caller(), id).await?;
         }
         Ok(match self.target.migration().await?.tenant {
             _ if matches!(told, Some(DepartureAction::HandOver(_))) => Settlement::Forced,
@@ -335,12 +339,13 @@ impl Migration<'_> {
         if let MigrationSource::Cluster(from) = source
             && self.args.order.is_none()
         {
-            from_cluster::check_settled(&from.target()?.migration().await?, &self.target.migration().await?)?;
+            let (there, here) = (from.target()?.migration().await?, self.target.migration().await?);
+            from_cluster::check_settled(&there, &here, self.caller())?;
         }
         let sentence = match load {
             _ if left == Settlement::Forced => FORCED.to_owned(),
             None if left == Settlement::Thawed => {
-                "the migration is cancelled, and the source serves again; make sure that no other cluster serves the tenant"
+                "the switch is undone, and the source serves again; make sure that no other cluster serves the tenant"
                     .to_owned()
             }
             _ if has_switched => "the migration was past its switch, and is finished: the target serves".to_owned(),

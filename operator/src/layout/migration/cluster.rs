@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use althing_admin::migration::{DEPARTURE_PATH, DepartureAction, MigrationState};
+use althing_admin::migration::{DepartureAction, MigrationState};
 use althing_crds::latest::ShardLayout;
 use althing_crds::{RaftCluster, TlsMode, names};
 use althing_plan::Reason;
@@ -31,9 +31,8 @@ pub(in crate::layout) async fn depart(
     snapshot: &ClusterSnapshot,
     keyspace: &str,
     action: &DepartureAction,
-) -> Result<(), Error> {
-    let path = DEPARTURE_PATH.replace("{name}", keyspace);
-    let told = snapshot.admin.post(snapshot.leader()?, &path, action).await;
+) -> Result<MigrationState, Error> {
+    let told = snapshot.admin.depart(snapshot.leader()?, keyspace, action).await;
     told.map_err(|source| Error::Node {
         doing: format!("migrate keyspace {keyspace}"),
         source,

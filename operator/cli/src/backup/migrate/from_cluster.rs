@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use althing_admin::KeyspaceRequest;
 use althing_admin::migration::{
-    Departure, DepartureAction, DeparturePhase, FREEZE_SECONDS_MAX, MigrationState, PreparationAction,
+    Departure, DepartureAction, DeparturePhase, FREEZE_SECONDS_MAX, LoadOutcome, MigrationState, PreparationAction,
 };
 use althing_admin::staging::{FreezeRequest, StageRequest};
-use althing_admin::tenants::{OrderState, TenantPhase, parse_state_id, state_id};
+use althing_admin::tenants::{OrderState, TenantPhase, state_id};
 use althing_backup::Source;
 use althing_backup::target::admin::{AdminTarget, settings};
 use indicatif::HumanCount;
@@ -33,64 +33,81 @@ fn freeze_ended() -> Failure {
     ))
 }
 
-/// What a run knows of a switch beside the states of both clusters.
-#[derive(Clone, Copy, Default)]
-pub(super) struct ThawGrounds {
-    /// The load that it has ended itself.
-    pub(super) ended_load: Option<u32>,
-    /// Whether a person or the operator says that no other cluster has served the tenant from a backup.
-    pub(super) is_vouched: bool,
+/// Who runs the command, which decides about a source that was lost in its switch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// Has an order. It leaves that to the operator, which can ask the other clusters for the tenant.
+    Job,
+    Person,
+    /// Says that no other cluster has served the tenant from a backup.
+    CancellingPerson,
 }
 
 /// Tells the source what has become of a load that is not under way any more. Returns the first step that it has taken.
+/// `ended_load` is one that this run has just ended.
 pub(super) async fn settle_departure(
     source: &AdminTarget,
     target: &AdminTarget,
-    grounds: ThawGrounds,
+    caller: Caller,
+    ended_load: Option<u32>,
 ) -> Result<Option<DepartureAction>, Failure> {
     let Some(left) = source.migration().await?.departure else {
         return Ok(None);
     };
-    let mut here = target.migration().await?;
-    let was_dropped = grounds
-        .ended_load
-        .is_some_and(|id| left.to == state_id(&here.cluster, id));
-    if was_dropped {
-        // It was there a moment ago, so it is none of those.
-        here.highest_forgotten = 0;
-    }
-    let Some(action) = left.settlement(&here) else {
+    let here = target.migration().await?;
+    let was_just_there = ended_load.is_some_and(|id| left.to == state_id(&here.cluster, id));
+    let outcome = left.outcome(&here);
+    let action = match outcome {
+        Some(LoadOutcome::Forgotten) if was_just_there => left.action_after(LoadOutcome::Dropped),
+        // The load has an order, whose next run ends it.
+        Some(LoadOutcome::UnderWay) if left.is_in_doubt && caller == Caller::CancellingPerson => {
+            Some(DepartureAction::Thaw(left.operation))
+        }
+        Some(outcome) => left.action_after(outcome),
+        None => None,
+    };
+    let Some(action) = action else {
         return Ok(None);
     };
-    if left.is_in_doubt && !was_dropped && !grounds.is_vouched && matches!(action, DepartureAction::Thaw(_)) {
-        return Err(in_doubt(&left, &here));
+    if matches!(action, DepartureAction::Thaw(_)) {
+        check_thaw(&left, outcome, caller)?;
     }
     let told = source.depart(action.clone()).await?;
-    if matches!(action, DepartureAction::HandOver(_)) {
-        // The freeze may have expired just before.
-        if !is_handed_over(&told, left.operation) {
-            return Ok(None);
-        }
-        source.depart(DepartureAction::Confirm(left.operation)).await?;
+    // The freeze may have ended the other way just before.
+    match (&action, is_handed_over(&told, left.operation)) {
+        (DepartureAction::HandOver(_), true) => drop(source.depart(DepartureAction::Confirm(left.operation)).await?),
+        (DepartureAction::HandOver(_), false) | (DepartureAction::Thaw(_), true) => return Ok(None),
+        _ => {}
     }
     Ok(Some(action))
 }
 
-fn in_doubt(left: &Departure, target: &MigrationState) -> Failure {
+/// Fails if this caller must not end the freeze.
+pub(super) fn check_thaw(left: &Departure, outcome: Option<LoadOutcome>, caller: Caller) -> Result<(), Failure> {
+    if left.is_in_doubt && caller != Caller::CancellingPerson {
+        return Err(in_doubt(left, outcome, caller));
+    }
+    Ok(())
+}
+
+fn in_doubt(left: &Departure, outcome: Option<LoadOutcome>, caller: Caller) -> Failure {
     let (keyspace, uid, to) = (&left.keyspace, &left.uid, &left.to_name);
-    let is_meant = parse_state_id(&left.to).is_some_and(|(cluster, _)| cluster == target.cluster);
-    let copy = target.tenant.as_ref().filter(|tenant| tenant.uid == *uid);
-    let advice = match copy.map(|copy| copy.phase) {
-        Some(TenantPhase::Deleted | TenantPhase::Dropping) if is_meant && target.departure.is_none() => {
+    let advice = match outcome {
+        Some(LoadOutcome::Deleted) => {
             format!("its copy in {to} is deleted: undo that deletion and run the migration again, or")
         }
-        Some(TenantPhase::Live) if is_meant => {
-            format!("{to} serves the tenant, but not from that switch's copy, so it may lack keys;")
+        Some(LoadOutcome::Purging) => format!("its copy in {to} is being purged, so these may be its last keys;"),
+        Some(LoadOutcome::Replaced) => {
+            format!("{to} has the tenant, but not from that switch's copy, so it may lack keys;")
         }
-        _ if is_meant && left.may_have_moved_on(target) => format!(
+        Some(LoadOutcome::Forgotten) => format!(
             "{to} has purged a tenant that has moved on since, so a third cluster may serve this one\n  \
              look for {uid} with `althing tenants` in each cluster, and"
         ),
+        _ if caller == Caller::Job => {
+            "the operator opens it if no other cluster has the tenant; without one, check that yourself, and use --cancel without --order\n  otherwise"
+                .to_owned()
+        }
         _ => format!(
             "if no other cluster has served it since, by a swap or from a backup, run the migration to {to} with --cancel\n  otherwise"
         ),
@@ -102,9 +119,9 @@ fn in_doubt(left: &Departure, target: &MigrationState) -> Failure {
 }
 
 /// Fails if the source keeps the tenant closed, or serves it beside the target.
-pub(super) fn check_settled(source: &MigrationState, target: &MigrationState) -> Result<(), Failure> {
+pub(super) fn check_settled(source: &MigrationState, target: &MigrationState, caller: Caller) -> Result<(), Failure> {
     if let Some(closed) = source.departure.as_ref().filter(|left| left.is_in_doubt) {
-        return Err(in_doubt(closed, target));
+        return Err(in_doubt(closed, closed.outcome(target), caller));
     }
     let served = |state: &MigrationState| {
         let tenant = state.tenant.clone().filter(|tenant| tenant.phase == TenantPhase::Live);
@@ -136,12 +153,16 @@ impl Migration<'_> {
     /// Has the source decide about a prepared load, and swaps or aborts that.
     pub(super) async fn decide(&self, from: &Reach, load: u32, cluster: &str, operation: u64) -> Result<(), Failure> {
         let source = from.target()?;
-        if source.migration().await?.cluster != cluster {
+        let there = source.migration().await?;
+        if there.cluster != cluster {
             return Err(of_other_source(cluster));
         }
         // A person may have swapped it in while the source was silent.
         if self.target.migration().await?.load.is_none_or(|kept| kept.id != load) {
             return Ok(());
+        }
+        if let Some(left) = there.departure.filter(|left| left.operation == operation) {
+            check_thaw(&left, Some(LoadOutcome::UnderWay), self.caller())?;
         }
         if is_handed_over(&source.depart(DepartureAction::Thaw(operation)).await?, operation) {
             self.target.swap_prepared(load).await?;
@@ -154,7 +175,7 @@ impl Migration<'_> {
     pub(super) async fn move_tenant(&self, from: &Reach) -> Result<(), Failure> {
         let (keyspace, admin) = (&self.reach.keyspace, from.target()?);
         // The mover that has brought it to the source may have died before its last step.
-        settle_departure(&self.target, &admin, ThawGrounds::default()).await?;
+        settle_departure(&self.target, &admin, self.caller(), None).await?;
         let (there, here) = (supported(&admin).await?, self.target.migration().await?);
         if there.cluster == here.cluster {
             return Err(Failure::refusal("source and target are the same cluster"));
@@ -176,7 +197,7 @@ impl Migration<'_> {
                 &json!({"keyspace": keyspace, "switched": true}),
             )?);
         }
-        check_settled(&there, &here)?;
+        check_settled(&there, &here, self.caller())?;
         let Some(tenant) = there.tenant.filter(|tenant| tenant.phase == TenantPhase::Live) else {
             let gone = left
                 .map(|left| format!(": it has left for cluster {}", left.to_name))
