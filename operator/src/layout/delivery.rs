@@ -8,10 +8,13 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::context::Context;
 use crate::error::Error;
+
+/// The annotation with the names of the entries that were delivered last. The Secret's other entries are its owner's.
+const ANNOTATION_DELIVERED: &str = "althing.dev/delivered-entries";
 
 /// `from` is the layout, as `namespace/name`. The inner error says what a person has to do.
 pub(super) async fn deliver(
@@ -50,11 +53,18 @@ pub(super) async fn deliver(
             names::ANNOTATION_TENANT
         )));
     }
-    if !is_current || bound != tenant {
+    let delivered = Vec::from_iter(entries.keys().map(String::as_str)).join(",");
+    let former = found.annotations().get(ANNOTATION_DELIVERED);
+    if !is_current || bound != tenant || former != Some(&delivered) {
+        let mut data = json!(entries);
+        let former = former.into_iter().flat_map(|names| names.split(','));
+        for stale in former.filter(|name| !entries.contains_key(*name)) {
+            data[stale] = Value::Null;
+        }
+        let annotations = json!({names::ANNOTATION_TENANT: tenant, ANNOTATION_DELIVERED: delivered});
         // It fails if the consent was withdrawn meanwhile.
-        let metadata =
-            json!({"resourceVersion": found.resource_version(), "annotations": {names::ANNOTATION_TENANT: tenant}});
-        let patch = json!({"metadata": metadata, "data": entries});
+        let metadata = json!({"resourceVersion": found.resource_version(), "annotations": annotations});
+        let patch = json!({"metadata": metadata, "data": data});
         let written = secrets
             .patch(name, &PatchParams::default(), &Patch::Merge(&patch))
             .await;

@@ -237,8 +237,16 @@ impl LayoutTurn<'_> {
         }
         let (from, mut first) = (format!("{}/{}", namespace_of(&self.raw), self.layout.name), None);
         for target in targets {
-            let outcome = match credentials.entries_for(target.platform) {
-                Some(entries) => delivery::deliver(self.context, &from, self.binding().uid(), target, &entries).await,
+            // A Secret may be listed once for each platform.
+            let listings = targets
+                .iter()
+                .filter(|other| (&other.namespace, &other.secret_name) == (&target.namespace, &target.secret_name));
+            let entries: Option<Vec<_>> = listings.map(|one| credentials.entries_for(one.platform)).collect();
+            let outcome = match entries {
+                Some(entries) => {
+                    let entries = entries.into_iter().flatten().collect();
+                    delivery::deliver(self.context, &from, self.binding().uid(), target, &entries).await
+                }
                 None => Ok(Err(format!(
                     "a platform in spec.deliverTo needs TLS, and spec.tls.mode of RaftCluster {} is Disabled",
                     self.layout.cluster

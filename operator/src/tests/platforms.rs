@@ -81,6 +81,25 @@ async fn kamaji_gets_the_key_of_a_ca_that_one_keyspace_trusts_and_hypershift_its
 }
 
 #[tokio::test]
+async fn a_secret_loses_the_entries_of_a_platform_that_is_no_longer_named_and_keeps_its_own() {
+    let mut harness = delivered(227, with_tls(1)).await;
+    harness.edit("secrets", "kamaji", |raw| raw["data"]["own"] = json!("b3du"));
+    let target = |platform| json!({"namespace": "shop", "secretName": "kamaji", "platform": platform});
+    for (platforms, present) in [
+        (&[Some("Kamaji"), Some("HyperShift")][..], [true, true]),
+        (&[Some("HyperShift")], [false, true]),
+        (&[None], [false, false]),
+    ] {
+        let targets = Value::from_iter(platforms.iter().map(target));
+        harness.edit("shardlayouts", "blue", |raw| raw["spec"]["deliverTo"] = targets);
+        rounds(&mut harness, 3).await;
+        let has = |name| !entry(&harness, "kamaji", name).is_empty();
+        assert_eq!(["datastore-ca.key", "etcd-client.key"].map(has), present);
+        assert!(has("own") && has("tls.key"));
+    }
+}
+
+#[tokio::test]
 async fn without_tls_a_platform_is_refused() {
     let harness = delivered(199, spec(1)).await;
     assert_eq!(
