@@ -1,6 +1,6 @@
 //! Plans one `KeyspaceMigration`. Its order in the target cluster says whether it has switched, so the status may be lost at any time.
 
-use althing_admin::migration::{DeparturePhase, IncomingLoad, MigrationState, MoverPhase};
+use althing_admin::migration::{DeparturePhase, IncomingLoad, LoadOutcome, MigrationState, MoverPhase};
 use althing_admin::tenants::{OrderState, TenantPhase, parse_state_id, state_id};
 use althing_crds::MigrationPhase;
 
@@ -10,6 +10,8 @@ use crate::{ConditionKind, ConditionState, ConditionStatus, Reason};
 
 /// For which a source keeps a tenant that it has served beside the target.
 pub const TWIN_GRACE_SECONDS: u64 = 30 * 86_400;
+
+const MANUAL: &str = "docs/operate/move-tenants.md";
 
 /// The observed state.
 #[derive(Clone, Debug, Default)]
@@ -230,13 +232,22 @@ impl MigrationObserved {
         let departure = self.source.as_ref().and_then(|source| source.departure.as_ref());
         let departure = departure.filter(|departure| has_arrived(&departure.to));
         let is_kept = self.twin().is_some_and(|(_, phase)| phase == TenantPhase::Live);
+        let outcome = departure.and_then(|departure| departure.outcome(target));
         let step = match departure.map(|departure| (departure.phase, departure.operation)) {
             // A later migration may have brought the tenant back.
             _ if self.is_layout_at_source && target.departure.is_none() && target.tenant.is_some() => {
                 MigrationStep::Redirect
             }
             Some((DeparturePhase::HandedOver, operation)) => MigrationStep::Confirm(operation),
-            Some((DeparturePhase::Frozen, operation)) if is_kept => MigrationStep::HandOver(operation),
+            Some((DeparturePhase::Frozen, operation)) if is_kept || outcome == Some(LoadOutcome::Arrived) => {
+                MigrationStep::HandOver(operation)
+            }
+            Some((DeparturePhase::Frozen, _)) if !self.deleting => {
+                let message = format!(
+                    "the target has had the tenant, and serves it no more, so the source keeps its keys, and keeps it closed; see \"If the source keeps the tenant closed\" in {MANUAL}"
+                );
+                return MigrationPlan::new(Some(MigrationPhase::Switching), state(Reason::Moved, message, true));
+            }
             _ if is_kept => MigrationStep::DeleteTwin,
             _ if self.source.is_none() && self.is_source_declared => {
                 let message = "the target serves the tenant. This migration ends once the source answers, and has let the tenant go; if it is lost for good, delete its RaftCluster";
@@ -311,13 +322,15 @@ impl MigrationObserved {
             } else {
                 MigrationStep::Copy
             };
-            return plan(
-                Some(step),
-                MigrationPhase::Switching,
-                self.trouble()
-                    .or_else(|| self.obstacle.clone())
-                    .unwrap_or_else(|| running("the source's writes may be stopped")),
-            );
+            let told = self.trouble().or_else(|| self.obstacle.clone());
+            let mut told = told.unwrap_or_else(|| running("the source's writes may be stopped"));
+            if self.is_move && self.source.is_none() {
+                told.message = format!(
+                    "{}. If the source stays down, see \"If the source is lost in the switch\" in {MANUAL}",
+                    told.message
+                );
+            }
+            return plan(Some(step), MigrationPhase::Switching, told);
         }
         if self.deleting {
             return plan(
@@ -481,6 +494,27 @@ mod tests {
                 ..MigrationObserved::default()
             };
             assert_eq!(observed.plan().step, step, "{observed:?}");
+        }
+    }
+
+    #[test]
+    fn a_move_is_not_complete_while_its_source_is_frozen() {
+        let frozen = json!({"keyspace": "blue", "uid": "u", "to": state_id(TARGET, 5), "toName": "", "operation": 9, "phase": "Frozen"});
+        let moved_on = json!({"keyspace": "blue", "uid": "u", "to": "", "toName": "", "operation": 3, "phase": "Moved", "keyspaceId": 5});
+        let orders = [json!({"keyspace": "blue", "id": "", "holder": "", "state": "Done"})];
+        for (next, deleting, step, phase) in [
+            (&Value::Null, false, None, MigrationPhase::Switching),
+            (&Value::Null, true, Some(Release), MigrationPhase::Complete),
+            (&moved_on, false, Some(HandOver(9)), MigrationPhase::Switching),
+        ] {
+            let observed = MigrationObserved {
+                deleting,
+                target: from_value(json!({"cluster": TARGET, "orders": orders, "departure": next})).unwrap(),
+                source: from_value(json!({"departure": frozen})).unwrap(),
+                ..MigrationObserved::default()
+            };
+            let plan = observed.plan();
+            assert_eq!((plan.step, plan.phase), (step, Some(phase)), "{observed:?}");
         }
     }
 

@@ -7,10 +7,11 @@ use althing_admin::migration::{
     Departure, DepartureAction, DeparturePhase, LoadOutcome, PREPARATION_PATH, PreparationAction,
 };
 use althing_admin::tenants::{TenantList, TenantPhase};
-use althing_crds::RaftCluster;
 use althing_crds::latest::ShardLayout;
+use althing_crds::{RaftCluster, RaftRestore};
 use althing_plan::Reason;
 use kube::api::ListParams;
+use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 
 use super::cache::LayoutRecord;
@@ -18,6 +19,7 @@ use super::migration::{MigrationCluster, depart};
 use super::snapshot::{ClusterSnapshot, cluster_seen};
 use super::{NextTurn, status};
 use crate::apply::namespace_of;
+use crate::backup::Run;
 use crate::context::Context;
 use crate::error::Error;
 
@@ -31,13 +33,20 @@ pub(super) async fn settle_freeze(
 ) -> Result<NextTurn, Error> {
     let (keyspace, to) = (&left.keyspace, &left.to_name);
     // This may take long, and the target's state must be fresh.
-    let rival = find_rival(context, raw, &left.uid).await?;
+    let rival = match find_restore(context, raw).await? {
+        None => find_rival(context, raw, &left.uid).await?,
+        restore => restore,
+    };
     let target = MigrationCluster::observe(context, &namespace_of(raw), to, keyspace).await?;
     let obstacle = match target.state.as_ref().and_then(|state| left.outcome(state)) {
         Some(LoadOutcome::Arrived) => {
             depart(source, keyspace, &DepartureAction::HandOver(left.operation)).await?;
             None
         }
+        // The copy may have been swapped in and purged, and this layout be meant for the name's next tenant.
+        Some(LoadOutcome::Dropped) if rival.is_none() && !is_bound_to(raw, &left.uid) => Some(format!(
+            "this layout does not name it in spec.tenantUID, and {to} may have had it and deleted it"
+        )),
         Some(outcome @ (LoadOutcome::UnderWay | LoadOutcome::Dropped)) => {
             if rival.is_none() {
                 thaw(source, &target, left, outcome).await?;
@@ -81,6 +90,29 @@ async fn thaw(
         doing: format!("abort the load of keyspace {}", left.keyspace),
         source,
     })
+}
+
+fn is_bound_to(raw: &ShardLayout, uid: &str) -> bool {
+    let known = raw.status.as_ref().and_then(|status| status.tenant_uid.as_deref());
+    raw.spec.tenant_uid.as_deref().or(known) == Some(uid)
+}
+
+/// Says which restore may yet bring the tenant to another cluster.
+async fn find_restore(context: &Context, raw: &ShardLayout) -> Result<Option<String>, Error> {
+    let restores: Api<DeserializeGuard<RaftRestore>> = Api::namespaced(context.client.clone(), &namespace_of(raw));
+    let listed = restores.list(&ListParams::default()).await;
+    let listed = listed.map_err(Error::kube("list each RaftRestore"))?.items.into_iter();
+    let may_bring = |restore: &RaftRestore| {
+        let spec = &restore.spec;
+        let is_saved =
+            spec.all_keyspaces || *spec.saved_keyspace.as_ref().unwrap_or(&spec.keyspace) == raw.spec.keyspace;
+        let is_elsewhere = spec.cluster_ref.name != raw.cluster_name();
+        is_saved && is_elsewhere && !spec.test && spec.replace.is_none() && !restore.has_ended()
+    };
+    Ok(listed.filter_map(|one| one.0.ok()).find(may_bring).map(|restore| {
+        let (name, cluster) = (restore.name_any(), &restore.spec.cluster_ref.name);
+        format!("RaftRestore {name} has not ended, and may bring it to {cluster}")
+    }))
 }
 
 /// Says which other cluster of the namespace has the tenant, or may have it.

@@ -68,7 +68,7 @@ pub(super) async fn follow(
             return Ok(NextTurn::Regular);
         }
         let message = format!(
-            "tenant {0} has left for cluster {to}, which does not answer, or has it no more. Only for a new, empty tenant of this name, run `althing purge {1} {0} --force --namespace {2}`",
+            "tenant {0} has left for cluster {to}, which does not answer, or has it no more. If another cluster serves it, see \"If the source keeps the tenant closed\" in docs/operate/move-tenants.md. Only for a new, empty tenant of this name, run `althing purge {1} {0} --force --namespace {2}`",
             left.uid,
             raw.cluster_name(),
             namespace_of(raw)

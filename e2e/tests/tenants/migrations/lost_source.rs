@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::faults::ask;
 use super::{MovingTenant, NAME, PORT, await_object, await_reason, cluster, in_site, plan, remove};
-use crate::bed::api::{CLUSTER, LAYOUT, MIGRATION, is_ready};
-use crate::bed::{PAIR, Site, THIRD, THIRD_HOST};
+use crate::bed::api::{CLUSTER, LAYOUT, MIGRATION, RESTORE, is_ready, manifest};
+use crate::bed::{BACKUP_CLAIM, PAIR, Site, THIRD, THIRD_HOST};
 use crate::sequence::summary;
 use crate::{Plan, eventually, run_with};
 
@@ -91,6 +91,10 @@ impl<'a> ManualSwitch<'a> {
     }
 }
 
+fn await_message(site: &Site, kind: &str, name: &str, text: &str) {
+    await_object(site, kind, name, |object| summary(object).contains(text));
+}
+
 fn a_frozen_source_stays_closed_and_hands_over(mut switch: ManualSwitch<'_>) {
     switch.prepare(&switch.freeze());
     switch.signal_source(Signal::STOP);
@@ -150,29 +154,53 @@ fn a_frozen_source_stays_closed_while_a_third_cluster_may_serve(mut switch: Manu
         &awaits_restore,
     );
     switch.return_alone();
-    let await_message =
-        |kind, name, text: &str| await_object(site, kind, name, |object| summary(object).contains(text));
-    await_message(LAYOUT, NAME, "RaftCluster third has it too");
+    await_message(site, LAYOUT, NAME, "RaftCluster third has it too");
     site.network.heal(&[switch.source]);
-    await_message(MIGRATION, "move", "the operator opens it");
+    await_message(site, MIGRATION, "move", "the operator opens it");
 
     let third = format!("{THIRD}-0");
     site.signal(&third, Signal::STOP);
-    await_message(LAYOUT, NAME, "RaftCluster third does not answer");
+    await_message(site, LAYOUT, NAME, "RaftCluster third does not answer");
     assert_eq!(ask(site, &mut [switch.source])["departure"]["phase"], "Frozen");
     site.signal(&third, Signal::CONT);
 
+    let storage = json!({"volume": {"claimName": BACKUP_CLAIM}});
+    let awaits_cluster = json!({"clusterRef": {"name": "fourth"}, "keyspace": NAME, "storage": storage});
+    site.api.create(&manifest(RESTORE, "late", awaits_cluster));
     let deletion = format!("/v1/tenants/{uid}/deletion");
     site.call("PUT", THIRD_HOST, &deletion, &json!({"graceSeconds": 600}));
+    await_message(site, LAYOUT, NAME, "RaftRestore late has not ended");
+    assert_eq!(ask(site, &mut [switch.source])["departure"]["phase"], "Frozen");
+    remove(site, RESTORE, "late");
     switch.moving.check();
     await_reason(site, MIGRATION, "move", "AwaitingSwitch");
+}
+
+fn a_new_layout_does_not_get_a_tenant_that_was_purged_at_the_target(mut switch: ManualSwitch<'_>) {
+    let site = switch.moving.site;
+    switch.prepare(&switch.freeze());
+    switch.signal_source(Signal::STOP);
+    switch.force_swap();
+    let layout = site.api.get(LAYOUT, NAME).unwrap();
+    site.api.patch(&layout, json!({"spec": {"deletionPolicy": "Delete"}}));
+    await_object(site, LAYOUT, NAME, |layout| layout["metadata"]["finalizers"].is_array());
+    remove(site, LAYOUT, NAME);
+    switch.return_alone();
+    await_reason(site, MIGRATION, "move", "Moved");
+
+    site.api.create(&switch.moving.tenant.layout);
+    await_message(site, LAYOUT, NAME, "does not name it in spec.tenantUID");
+    assert_eq!(ask(site, &mut [switch.source])["departure"]["phase"], "Frozen");
+    let (layout, uid) = (site.api.get(LAYOUT, NAME).unwrap(), &switch.moving.tenant.uid);
+    site.api.patch(&layout, json!({"spec": {"tenantUID": uid}}));
+    assert_eq!(await_object(site, LAYOUT, NAME, is_ready)["status"]["tenantUID"], *uid);
 }
 
 #[test]
 #[ignore = "needs root, etcd and kube-apiserver: cargo xtask long migrations"]
 fn long_only_one_cluster_serves_after_the_return_of_a_source_that_was_lost_in_the_switch() {
     // These seeds have one shard, and no TLS.
-    let plans = [0, 4, 6, 10].map(|seed| Plan {
+    let plans = [0, 4, 6, 10, 12].map(|seed| Plan {
         members: 1,
         ..plan(seed, 0)
     });
@@ -181,7 +209,8 @@ fn long_only_one_cluster_serves_after_the_return_of_a_source_that_was_lost_in_th
             0 => a_frozen_source_stays_closed_and_hands_over,
             4 => a_source_that_had_thawed_deletes_its_twin,
             6 => a_frozen_source_whose_move_is_deleted_serves_again,
-            _ => a_frozen_source_stays_closed_while_a_third_cluster_may_serve,
+            10 => a_frozen_source_stays_closed_while_a_third_cluster_may_serve,
+            _ => a_new_layout_does_not_get_a_tenant_that_was_purged_at_the_target,
         };
         in_site(platform, plan, |site| story(ManualSwitch::begin(site, plan)))
     });

@@ -91,7 +91,7 @@ pub(super) async fn purge(
         }
         leader.forget(left).await.map_err(Error::DayTwo)?;
         return print_lines(&[format!(
-            "the name {} is free in {cluster}; tenant {uid} stays in {}, which its layout must name from now on",
+            "the name {} is free in {cluster}; tenant {uid} has left for {}, and its layout must name the cluster that serves it",
             left.keyspace, left.to_name
         )]);
     }

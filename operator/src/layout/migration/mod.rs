@@ -14,6 +14,7 @@ use althing_admin::tenants::{Order, OrderState, TenantPhase};
 use althing_crds::latest::ShardLayout;
 use althing_crds::{KeyspaceMigration, KeyspaceMigrationStatus, MigrationPhase, MigrationSwitch, names};
 use althing_plan::Reason;
+use althing_plan::backup::run::JobSeen;
 use althing_plan::layout::Obstacle;
 use althing_plan::migration::{MigrationObserved, MigrationPlan, MigrationStep, TWIN_GRACE_SECONDS, state};
 use althing_plan::status::conditions;
@@ -45,6 +46,8 @@ const SWITCH_POLL: Duration = Duration::from_millis(50);
 const STOP_DELAY_MAX: Duration = Duration::from_secs(20);
 const WHILE_COPYING: Duration = Duration::from_secs(2);
 const WHILE_WAITING: Duration = Duration::from_secs(10);
+/// For which the Job of a move may outlast its switch. One that cannot reach a lost source would try for ever.
+const MOVE_JOB_SECONDS: i64 = 30;
 
 pub(crate) async fn reconcile(
     guarded: Arc<DeserializeGuard<KeyspaceMigration>>,
@@ -169,7 +172,7 @@ impl<'a> MigrationTurn<'a> {
             return Err(state(
                 Reason::LayoutNotFound,
                 format!(
-                    "there is no ShardLayout {name} in this namespace, or it has another keyspace now; declare it, or delete this migration"
+                    "there is no ShardLayout {name} in this namespace, or it is being deleted, or has another keyspace now; declare it, or delete this migration"
                 ),
                 true,
             ));
@@ -184,12 +187,15 @@ impl<'a> MigrationTurn<'a> {
         // One that is refused its keyspace must not move or fill another's.
         let status = layout.status.as_ref().filter(|status| status.refused_tenant.is_none());
         let ready = status.and_then(|status| status.conditions.iter().find(|condition| condition.type_ == "Ready"));
+        if let Some(closed) = ready.filter(|ready| ready.reason == Reason::Moved.word()) {
+            let message = format!("ShardLayout {name} says: {}", closed.message);
+            return Err(state(Reason::Waiting, message, false));
+        }
         let unbound = [
             Reason::KeyspaceTaken,
             Reason::TenantDiffers,
             Reason::TenantDeleted,
             Reason::TenantNotFound,
-            Reason::Moved,
         ];
         let has_tenant = self.raw.spec.from_etcd.is_some() || status.is_some_and(|status| status.tenant_uid.is_some());
         if !has_tenant || ready.is_none_or(|ready| Reason::includes(&unbound, &ready.reason)) {
@@ -217,7 +223,12 @@ impl<'a> MigrationTurn<'a> {
                 .switched_at
                 .as_ref()
                 .map(|at| Timestamp::now().as_second() - at.0.as_second());
-            if since > Some(2 * job::WATCH_SECONDS) && self.status.later_writes.is_none() {
+            let is_overdue = if self.observed.is_move {
+                since > Some(MOVE_JOB_SECONDS) && self.is_job_running()
+            } else {
+                since > Some(2 * job::WATCH_SECONDS) && self.status.later_writes.is_none()
+            };
+            if is_overdue {
                 self.delete_job().await?;
             }
             let plan = if is_complete {
@@ -248,7 +259,7 @@ impl<'a> MigrationTurn<'a> {
         );
         self.observe(source.as_ref(), &target);
         let mut plan = self.observed.plan();
-        if plan.state.reason == Reason::SourceUnreachable.word() {
+        if self.observed.outcome() == Some(OrderState::Done) && plan.step.is_none() {
             // It holds up neither other tenants nor a stopping operator.
             context.layout_cache.migrations().step_aside(&self.key());
         } else if let Some(phase) = plan.phase.filter(|_| source.is_some()) {
@@ -414,6 +425,10 @@ impl<'a> MigrationTurn<'a> {
         format!("{}/{}", namespace_of(&self.raw), self.raw.name_any())
     }
 
+    fn is_job_running(&self) -> bool {
+        matches!(self.observed.job, Some(JobSeen::Starting | JobSeen::Running { .. }))
+    }
+
     fn has_finalizer(&self) -> bool {
         self.raw
             .finalizers()
@@ -473,6 +488,7 @@ impl<'a> MigrationTurn<'a> {
         if plan.phase == Some(MigrationPhase::Complete) {
             self.context.layout_cache.migrations().leave(&self.key());
         }
+        let awaits_job = self.observed.is_move && self.is_job_running();
         let (old, status, now) = (
             self.raw.status.clone().unwrap_or_default(),
             &mut self.status,
@@ -498,6 +514,7 @@ impl<'a> MigrationTurn<'a> {
         })
         .await?;
         Ok(match plan.phase {
+            Some(MigrationPhase::Complete) if awaits_job => WHILE_WAITING,
             Some(MigrationPhase::Complete | MigrationPhase::Failed) => RARELY,
             _ if plan.state.reason == Reason::SourceInUse => WHILE_COPYING / 2,
             Some(MigrationPhase::Switching)
