@@ -124,7 +124,7 @@ sections:
       LaterWrites: Keys have changed in the etcd after the switch, or the source of a move has served beside its target.
       SourceUnreachable: The target serves, but the source does not answer, and may still have the tenant.
       SourceUnwatched: The keys have arrived, but nothing watches the etcd for later writes.
-      Moved: The tenant has left for another cluster. On a layout, that cluster is silent or lacks it.
+      Moved: The tenant has left for another cluster, or was switching and is kept closed at its source. The message says what is missing.
   - title: Steps and Events
     names:
       RecordClusterId Bootstrap RecordBootstrapped AdoptCluster: Form a cluster, or adopt the one on retained volumes.
