@@ -544,7 +544,13 @@ fn a_source_that_returns_after_its_tenant_has_moved_on_stays_closed() {
         assert!(refusal.contains(advice), "{refusal}");
     }
     run(&mut migrate(source, &next, "white", "--cancel")).unwrap();
+    let (frozen, load) = (state(source, "green"), &loads[2]);
+    let note = json!({"cluster": {"id": frozen["cluster"], "operation": frozen["departure"]["operation"]}});
+    let prepare = json!({"prepare": {"id": load, "note": note.to_string()}});
+    admin(&next, "POST", "keyspaces/green/preparation", &prepare);
+    admin(&next, "POST", &format!("loads/{load}/end"), &end_request());
     run(&mut migrate(source, &next, "green", "--cancel")).unwrap();
+    http::call("POST", next.admin(), &format!("/v1/loads/{load}/swap"), "{}").unwrap_err();
     run(&mut migrate(source, &next, "green", "--order=first")).unwrap();
     let phases = names.map(|name| state(source, name)["departure"]["phase"].take());
     assert_eq!(json!(phases), json!(["Moved", "Frozen", "Moved", null, "Frozen"]));

@@ -77,6 +77,12 @@ pub(super) async fn settle_departure(
     match (&action, is_handed_over(&told, left.operation)) {
         (DepartureAction::HandOver(_), true) => drop(source.depart(DepartureAction::Confirm(left.operation)).await?),
         (DepartureAction::HandOver(_), false) | (DepartureAction::Thaw(_), true) => return Ok(None),
+        // Nobody may swap it in beside a source that serves again.
+        (DepartureAction::Thaw(_), false) if outcome == Some(LoadOutcome::UnderWay) => {
+            if let Some(load) = here.load.filter(|load| load.note.is_some()) {
+                target.prepare(PreparationAction::Abort(load.id)).await?;
+            }
+        }
         _ => {}
     }
     Ok(Some(action))
