@@ -32,8 +32,9 @@ replicas: 2
 # Namespaces to watch, such as [shop, billing]; empty: all. With named ones, the operator needs no cluster-wide rights.
 watchNamespaces: []
 
-# The definitions of Althing's objects, such as RaftCluster, and users' rights on them. A Kubernetes cluster has them once, so set
-# `false` in all releases but one. `helm upgrade` upgrades them. `helm uninstall` keeps them, and so all clusters.
+# The definitions of Althing's objects, such as RaftCluster, users' rights on them, and the admission policy that guards their deletion.
+# A Kubernetes cluster has them once, so set `false` in all releases but one. `helm upgrade` upgrades them. `helm uninstall` keeps
+# the definitions and the policy, and so all clusters.
 crds:
   install: true  # whether this release owns the CRDs
 
@@ -52,6 +53,7 @@ serviceAccount:
 networkPolicy:
   enabled: true  # whether to create NetworkPolicies
   openClientPorts: true   # false: your own policies name the clients. Policies add up, so this one would admit all clients
+  singlePorts: false  # list ports one by one, for network plugins that ignore endPort. Not with Amazon's VPC CNI, which keeps 24 of them
   # NetworkPolicy peers that may reach the admin port.
   admins:
     - namespaceSelector: {}

@@ -59,6 +59,9 @@ spec:
             {{- $operator := dict "namespaceSelector" $namespace "podSelector" $pods }}
             - {name: ALTHING_ADMIN_PEERS, value: {{ prepend .Values.networkPolicy.admins $operator | toJson | quote }}}
             - {name: ALTHING_OPEN_CLIENT_PORTS, value: {{ .Values.networkPolicy.openClientPorts | quote }}}
+            {{- if .Values.networkPolicy.singlePorts }}
+            - {name: ALTHING_SINGLE_PORTS, value: "true"}
+            {{- end }}
             {{- end }}
             {{- if not .Values.allowPodSpec }}
             - {name: ALTHING_ALLOW_POD_SPEC, value: "false"}
