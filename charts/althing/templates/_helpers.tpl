@@ -8,6 +8,11 @@
 {{- printf "%s:%s" .Release.Namespace (include "althing.name" .) -}}
 {{- end -}}
 
+{{- /* The annotations of an object that stays when the release is uninstalled, or Flux or Argo CD prune it. */}}
+{{- define "althing.keep" -}}
+{helm.sh/resource-policy: keep, kustomize.toolkit.fluxcd.io/prune: disabled, argocd.argoproj.io/sync-options: 'Prune=false,Delete=false'}
+{{- end -}}
+
 {{- define "althing.serviceAccount" -}}
 {{- .Values.serviceAccount.name | default (ternary (include "althing.name" .) "default" .Values.serviceAccount.create) -}}
 {{- end -}}

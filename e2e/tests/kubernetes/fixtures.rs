@@ -480,6 +480,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn delete(self) {
+        self.kubectl(&["annotate", "raftcluster", &self.name, "althing.dev/allow-deletion=true"]);
         self.kubectl(&["delete", "raftcluster", &self.name, "--wait=false"]);
         run(self
             .testbed

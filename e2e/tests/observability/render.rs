@@ -62,6 +62,8 @@ fn the_chart_renders_its_objects_by_default() {
         RoleBinding sys/demo-operator-lease
         Service sys/demo-operator
         ServiceAccount sys/demo-operator
+        ValidatingAdmissionPolicy -/deletion.althing.dev
+        ValidatingAdmissionPolicyBinding -/deletion.althing.dev
     "#]]
     .assert_eq(&kinds(&objects.unwrap()));
 }
@@ -344,6 +346,9 @@ fn the_operator_is_told_which_pods_may_reach_the_admin_port_and_what_opens_the_m
             .unwrap()
     };
     assert!(place("POD_NAMESPACE") < place("ALTHING_ADMIN_PEERS"));
+    assert!(variable(&objects, "ALTHING_SINGLE_PORTS").is_null());
+    let listed = render(&["networkPolicy.singlePorts=true"]).unwrap();
+    assert_eq!(variable(&listed, "ALTHING_SINGLE_PORTS")["value"], "true");
     let open = render(&["networkPolicy.enabled=false"]).unwrap();
     assert!(!operator(&open).to_string().contains("ALTHING_ADMIN_PEERS"));
 }
