@@ -2,13 +2,13 @@
 
 use std::env;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
 
 use althing_harness::command::{cargo, run, run_inherited};
 use althing_harness::paths::{checkout, target};
-use althing_harness::releases::{self, ReleaseBuild};
+use althing_harness::releases;
 
 pub(crate) const NODE: &str = "althing-node";
 pub(crate) const CLI: &str = "althing";
@@ -32,19 +32,6 @@ impl Build {
             path.display()
         );
         path
-    }
-
-    /// Runs `cargo test --doc` for the workspace, with this program as rustdoc.
-    pub(crate) fn run_as_rustdoc(&self, program: &Path) {
-        let doctests = ["test", "--doc", "--workspace", "--locked", "--quiet"];
-        match self {
-            Self::Current => run(cargo().args(doctests).current_dir(checkout()).env("RUSTDOC", program)).map(drop),
-            Self::Release(commit) => {
-                let build = ReleaseBuild::new(commit).unwrap();
-                run_inherited(build.cargo(&doctests).env("RUSTDOC", program))
-            }
-        }
-        .unwrap();
     }
 
     pub(crate) fn source(&self, path: &str) -> String {

@@ -27,14 +27,14 @@ pub fn binary(commit: &str, name: &str) -> Result<PathBuf> {
 }
 
 /// The sources of a commit, and the lock of the target directory that all releases share.
-pub struct ReleaseBuild {
+struct ReleaseBuild {
     sources: PathBuf,
     target: PathBuf,
     _lock: File,
 }
 
 impl ReleaseBuild {
-    pub fn new(commit: &str) -> Result<Self> {
+    fn new(commit: &str) -> Result<Self> {
         let releases = cache()?.join("releases");
         let sources = releases.join(commit).join("sources");
         fs::create_dir_all(&sources).map_err(Error::io("create", &sources))?;
@@ -58,7 +58,7 @@ impl ReleaseBuild {
     }
 
     /// Cargo in these sources, without optimisation.
-    pub fn cargo(&self, arguments: &[&str]) -> Command {
+    fn cargo(&self, arguments: &[&str]) -> Command {
         let mut build = cargo();
         build.current_dir(&self.sources).args(arguments);
         for setting in [

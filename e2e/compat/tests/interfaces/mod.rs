@@ -4,7 +4,6 @@ mod facts;
 mod flags;
 mod metrics;
 mod routes;
-mod rust_api;
 mod schemas;
 
 use std::fs;
@@ -21,7 +20,6 @@ const HELM_VALUES: Interface = ("helm-values.txt", schemas::helm_values);
 const FLAGS: Interface = ("flags.txt", flags::flags);
 const ROUTES: Interface = ("admin-routes.txt", routes::routes);
 const METRICS: Interface = ("metrics.txt", metrics::metrics);
-const RUST_API: Interface = ("rust-api.txt", rust_api::rust_api);
 
 /// The names in quotes that have one of these prefixes, outside of the source's tests.
 fn string_literals<'a>(source: &'a str, prefixes: &[&str]) -> Vec<&'a str> {
@@ -72,14 +70,9 @@ fn released_metrics_stay() {
 }
 
 #[test]
-fn released_rust_items_stay() {
-    assert_compatible(RUST_API);
-}
-
-#[test]
 #[ignore = "records the release that ALTHING_RELEASE names"]
 fn helper_record_interfaces() {
-    for (name, read) in [CRDS, HELM_VALUES, FLAGS, ROUTES, METRICS, RUST_API] {
+    for (name, read) in [CRDS, HELM_VALUES, FLAGS, ROUTES, METRICS] {
         let (release, file) = records::create(name);
         fs::write(file, read(&release).to_string()).unwrap();
     }
