@@ -103,6 +103,9 @@ impl Joiner {
         found: BTreeMap<GroupId, FoundGroup>,
         way: Way,
     ) -> Result<Self, LifecycleError> {
+        if identity.has_current_format() {
+            node.require_current_protocol();
+        }
         let mut half_born = BTreeMap::new();
         match identity.cluster() {
             Some(cluster) => {
@@ -223,6 +226,12 @@ impl Joiner {
         };
         self.write_first_log(&mut state, starts).await?;
         self.begin(&mut state, cluster)
+    }
+
+    /// See [`Identity::raise_format`].
+    pub(crate) async fn raise_format(&self) -> Result<(), IdentityError> {
+        let mut state = self.state.lock().await;
+        tokio::task::block_in_place(|| state.identity.raise_format())
     }
 
     /// Writes down which member goes on after a lost quorum. The next start carries it out.

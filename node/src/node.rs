@@ -3,6 +3,7 @@
 //! Each folder creates and starts its own parts. This file has the order, and connects what the folders must not know of each other.
 
 mod allocator_purge;
+mod cluster_level;
 mod dismissal;
 pub(crate) mod outdated_peer_url;
 mod repair;
@@ -450,6 +451,11 @@ impl Node {
         tasks.spawn(Arc::clone(&member).count_clients(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
         tasks.spawn(balancer::run(Arc::clone(&member), Arc::clone(&layer)));
+        tasks.spawn(cluster_level::follow(
+            Arc::clone(&admin.shard_maps),
+            Arc::clone(&member.node),
+            Arc::clone(&joiner),
+        ));
         let initial_peers = setup.config.initial_peers.clone();
         let peers_each = connections.peers.div_ceil(ports.peers.len());
         for port in ports.peers {

@@ -57,10 +57,10 @@ fn a_damaged_or_newer_identity_is_never_replaced_by_a_start() {
         IdentityError::Unreadable { .. }
     ));
     // Its fields may be others.
-    fs::write(&path, r#"{"formatVersion":2,"owner":{"name":"a-0"}}"#).unwrap();
+    fs::write(&path, r#"{"formatVersion":3,"owner":{"name":"a-0"}}"#).unwrap();
     assert!(matches!(
         open(unlocked(dir.path()), "a-0").unwrap_err(),
-        IdentityError::Version { found: 2, .. }
+        IdentityError::Version { found: 3, .. }
     ));
 }
 

@@ -190,7 +190,7 @@ async fn a_volume_in_a_later_format_is_refused_and_stays_as_it_is() {
     let mut node = volume().await;
     let dir = node.data_dir();
     let identity = std::fs::read_to_string(dir.join("identity.json")).unwrap();
-    let later = identity.replace("\"formatVersion\": 1", "\"formatVersion\": 99");
+    let later = identity.replace("\"formatVersion\": ", "\"formatVersion\": 9");
     assert_ne!(identity, later);
     // With the old checksum it would be damage.
     let later = later.replace("checksum", "unknown");

@@ -19,6 +19,9 @@ pub const REVOCATION_PATH: &str = "/v1/keyspaces/{name}/revocation";
 /// `POST`, at any member: the [`PlatformToken`].
 pub const PLATFORM_TOKEN_PATH: &str = "/v1/platform-token";
 
+/// The level of 0.2.0, from which tenants are closed to credentials and host names that are not theirs.
+pub const CLOSED_LEVEL: u32 = 8;
+
 /// Longest grace period of a deletion: 90 days.
 pub const GRACE_SECONDS_MAX: u64 = 90 * 86_400;
 
@@ -49,6 +52,9 @@ pub struct TenantList {
     pub version: u64,
     /// Whether all members know staged loads and grace periods. Otherwise these are refused as `Unavailable`.
     pub is_upgraded: bool,
+    /// The cluster's level, which rises once all members run a release, and never falls. 0 before [`CLOSED_LEVEL`].
+    #[serde(default)]
+    pub level: u32,
     /// By name, with those that can be brought back.
     pub tenants: Vec<TenantInfo>,
     /// Also those of names that no tenant has now.
@@ -59,6 +65,12 @@ pub struct TenantList {
 }
 
 impl TenantList {
+    /// Whether the rules of [`CLOSED_LEVEL`] hold.
+    #[must_use]
+    pub fn is_closed_by_default(&self) -> bool {
+        self.level >= CLOSED_LEVEL
+    }
+
     /// The tenant of a name, which may be a deleted one.
     #[must_use]
     pub fn named(&self, name: &str) -> Option<&TenantInfo> {

@@ -291,7 +291,8 @@ impl<P: Platform> Scheduler<P> {
         let shard_map = self.present_map().await?;
         let state = &shard_map.state;
         if state.version == 0 {
-            self.change(state.initial_map(&self.founders()?)?, 0).await?;
+            let first = state.initial_map(&self.founders()?)?;
+            self.commit(TenantChange::founding(first), 0).await?;
             return Ok(true);
         }
         self.platform.note(PlatformEvent::Scheduling(Some(state)));

@@ -97,7 +97,7 @@ impl ShardMap {
     /// Whether the releases of all these members have a feature level.
     pub fn supports<'a>(&self, needed: FeatureLevel, members: impl IntoIterator<Item = &'a MemberId>) -> bool {
         let level = |member| self.state.members.get(member).map(|record| record.features);
-        members.into_iter().all(|member| level(member) >= Some(needed))
+        self.tenants.level() >= needed || members.into_iter().all(|member| level(member) >= Some(needed))
     }
 
     /// All keyspaces that serve.

@@ -19,8 +19,11 @@ use althing_raft::roster::ReadsState;
 use althing_wal::codec::{self, CodecError};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Version of handshake and frames that this build speaks. Builds must also understand the version before it.
-pub const PROTOCOL_VERSION: u16 = 1;
+/// Version of handshake and frames that members speak once their cluster has
+/// [`FeatureLevel::CLOSED`](crate::map::FeatureLevel::CLOSED).
+pub const PROTOCOL_VERSION: u16 = 2;
+/// The version that they speak before. It has the same frames: the number alone keeps earlier releases out.
+pub const PREVIOUS_PROTOCOL_VERSION: u16 = 1;
 /// Bytes before a frame's body.
 pub const HEADER_BYTES: usize = 9;
 /// Largest body. One message can hold one append (1 MiB) or one turn's forwarded commands; the rest is headroom.

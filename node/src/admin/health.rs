@@ -3,7 +3,7 @@
 use super::Context;
 use super::error::refuse;
 use super::shards::shard_statuses;
-use crate::storage::formats::formats;
+use crate::storage::formats::formats_in_use;
 use althing_admin::conditions::MemberCondition;
 use althing_admin::{ClientsStatus, NodeStatus, ProblemReason, ShardStatus, StorageStatus, paths};
 use althing_raft::ids::GroupId;
@@ -60,7 +60,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
         member_id: node.me.to_string(),
         cluster_id: node.cluster().map(|cluster| format!("{cluster:016x}")),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        formats: Some(formats()),
+        formats: Some(formats_in_use(node.protocol())),
         peer_address: node.advertised.peer_address.clone(),
         client_urls: node.advertised.client_urls.clone(),
         admin_url: node.admin_url.clone(),

@@ -162,6 +162,7 @@ pub(super) async fn tenants(
     let (map, mut list) = (context.tenants(&present), TenantList::default());
     list.cluster = format!("{:016x}", context.cluster());
     (list.version, list.is_upgraded) = (present.state.version, map.is_upgraded());
+    list.level = map.level().number();
     list.tenants = map.tenants().map(|(id, ..)| info(map, id)).collect();
     list.tenants.sort_by(|a, b| a.name.cmp(&b.name));
     let is_wanted = |order: &&OrderRecord| filter.orders_of.as_ref().is_none_or(|name| *name == order.keyspace);

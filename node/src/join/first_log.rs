@@ -7,6 +7,7 @@ use althing_routing::lifecycle::command_entry;
 use althing_routing::recover::birth_write;
 use althing_shard::map::MemberRecord;
 use althing_shard::meta::MetaState;
+use althing_shard::meta::tenants::TenantChange;
 use althing_store::load::LoadBatch;
 use althing_store::ops::{Command, ShardCommand};
 use althing_wal::GroupWrite;
@@ -33,7 +34,7 @@ pub(super) fn loading(birth: Start, founder: MemberId, name: &str) -> [Start; 2]
         keyspace.loading = true;
     }
     let (mut meta, mut shard) = (birth.clone(), birth);
-    meta.then(command_entry(&Command::Txn(map.into_txn(0))));
+    meta.then(command_entry(&Command::Txn(TenantChange::founding(map).into_txn(0))));
     let batch = LoadBatch::default();
     shard.then(command_entry(&Command::Shard(ShardCommand::Load { batch })));
     [meta, shard]

@@ -4,7 +4,6 @@
 //! die in the same entries, these are not applied again until an administrator orders it. The file only has to outlive the
 //! process, so it is never synced; without it the search begins anew.
 
-use crate::storage::identity::FORMAT_VERSION;
 use althing_raft::ids::{GroupId, Index};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+const FORMAT_VERSION: u32 = 1;
 const FILE: &str = "crashes.json";
 
 /// Processes in a row that must have died early before the search begins.

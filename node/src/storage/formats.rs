@@ -6,8 +6,9 @@ use althing_shard::frame::PROTOCOL_VERSION;
 
 /// The first release that reads all that this one writes: to its volume, into the log of every shard, and to other members.
 /// The operator lets members go back to it, and no further. CONTRIBUTING.md says when to raise it.
-/// Several releases call themselves 0.1.0, so this one has its commit as build metadata.
-const OLDEST_READER: &str = "0.1.0+d7ef0d03";
+const OLDEST_READER: &str = "0.2.0";
+/// The same until the cluster's level rises.
+const OLDEST_READER_IN_UPGRADE: &str = "0.1.1";
 
 /// Each of these numbers needs a fixture in `e2e/compat`.
 const PARTS: [(&str, u32); 5] = [
@@ -28,4 +29,13 @@ pub fn formats() -> Formats {
         protocol: PROTOCOL_VERSION,
         oldest_reader: OLDEST_READER.to_owned(),
     }
+}
+
+/// As [`formats`], for a member that speaks this version of the protocol now.
+pub(crate) fn formats_in_use(protocol: u16) -> Formats {
+    let mut formats = Formats { protocol, ..formats() };
+    if protocol < PROTOCOL_VERSION {
+        OLDEST_READER_IN_UPGRADE.clone_into(&mut formats.oldest_reader);
+    }
+    formats
 }

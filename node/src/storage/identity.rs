@@ -12,7 +12,9 @@ use std::path::{Path, PathBuf};
 
 /// Format of the identity that this release reads and writes. A start checks it before it opens the log and the state, which have
 /// numbers of their own: an earlier release could take newer rows for damage, and give the volume up.
-pub(super) const FORMAT_VERSION: u32 = 1;
+pub(super) const FORMAT_VERSION: u32 = 2;
+/// The format until the cluster's level rises. It has the same fields, and the previous release reads it.
+const PREVIOUS_FORMAT_VERSION: u32 = 1;
 
 /// Why a volume cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -137,6 +139,7 @@ impl Claim {
             None => (MemberId(draw()?.max(1)), None),
         };
         let identity = Identity {
+            format: stored_format(&dir).unwrap_or(PREVIOUS_FORMAT_VERSION),
             dir,
             name,
             member,
@@ -160,6 +163,7 @@ pub struct Identity {
     name: String,
     member: MemberId,
     cluster: Option<u64>,
+    format: u32,
     _lock: File,
 }
 
@@ -195,6 +199,21 @@ impl Identity {
     #[must_use]
     pub fn cluster(&self) -> Option<u64> {
         self.cluster
+    }
+
+    /// Whether earlier releases refuse the volume.
+    #[must_use]
+    pub(crate) fn has_current_format(&self) -> bool {
+        self.format == FORMAT_VERSION
+    }
+
+    /// Makes them refuse it, durably.
+    pub(crate) fn raise_format(&mut self) -> Result<(), IdentityError> {
+        if self.has_current_format() {
+            return Ok(());
+        }
+        let before = std::mem::replace(&mut self.format, FORMAT_VERSION);
+        self.write().inspect_err(|_| self.format = before)
     }
 
     /// Stores the cluster, durably.
@@ -250,7 +269,7 @@ impl Identity {
 
     fn stored(&self) -> VolumeIdentity {
         VolumeIdentity {
-            format_version: FORMAT_VERSION,
+            format_version: self.format,
             name: self.name.clone(),
             member_id: self.member.to_string(),
             cluster_id: self.cluster.map(|cluster| format!("{cluster:016x}")),
@@ -351,6 +370,11 @@ struct Numbered {
     format_version: u32,
 }
 
+fn stored_format(dir: &Path) -> Option<u32> {
+    let numbered: Numbered = serde_json::from_slice(&fs::read(dir.join(IDENTITY_FILE)).ok()?).ok()?;
+    Some(numbered.format_version)
+}
+
 fn parse(path: &Path, bytes: &[u8]) -> Result<(String, MemberId, Option<u64>), IdentityError> {
     let unreadable = |source| IdentityError::Unreadable {
         path: path.to_owned(),
@@ -359,7 +383,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<(String, MemberId, Option<u64>), I
     checked_json::verify(bytes).map_err(unreadable)?;
     // The number first, because a later format may have other fields.
     let Numbered { format_version: found } = serde_json::from_slice(bytes).map_err(unreadable)?;
-    if found != FORMAT_VERSION {
+    if !(PREVIOUS_FORMAT_VERSION..=FORMAT_VERSION).contains(&found) {
         return Err(IdentityError::Version {
             path: path.to_owned(),
             found,
@@ -469,7 +493,8 @@ fn whose(
         }
     };
     Ok(VolumeIdentity {
-        format_version: FORMAT_VERSION,
+        // The next start raises it, if the cluster's level has risen.
+        format_version: PREVIOUS_FORMAT_VERSION,
         name,
         member_id: member.to_string(),
         cluster_id: Some(format!("{cluster:016x}")),

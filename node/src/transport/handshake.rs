@@ -16,7 +16,7 @@ use crate::transport::frame_io::{WireError, read_frame, read_hello, write_frame}
 use crate::transport::incumbents::IncumbentStreams;
 use althing_admin::recovery::has_gone_on;
 use althing_raft::ids::MemberId;
-use althing_shard::frame::{Frame, Hello, HelloReply, PROTOCOL_VERSION, Purpose};
+use althing_shard::frame::{Frame, Hello, HelloReply, PREVIOUS_PROTOCOL_VERSION, PROTOCOL_VERSION, Purpose};
 use async_trait::async_trait;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -107,6 +107,14 @@ impl Handshake {
         address: &str,
         purpose: Purpose,
     ) -> Result<Connection, WireError> {
+        let spoken = self.node.protocol();
+        match self.connect_once(peer, address, purpose).await {
+            Err(_) if self.node.protocol() != spoken => self.connect_once(peer, address, purpose).await,
+            connected => connected,
+        }
+    }
+
+    async fn connect_once(&self, peer: MemberId, address: &str, purpose: Purpose) -> Result<Connection, WireError> {
         let mut attempts = self.connector.connect(address, purpose, self.election_timeout).await?;
         let mut last = WireError::Timeout;
         while let Some(attempt) = attempts.next().await {
@@ -223,7 +231,7 @@ impl Handshake {
         purpose: Purpose,
     ) -> Result<HelloReply, WireError> {
         let hello = Frame::Hello(Hello {
-            version: PROTOCOL_VERSION,
+            version: self.node.protocol(),
             cluster,
             from: self.node.me,
             to: peer,
@@ -238,7 +246,17 @@ impl Handshake {
             .await
             .map_err(|_| WireError::Timeout)??;
         match reply {
-            Frame::HelloReply(reply) => Ok(reply),
+            Frame::HelloReply(reply) => {
+                // Only a member of this cluster responds so to the previous version.
+                if reply
+                    == (HelloReply::Version {
+                        newest: PROTOCOL_VERSION,
+                    })
+                {
+                    self.node.require_current_protocol();
+                }
+                Ok(reply)
+            }
             Frame::Hello(_)
             | Frame::Messages(_)
             | Frame::SnapshotHead(_)
@@ -303,10 +321,11 @@ impl Handshake {
     }
 
     async fn judge(&self, hello: &Hello, joiner: &impl Adopt) -> HelloReply {
-        if hello.version != PROTOCOL_VERSION {
-            return HelloReply::Version {
-                newest: PROTOCOL_VERSION,
-            };
+        let other_version = HelloReply::Version {
+            newest: PROTOCOL_VERSION,
+        };
+        if !(PREVIOUS_PROTOCOL_VERSION..=PROTOCOL_VERSION).contains(&hello.version) {
+            return other_version;
         }
         if hello.to != self.node.me {
             // Members ask at any address which member is there; a stream of messages is for the one that they know there.
@@ -323,7 +342,13 @@ impl Handshake {
             None => return joiner.prospect(),
         };
         if cluster != hello.cluster {
-            HelloReply::OtherCluster { cluster }
+            return HelloReply::OtherCluster { cluster };
+        }
+        if hello.version == PROTOCOL_VERSION {
+            self.node.require_current_protocol();
+        }
+        if hello.version < self.node.protocol() {
+            other_version
         } else if let Some(config) = self.membership.look_soon(hello.from).await {
             HelloReply::Removed { config }
         } else if let Some(address) = self.incumbents.rival_of(hello).await {
@@ -360,6 +385,9 @@ fn refusal(reply: &HelloReply) -> Option<String> {
         }
         HelloReply::OtherCluster { cluster } => Some(format!("the peer belongs to cluster {cluster:016x}")),
         HelloReply::WrongMember { member } => Some(format!("member {member} lives there now; was the volume wiped?")),
+        HelloReply::Version { newest } if *newest < PROTOCOL_VERSION => {
+            Some("the peer runs a release that this cluster has left behind; upgrade it".to_owned())
+        }
         HelloReply::Version { newest } => Some(format!(
             "the peer speaks protocol version {newest} and this build {PROTOCOL_VERSION}"
         )),

@@ -81,8 +81,17 @@ impl FeatureLevel {
     pub const VITALS: Self = Self(6);
     /// Members know departures and prepared loads, close a frozen shard in one step, and read one that is being loaded.
     pub const MIGRATIONS: Self = Self(7);
+    /// Tenants are closed to credentials and host names that are not theirs. The first level that a cluster
+    /// [records](crate::meta::tenants::TenantRows::level).
+    pub const CLOSED: Self = Self(8);
     /// That of this release.
-    pub const CURRENT: Self = Self::MIGRATIONS;
+    pub const CURRENT: Self = Self::CLOSED;
+
+    /// As the admin API shows it.
+    #[must_use]
+    pub const fn number(self) -> u32 {
+        self.0
+    }
 
     fn is_first(&self) -> bool {
         *self == Self::default()

@@ -1,6 +1,6 @@
 //! Requests to freeze a keyspace and to thaw it. The map only records the wish: the seals of its shards refuse the writes.
 
-use crate::map::{FeatureLevel, KeyspaceRecord, KeyspaceState, Work};
+use crate::map::{KeyspaceRecord, KeyspaceState, Work};
 use crate::meta::{Counters, MetaChange, MetaError, MetaState};
 use althing_store::FREEZE_BIT;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ impl MetaState {
     /// Records that a keyspace is to refuse writes; the caller then seals its shards. The change is empty if it is recorded already.
     ///
     /// # Errors
-    /// If there is no such keyspace, it does not serve, its shards are changing, or a member is of an earlier release.
+    /// If there is no such keyspace, it does not serve, or its shards are changing.
     pub fn freeze_keyspace(&self, name: &str) -> Result<MetaChange, MetaError> {
         let name = name.to_owned();
         let Some((id, record)) = self.keyspace(&name) else {
@@ -23,12 +23,6 @@ impl MetaState {
             Some("it does not serve")
         } else if operations.any(|operation| !matches!(operation.work, Work::Move { .. })) {
             Some("its shards are being split or merged")
-        } else if self
-            .members
-            .values()
-            .any(|member| member.features < FeatureLevel::FREEZE)
-        {
-            Some("a member runs an earlier release; finish the upgrade")
         } else {
             None
         };

@@ -8,6 +8,7 @@
 
 mod deletion;
 mod departure;
+mod level;
 mod orders;
 mod preparation;
 mod rows;
@@ -167,11 +168,6 @@ impl<'a> TenantMap<'a> {
         self.all_members_know(FeatureLevel::TENANTS)
     }
 
-    fn all_members_know(self, level: FeatureLevel) -> bool {
-        let mut members = self.state.members.values();
-        self.state.version > 0 && members.all(|member| member.features >= level)
-    }
-
     fn check_upgraded(self) -> Result<(), TenantError> {
         if self.is_upgraded() {
             return Ok(());
@@ -270,7 +266,7 @@ impl<'a> TenantMap<'a> {
     }
 
     /// Writes down the UIDs that keyspaces lack, because a recovery changes the cluster's id. Removes the rows of keyspaces that are
-    /// gone, and sets the platform's token if there is none.
+    /// gone, sets the platform's token if there is none, and raises the cluster's level.
     #[must_use]
     pub fn upkeep(self, wall_seconds: u64, new_token: impl FnOnce() -> Option<String>) -> TenantChange {
         let mut change = TenantChange::default();
@@ -290,6 +286,7 @@ impl<'a> TenantMap<'a> {
         {
             change.put_platform_token(token);
         }
+        self.raise_level(&mut change);
         change
     }
 

@@ -1,7 +1,8 @@
 //! The rows of tenants and orders. Earlier releases pass over their keys.
 
 use super::TenantChange;
-use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState};
+use super::level::{LEVEL, LevelRecord};
+use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState};
 use crate::meta::{MetaError, rows};
 use althing_raft::ids::MemberId;
 use bytes::Bytes;
@@ -175,6 +176,7 @@ pub struct TenantRows {
     tenants: Arc<BTreeMap<KeyspaceId, Arc<TenantRecord>>>,
     orders: Arc<BTreeMap<String, OrderRecord>>,
     platform: Option<PlatformRecord>,
+    level: FeatureLevel,
     /// Departures and preparations. Only the leader decodes them.
     pub(super) migrations: Arc<BTreeMap<Bytes, Bytes>>,
 }
@@ -216,8 +218,18 @@ impl TenantRows {
             };
         } else if name == PLATFORM {
             self.platform = value.map(|value| rows::decode(key, value)).transpose()?;
+        } else if name == LEVEL
+            && let Some(value) = value
+        {
+            self.level = rows::decode::<LevelRecord>(key, value)?.level;
         }
         Ok(())
+    }
+
+    /// The cluster's level, at which new rules and formats begin. It only rises. 0 until it is [`FeatureLevel::CLOSED`].
+    #[must_use]
+    pub fn level(&self) -> FeatureLevel {
+        self.level
     }
 
     /// The row of a keyspace.

@@ -413,7 +413,7 @@ impl<'a> TenantMap<'a> {
     /// As [`MetaState::freeze_keyspace`](crate::meta::MetaState::freeze_keyspace), which never expires.
     ///
     /// # Errors
-    /// Also if the keyspace is hidden, or a load has frozen it.
+    /// Also if the keyspace is hidden, a load has frozen it, or a member is of an earlier release.
     pub fn freeze_keyspace(self, name: &str) -> Result<TenantChange, TenantError> {
         self.check_visible(name)?;
         if self
@@ -423,6 +423,7 @@ impl<'a> TenantMap<'a> {
             let (name, why) = (name.to_owned(), "a load is replacing it");
             return Err(MetaError::NotFreezable { name, why }.into());
         }
+        self.check_upgraded()?;
         Ok(self.state.freeze_keyspace(name)?.into())
     }
 }

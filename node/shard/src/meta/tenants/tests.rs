@@ -200,17 +200,61 @@ fn a_deleted_tenant_that_an_earlier_release_has_thawed_is_not_purged() {
 #[test]
 fn an_upgrade_gives_uids_that_outlive_the_clusters_id_and_nothing_is_hidden_before_its_end() {
     let mut meta = Meta::new();
+    meta.0.members.get_mut(&MemberId(1)).unwrap().features = FeatureLevel::FREEZE;
     meta.run(|map| Ok(map.upkeep(0, || Some("secret".to_owned()))));
     assert!(meta.map().upkeep(0, || unreachable!()).is_empty());
     assert_eq!(TenantMap::new(&meta.0, &meta.1, 0xc2).find(UID), Ok(BLUE));
     assert!(!format!("{:?}", meta.1).contains("secret"));
-    meta.0.members.get_mut(&MemberId(1)).unwrap().features = FeatureLevel::FREEZE;
     for refused in [
         meta.map().delete(UID, 0, 1),
         meta.map().stage(&rollback(BLUE, "a"), |_| true),
     ] {
         assert!(matches!(refused, Err(TenantError::NotNow(_))));
     }
+}
+
+#[test]
+fn the_level_rises_with_the_last_member_and_one_that_joins_without_a_report_does_not_lower_it() {
+    let mut meta = Meta::new();
+    let level_beside = |meta: &mut Meta, id, features| {
+        let member = MemberRecord {
+            features,
+            ..MemberRecord::default()
+        };
+        meta.0.members.insert(MemberId(id), member);
+        meta.run(|map| Ok(map.upkeep(0, || None)));
+        meta.map().level()
+    };
+    assert!(level_beside(&mut meta, 2, FeatureLevel::MIGRATIONS) < FeatureLevel::CLOSED);
+    assert_eq!(level_beside(&mut meta, 2, FeatureLevel::CLOSED), FeatureLevel::CLOSED);
+    assert_eq!(
+        level_beside(&mut meta, 3, FeatureLevel::default()),
+        FeatureLevel::CLOSED
+    );
+    assert!(meta.map().is_upgraded() && meta.map().supports_migrations());
+    meta.run(|map| {
+        map.stage(
+            &LoadSpec {
+                order: None,
+                ..rollback(BLUE, "a")
+            },
+            |_| false,
+        )
+    });
+    assert!(meta.map().load(LOAD).is_ok());
+}
+
+#[test]
+fn a_new_cluster_has_this_releases_level_before_any_member_has_reported() {
+    let mut meta = Meta::default();
+    let members = [(MemberId(1), MemberRecord::default())].into();
+    meta.run(|map| Ok(TenantChange::founding(map.state.initial_map(&members)?)));
+    assert_eq!(meta.map().level(), FeatureLevel::CURRENT);
+    let mut recorded = TenantRows::default();
+    recorded
+        .set(b"tenants/level", Some(br#"{"format":1,"level":8}"#))
+        .unwrap();
+    assert_eq!(recorded.level(), FeatureLevel::CLOSED);
 }
 
 #[test]
