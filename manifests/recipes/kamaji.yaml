@@ -6,7 +6,7 @@ metadata:
   namespace: kamaji-system
 spec:
   members: 3
-  version: "0.1.1"
+  version: "0.2.0"
   storage:
     size: 10Gi
   # Kamaji turns kube-apiserver's compaction off.

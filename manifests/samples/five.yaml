@@ -6,7 +6,7 @@ metadata:
   name: ledger
 spec:
   members: 5
-  version: "0.1.1"
+  version: "0.2.0"
   storage:
     size: 10Gi # can grow, cannot shrink
     # storageClassName: fast        # default: the Kubernetes cluster's; cannot change

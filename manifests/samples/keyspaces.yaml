@@ -8,7 +8,7 @@ metadata:
   name: k8s
 spec:
   members: 3
-  version: "0.1.1"
+  version: "0.2.0"
   storage:
     size: 2Gi
 ---

@@ -11,7 +11,7 @@ metadata:
     althing.dev/ca-from: orders
 spec:
   members: 3
-  version: "0.1.1"
+  version: "0.2.0"
   storage:
     size: 20Gi
 ---

@@ -10,7 +10,7 @@ metadata:
   name: orders-sharded
 spec:
   members: 5
-  version: "0.1.1"
+  version: "0.2.0"
   storage:
     size: 1Gi
 ---

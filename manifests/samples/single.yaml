@@ -5,7 +5,7 @@ metadata:
   name: single
 spec:
   members: 1
-  version: "0.1.1"
+  version: "0.2.0"
   storage:
     size: 1Gi
 ---

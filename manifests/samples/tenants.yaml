@@ -7,7 +7,7 @@ metadata:
   name: control-planes
 spec:
   members: 3
-  version: "0.1.1"
+  version: "0.2.0"
   storage:
     size: 20Gi
   podTemplate:

@@ -215,7 +215,7 @@ mod tests {
     fn tables_have_the_columns_that_kubectl_prints() {
         expect![[r#"
             NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   AGE
-            orders   3         -         0.1.1     -        -       -        -
+            orders   3         -         0.2.0     -        -       -        -
 
             NAME     CLUSTER   KEYSPACE   SHARDS   CURRENT   READY   REASON   AGE
             orders   orders    default    1        -         -       -        -
@@ -223,7 +223,7 @@ mod tests {
         .assert_eq(&shown(Output::Table, false, false));
         expect![[r#"
             NAMESPACE   NAME     MEMBERS   SERVING   VERSION   LEADER   READY   REASON   AGE   MESSAGE
-            default     orders   3         -         0.1.1     -        -       -        -     -
+            default     orders   3         -         0.2.0     -        -       -        -     -
         "#]]
         .assert_eq(&shown(Output::Wide, true, true));
     }
