@@ -48,15 +48,15 @@ serviceAccount:
   annotations: {}  # extra annotations
 
 # A NetworkPolicy for each cluster; the Kubernetes network must enforce it. The client ports are open to all, and the peer
-# port to the cluster's own members. The admin port has the metrics, which need no certificate, so it is open only to the
-# operator and to the pods in `admins`.
+# port to the cluster's own members. The admin port is open only to the operator and to the pods in `admins`. With TLS, its
+# metrics also need the readers' certificate; without TLS, that port can change everything.
 networkPolicy:
   enabled: true  # whether to create NetworkPolicies
   openClientPorts: true   # false: your own policies name the clients. Policies add up, so this one would admit all clients
   singlePorts: false  # list ports one by one, for network plugins that ignore endPort. Not with Amazon's VPC CNI, which keeps 24 of them
   # NetworkPolicy peers that may reach the admin port.
   admins:
-    - namespaceSelector: {}
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
       podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}}
 
 log:
