@@ -202,6 +202,34 @@ fn a_split_may_be_asked_for_again_and_not_for_another_state() {
 }
 
 #[test]
+fn a_split_key_is_the_shortest_separator_near_the_middle() {
+    let middle = |names: Vec<String>| {
+        let keys = Keys {
+            mvcc: Mvcc::open(MemStore::default(), G).unwrap(),
+        };
+        for name in names {
+            keys.run(Command::Put(put(&name, "1"))).1.unwrap();
+        }
+        keys.mvcc.middle_key()
+    };
+    let sessions = |names: &[&str]| {
+        names
+            .iter()
+            .map(|name| format!("/sessions/{name}-token-4711"))
+            .collect()
+    };
+    assert_eq!(
+        middle(sessions(&["anna", "bert", "carl", "dora"])),
+        Some(bytes("/sessions/c"))
+    );
+    assert_eq!(middle(sessions(&["anna"])), None);
+    // The very middle is between two keys of one session.
+    let fields = (b'a'..=b'y').flat_map(|name| (0..4).map(move |field| format!("/{}-token/{field}", char::from(name))));
+    let found = middle(fields.collect()).unwrap();
+    assert!(found == "/m" || found == "/n", "{found:?}");
+}
+
+#[test]
 fn hashed_shards_are_cut_between_slots() {
     let partitioning = Partitioning::Hash {
         slots: 16,
