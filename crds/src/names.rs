@@ -25,6 +25,8 @@ pub const LABEL_SERVICE: &str = "althing.dev/service";
 pub const SERVICE_PEERS: &str = "peers";
 /// The label of the same service that says how Prometheus asks members: `https`, or none for `http`.
 pub const LABEL_SCHEME: &str = "althing.dev/scheme";
+/// The label of a member's pod that takes readers' certificates, with the value `true`. Members of release 0.1 refuse them.
+pub const LABEL_READER_CA: &str = "althing.dev/reader-ca";
 /// The label of a keyspace's Service and Secret, with the name of its cluster.
 pub const LABEL_KEYSPACE_OF: &str = "althing.dev/keyspace-of";
 /// The annotation of these two with the name of their keyspace.
@@ -89,6 +91,8 @@ pub const ENTRY_AUTHORITIES: &str = "ca.crt";
 pub const ENTRY_CERTIFICATE: &str = "tls.crt";
 /// The entry with its private key.
 pub const ENTRY_KEY: &str = "tls.key";
+/// The entry of the members' Secret with the CAs of readers.
+pub const ENTRY_READER_CA: &str = "reader-ca.crt";
 /// The entry of a keyspace's Secret with the URL that clients use.
 pub const ENTRY_ENDPOINT: &str = "endpoint";
 /// The volume of members' pods with their certificates.
@@ -206,6 +210,12 @@ pub fn members_secret(cluster: &str) -> String {
 #[must_use]
 pub fn certificate_entries(holder: &str) -> [String; 2] {
     [format!("{holder}.crt"), format!("{holder}.key")]
+}
+
+/// The Secret with the readers' certificate, beside the Lease of an installation of the operator.
+#[must_use]
+pub fn reader_secret(lease: &str) -> String {
+    format!("{lease}-reader")
 }
 
 /// The Secret with a certificate for clients.

@@ -5,6 +5,7 @@ pub mod listen_address;
 pub mod logins;
 pub(crate) mod memory;
 pub(crate) mod peer_url;
+pub(crate) mod ports;
 pub mod tls;
 
 use althing_admin::address::{check_collector, check_host_port, check_url};
@@ -54,15 +55,18 @@ pub struct RunArgs {
     /// Data directory
     #[arg(long, env = "ALTHING_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Where to listen for clients (gRPC) [default: 0.0.0.0:2379]
+    /// Where to listen for clients (gRPC) [default: 127.0.0.1:2379]
     #[arg(long, env = "ALTHING_CLIENT_ADDR", value_name = "IP:PORT")]
     pub client_addr: Option<String>,
-    /// Where to listen for peers [default: 0.0.0.0:2380]
+    /// Where to listen for peers [default: 127.0.0.1:2380]
     #[arg(long, env = "ALTHING_PEER_ADDR", value_name = "IP:PORT")]
     pub peer_addr: Option<String>,
-    /// Where to listen for the HTTP admin API and metrics [default: 0.0.0.0:2381]
+    /// Where to listen for the HTTP admin API and metrics [default: 127.0.0.1:2381]
     #[arg(long, env = "ALTHING_ADMIN_ADDR", value_name = "IP:PORT")]
     pub admin_addr: Option<String>,
+    /// States that only members and administrators can reach the peer and admin ports. Without this or TLS, both must be on loopback
+    #[arg(long, env = "ALTHING_TRUSTED_NETWORK", value_name = "true|false", num_args = 0..=1, default_missing_value = "true")]
+    pub trusted_network: Option<String>,
     /// URLs that clients should use, comma-separated [default: from --client-addr]
     #[arg(long, env = "ALTHING_ADVERTISE_CLIENT", value_name = "URL")]
     pub advertise_client: Option<String>,
@@ -283,6 +287,7 @@ impl RunArgs {
             ("client_addr", &self.client_addr),
             ("peer_addr", &self.peer_addr),
             ("admin_addr", &self.admin_addr),
+            (ports::TRUSTED_NETWORK, &self.trusted_network),
             ("advertise_client", &self.advertise_client),
             ("advertise_peer", &self.advertise_peer),
             ("initial_peers", &self.initial_peers),
@@ -341,6 +346,7 @@ fn read_file(text: &str, problems: &mut Vec<String>) -> BTreeMap<String, String>
             toml::Value::String(text) => Some(text),
             toml::Value::Integer(number) => Some(number.to_string()),
             toml::Value::Float(number) => Some(number.to_string()),
+            toml::Value::Boolean(is_on) if key == ports::TRUSTED_NETWORK => Some(is_on.to_string()),
             toml::Value::Array(items) => items
                 .iter()
                 .map(|item| item.as_str().map(str::to_owned))
@@ -399,9 +405,9 @@ impl Reader<'_> {
         let data_dir = self
             .required("data_dir", "the directory of the member's volume")
             .map(PathBuf::from);
-        let client_addr = self.addr("client_addr", "0.0.0.0:2379");
-        let peer_addr = self.addr("peer_addr", "0.0.0.0:2380");
-        let admin_addr = self.addr("admin_addr", "0.0.0.0:2381");
+        let client_addr = self.addr("client_addr", "127.0.0.1:2379");
+        let peer_addr = self.addr("peer_addr", "127.0.0.1:2380");
+        let admin_addr = self.addr("admin_addr", "127.0.0.1:2381");
         let advertise_client: Vec<String> = self
             .get("advertise_client")
             .map(|urls| urls.split(',').map(|url| url.trim().to_owned()).collect())
@@ -458,6 +464,9 @@ impl Reader<'_> {
                 )
             });
         }
+        self.check_advertised("client", 2379, &advertise_client);
+        self.check_advertised("peer", 2380, advertise_peer.as_slice());
+        self.check_advertised("admin", 2381, advertise_admin.as_slice());
         let labels = self.labels();
         let heartbeat_interval = self.time("heartbeat_interval", "100ms");
         let election_timeout = self.time("election_timeout", "1s");
@@ -556,6 +565,10 @@ impl Reader<'_> {
             format!("log_filter {log_filter:?} must be a list such as info,althing_node=debug")
         });
         let (tls, logins) = (self.tls(), self.logins());
+        self.check_plain_ports(
+            [("peer_addr", peer_addr), ("admin_addr", admin_addr)],
+            tls.peers.is_some(),
+        );
         Some(Config {
             name: name?,
             data_dir: data_dir?,

@@ -33,6 +33,7 @@ mod memory_limit;
 mod one;
 mod otlp;
 mod peers;
+mod ports;
 mod power_cut;
 mod recovery_manual;
 mod remote_shards;

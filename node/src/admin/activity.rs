@@ -1,4 +1,4 @@
-//! What clients do, at all members that answer. Keys can be secret, so callers without a certificate of the cluster see how much is done, and
+//! What clients do, at all members that answer. Keys can be secret, so readers see how much is done, and
 //! not with which keys and by which clients.
 
 mod merge;
@@ -67,7 +67,7 @@ fn redact(activity: &mut Activity) {
 
 /// What clients do at all members that answer: the load of key ranges, slow requests, watches and leases
 #[utoipa::path(get, path = paths::ACTIVITY, responses(
-    (status = 200, description = "without keys, addresses and names if the caller shows no certificate of the cluster", body = Activity),
+    (status = 200, description = "without keys, addresses and names if the caller has only a reader's certificate", body = Activity),
 ))]
 pub(super) async fn activity(State(context): State<Context>, Extension(viewer): Extension<Viewer>) -> Json<Activity> {
     let shared = context.looks.activity.share(|| look(context.clone())).await;

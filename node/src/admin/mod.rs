@@ -16,6 +16,7 @@ mod memory;
 mod meta_recovery;
 mod migration;
 mod overview;
+mod own_hosts;
 mod page;
 mod port;
 mod reads;
@@ -40,7 +41,7 @@ use crate::platform::{RequestLayer, Scheduler, ShardMapCache};
 use crate::service::local_member::LocalMember;
 use crate::telemetry::Tracer;
 use crate::transport::Transport;
-use access::Caller;
+use access::{AccessRules, Caller};
 use althing_admin::load::{BODY_BYTES_MAX, BOOTSTRAP_LOADING_PATH, TOKEN_PATH, USERS_BYTES_MAX};
 use althing_admin::migration::{DEPARTURE_PATH, PREPARATION_PATH, PROGRESS_PATH, STATE_PATH, SWITCH_PATH};
 use althing_admin::paths;
@@ -49,11 +50,14 @@ use althing_admin::staging::{COMPACT_PATH, END_PATH, FREEZE_PATH, LOAD_PATH, LOA
 use althing_admin::tenants::{DELETION_PATH, LIST_PATH, ORDERS_PATH, PLATFORM_TOKEN_PATH, REVOCATION_PATH};
 use althing_api::keyspace::Keyspace;
 use althing_api::{Clients, LoginSettings};
+use althing_routing::shard_map::ShardMap;
+use althing_shard::map::FeatureLevel;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, post, put};
 use overview::Looks;
+use own_hosts::OwnHosts;
 use port::Admins;
 use std::sync::Arc;
 
@@ -101,8 +105,24 @@ pub(crate) async fn serve_probes(acceptor: Acceptor, keyspace: Arc<dyn Keyspace>
     }
 }
 
+/// Whether the cluster may still have members of release 0.1. A member that knows no cluster, or has lost its map, does not assume so.
+pub(crate) fn awaits_upgrade(shard_map: &ShardMap) -> bool {
+    shard_map.state.version > 0 && shard_map.tenants.level() < FeatureLevel::CLOSED
+}
+
+fn access_rules(context: &Context) -> AccessRules {
+    let node = &context.member.node;
+    let advertised = [&node.admin_url, &node.advertised.peer_address].into_iter();
+    let domain = althing_admin::dns::cluster_domain();
+    AccessRules {
+        reads: context.reads,
+        hosts: OwnHosts::new(advertised.chain(&node.advertised.client_urls), domain.as_deref()),
+        shard_maps: Arc::clone(&context.shard_maps),
+    }
+}
+
 fn router(context: Context) -> Router {
-    let access = from_fn_with_state(context.reads, access::check);
+    let access = from_fn_with_state(Arc::new(access_rules(&context)), access::check);
     Router::new()
         .route(paths::BOOTSTRAP, post(members::bootstrap))
         .route(paths::RECOVERY, post(recovery::recover))

@@ -3,10 +3,10 @@
 //! Kubernetes restarts members by what `/healthz` answers here. So when all places are taken, the connection that has been quiet for
 //! the longest gives up its place.
 
+use super::access::Caller;
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::SlotStream;
 use crate::net::places::{Places, Visit};
-use althing_api::ClientCertificate;
 use axum::serve::Listener;
 use std::io;
 use std::net::SocketAddr;
@@ -39,7 +39,10 @@ impl Listener for Admins {
         let (socket, from) = self.acceptor.accept().await;
         let (place, visit) = self.places.take().await;
         let visitor = Visitor {
-            certificate: socket.certificate(),
+            caller: Caller {
+                certificate: socket.certificate(),
+                admin: socket.admin_caller(),
+            },
             socket: Some(SlotStream::new(socket, place, Arc::default())),
             visit,
         };
@@ -57,13 +60,12 @@ pub(super) struct Visitor {
     /// `None` once it has ended.
     socket: Option<SlotStream>,
     visit: Visit,
-    certificate: Option<ClientCertificate>,
+    caller: Caller,
 }
 
 impl Visitor {
-    /// What the caller shows; `None` without TLS.
-    pub(super) fn certificate(&self) -> Option<ClientCertificate> {
-        self.certificate.clone()
+    pub(super) fn caller(&self) -> Caller {
+        self.caller.clone()
     }
 
     fn socket(&mut self, context: &mut Context<'_>) -> Option<Pin<&mut SlotStream>> {

@@ -35,7 +35,7 @@ pub(super) async fn root_token(
     let Some(root) = auth.users().get(ROOT).filter(|_| auth.enabled()) else {
         return Ok(Json(RootToken { token: None }));
     };
-    if !caller.is_verified() || context.has_public_ca {
+    if !caller.is_member() || context.has_public_ca {
         return Err(refuse(
             ProblemReason::Forbidden,
             "the keyspace has users, and an admin port without TLS logs nobody in; nor does one with --peer-auto-tls",

@@ -26,10 +26,73 @@ fn flags_win_over_the_file_and_the_file_over_defaults() {
     assert_eq!(config.advertise_client, ["http://a:1", "http://b:1"]);
 }
 
+/// Reads a file that has these lines, besides a name and a directory.
+fn from_file(lines: &str) -> Result<Config, String> {
+    let file = format!("name = 'a'\ndata_dir = '/data'\n{lines}");
+    let config = RunArgs::default().resolve(Some(&file));
+    config.map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_member_listens_on_loopback_unless_it_is_told_otherwise() {
+    for lines in [
+        "",
+        "advertise_peer = '127.0.0.1:2380'\nadvertise_admin = 'http://localhost:2381'",
+    ] {
+        let config = from_file(lines).unwrap();
+        let addrs = [
+            config.client_addrs[0].network(),
+            Some(config.peer_addr),
+            config.admin_addr,
+        ];
+        let expected = ["127.0.0.1:2379", "127.0.0.1:2380", "127.0.0.1:2381"];
+        assert_eq!(addrs.map(|addr| addr.unwrap().to_string()), expected);
+    }
+    for (lines, way_on) in [
+        ("advertise_client = 'http://db.example:2379'", "give --client-addr"),
+        ("advertise_peer = '10.0.0.6:2380'", "give --peer-addr"),
+        ("advertise_admin = 'http://10.0.0.6:2381'", "give --admin-addr"),
+    ] {
+        let refused = from_file(lines).unwrap_err();
+        assert!(refused.contains(way_on), "{refused}");
+    }
+}
+
+#[test]
+fn a_peer_or_admin_port_beyond_loopback_needs_tls_or_a_trusted_network() {
+    let tls = "peer_cert_file = 'c'\npeer_key_file = 'k'\npeer_ca_file = 'a'";
+    for port in [
+        "peer_addr = '10.0.0.6:2380'",
+        "admin_addr = '10.0.0.6:2381'",
+        "admin_addr = '[::]:2381'\nadvertise_admin = 'http://db.example:2381'",
+    ] {
+        for more in [
+            "",
+            "trusted_network = false",
+            "client_cert_file = 'c'\nclient_key_file = 'k'",
+        ] {
+            let refused = from_file(&format!("{port}\n{more}")).unwrap_err();
+            assert!(
+                refused.contains("has no TLS") && refused.contains("--trusted-network"),
+                "{refused}"
+            );
+        }
+        for more in [tls, "trusted_network = true"] {
+            from_file(&format!("{port}\n{more}")).unwrap();
+        }
+    }
+    from_file("client_addr = '10.0.0.6:2379'\npeer_addr = '[::1]:2380'").unwrap();
+    let refused = from_file("trusted_network = 'yes'").unwrap_err();
+    assert!(refused.contains("must be true or false"), "{refused}");
+}
+
 #[test]
 fn all_problems_are_told_at_once() {
     let bad = RunArgs {
         client_addr: Some("localhost".to_owned()),
+        peer_addr: Some("127.0.0.1:0".to_owned()),
+        admin_addr: Some("0.0.0.0:2381".to_owned()),
+        trusted_network: Some("true".to_owned()),
         advertise_peer: Some("http://x:1".to_owned()),
         heartbeat_interval: Some("1".to_owned()),
         trace_sample_ratio: Some("5".to_owned()),
@@ -40,11 +103,11 @@ fn all_problems_are_told_at_once() {
     let error = bad.resolve(Some("colour = \"red\"\nname = true\n")).unwrap_err();
     expect![[r#"
         11 setting(s) cannot be used:
-          - colour in the file is not a setting; there are: name, data_dir, client_addr, peer_addr, admin_addr, advertise_client, advertise_peer, initial_peers, advertise_admin, labels, heartbeat_interval, election_timeout, read_mode, read_lease, clock_drift_ppm, raft_threads, wal_segment_bytes, volume_reserve_bytes, max_request_bytes, max_txn_ops, max_concurrent_streams, cors, watch_progress_notify_interval, corrupt_check_interval, auto_compaction_mode, auto_compaction_retention, memory_limit_bytes, store_cache_bytes, otlp_endpoint, trace_sample_ratio, log_format, log_filter, client_cert_file, client_key_file, client_ca_file, client_crl_file, peer_cert_file, peer_key_file, peer_ca_file, peer_crl_file, peer_allowed_hosts, admin_reads, tls_min_version, tls_cipher_suites, auth_token, auth_token_ttl, bcrypt_cost, root_password_file
+          - colour in the file is not a setting; there are: name, data_dir, client_addr, peer_addr, admin_addr, trusted_network, advertise_client, advertise_peer, initial_peers, advertise_admin, labels, heartbeat_interval, election_timeout, read_mode, read_lease, clock_drift_ppm, raft_threads, wal_segment_bytes, volume_reserve_bytes, max_request_bytes, max_txn_ops, max_concurrent_streams, cors, watch_progress_notify_interval, corrupt_check_interval, auto_compaction_mode, auto_compaction_retention, memory_limit_bytes, store_cache_bytes, otlp_endpoint, trace_sample_ratio, log_format, log_filter, client_cert_file, client_key_file, client_ca_file, client_crl_file, peer_cert_file, peer_key_file, peer_ca_file, peer_crl_file, peer_allowed_hosts, reader_ca_file, admin_reads, tls_min_version, tls_cipher_suites, auth_token, auth_token_ttl, bcrypt_cost, root_password_file
           - name in the file must be a string, a number or a list of strings
           - name is missing: give --name, ALTHING_NAME or name in the file: the member's name, as orders-0
           - data_dir is missing: give --data-dir, ALTHING_DATA_DIR or data_dir in the file: the directory of the member's volume
-          - client_addr "localhost" must be IP:PORT, as 0.0.0.0:2379
+          - client_addr "localhost" must be IP:PORT, as 127.0.0.1:2379
           - advertise_peer "http://x:1" must be HOST:PORT: it has a scheme
           - advertise_admin must be set, because others cannot connect to admin_addr 0.0.0.0:2381
           - heartbeat_interval "1" must be a time with a unit, as 100ms
@@ -256,6 +319,8 @@ fn files_of_tls_that_belong_together_are_given_together() {
             "admin_reads=closed",
             "admin_reads can be closed only with peer_cert_file",
         ),
+        ("admin_reads=open", "admin_reads can only be closed"),
+        ("reader_ca_file=r", "reader_ca_file needs peer_cert_file"),
         ("tls_min_version=TLS1.1", "must be TLS1.2 or TLS1.3"),
         ("tls_cipher_suites=TLS_RSA_WITH_RC4_128_SHA", "must be one of TLS_ECDHE"),
     ] {

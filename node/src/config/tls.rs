@@ -46,8 +46,11 @@ pub struct TlsArgs {
     /// certificate from the CA is a member's]
     #[arg(long, env = "ALTHING_PEER_ALLOWED_HOSTS", value_name = "NAME,...")]
     pub peer_allowed_hosts: Option<String>,
-    /// Whether the admin API can be read without a certificate of the cluster; health checks always can [default: open]
-    #[arg(long, env = "ALTHING_ADMIN_READS", value_name = "open|closed")]
+    /// CA bundle for readers, such as Prometheus. Their certificates read the admin API and its metrics, and open nothing else
+    #[arg(long, env = "ALTHING_READER_CA_FILE", value_name = "FILE")]
+    pub reader_ca_file: Option<String>,
+    /// Asks readers of the admin API for a certificate also while the cluster is upgraded from release 0.1. After that, they always need one
+    #[arg(long, env = "ALTHING_ADMIN_READS", value_name = "closed")]
     pub admin_reads: Option<String>,
     /// Minimum TLS version for clients and for the admin API; peers always use 1.3 [default: TLS1.2]
     #[arg(long, env = "ALTHING_TLS_MIN_VERSION", value_name = "TLS1.2|TLS1.3")]
@@ -59,7 +62,7 @@ pub struct TlsArgs {
 
 impl TlsArgs {
     /// All of them, by their names in the file of settings.
-    pub(crate) fn given(&self) -> [(&'static str, &Option<String>); 12] {
+    pub(crate) fn given(&self) -> [(&'static str, &Option<String>); 13] {
         [
             ("client_cert_file", &self.client_cert_file),
             ("client_key_file", &self.client_key_file),
@@ -70,6 +73,7 @@ impl TlsArgs {
             ("peer_ca_file", &self.peer_ca_file),
             ("peer_crl_file", &self.peer_crl_file),
             ("peer_allowed_hosts", &self.peer_allowed_hosts),
+            ("reader_ca_file", &self.reader_ca_file),
             ("admin_reads", &self.admin_reads),
             ("tls_min_version", &self.tls_min_version),
             ("tls_cipher_suites", &self.tls_cipher_suites),
@@ -136,24 +140,24 @@ pub enum TlsVersion {
     Tls13,
 }
 
-/// Which callers may read the admin API.
+/// From when on readers of the admin API need a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AdminReads {
-    /// All callers.
+    /// Once no member of release 0.1 is left, which would refuse a reader's certificate.
     #[default]
-    Open,
-    /// Callers with a certificate of the cluster. Checks of health stay open: Kubernetes has no certificate for them.
+    OpenUntilUpgraded,
+    /// Always.
     Closed,
 }
 
 impl AdminReads {
-    /// Reads `open` or `closed`.
+    /// Reads the setting, which is `closed` or left out.
     #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: Option<&str>) -> Option<Self> {
         match text {
-            "open" => Some(Self::Open),
-            "closed" => Some(Self::Closed),
-            _ => None,
+            None => Some(Self::OpenUntilUpgraded),
+            Some("closed") => Some(Self::Closed),
+            Some(_) => None,
         }
     }
 }
@@ -167,6 +171,8 @@ pub struct TlsSettings {
     pub plain_addrs: Vec<ListenAddress>,
     /// For peers and the admin API; `None`: plain text.
     pub peers: Option<PeerTls>,
+    /// Authorities whose certificates may read the admin API. The file may be empty.
+    pub readers: Option<PathBuf>,
     /// Reading by the admin API, if that has TLS.
     pub admin_reads: AdminReads,
     /// The oldest version for clients and the admin API.
@@ -198,10 +204,13 @@ pub fn scheme(has_tls: bool) -> &'static str {
 impl Reader<'_> {
     pub(super) fn tls(&mut self) -> TlsSettings {
         let (clients, peers) = (self.client_tls(), self.peer_tls());
-        let reads = self.get("admin_reads").unwrap_or_else(|| "open".to_owned());
-        let admin_reads = AdminReads::parse(&reads);
+        let readers = self.path("reader_ca_file");
+        self.check(readers.is_none() || peers.is_some(), || {
+            "reader_ca_file needs peer_cert_file: without TLS, callers of the admin API show no certificate".to_owned()
+        });
+        let admin_reads = AdminReads::parse(self.get("admin_reads").as_deref());
         self.check(admin_reads.is_some(), || {
-            format!("admin_reads {reads:?} must be open or closed")
+            "admin_reads can only be closed: leave it out, and give readers a certificate of reader_ca_file".to_owned()
         });
         self.check(admin_reads != Some(AdminReads::Closed) || peers.is_some(), || {
             "admin_reads can be closed only with peer_cert_file, because callers show a certificate then".to_owned()
@@ -230,6 +239,7 @@ impl Reader<'_> {
             clients,
             plain_addrs: Vec::new(),
             peers,
+            readers,
             admin_reads: admin_reads.unwrap_or_default(),
             oldest: version.unwrap_or_default(),
             cipher_suites,

@@ -8,6 +8,7 @@ use super::given::{Values, switched};
 use crate::config::listen_address::ListenAddress;
 use crate::config::logins::{JWT_OPTIONS, LoginArgs};
 use crate::config::peer_url::{self, unix_socket};
+use crate::config::ports::is_exposed;
 use crate::config::tls::{TlsArgs, scheme};
 use crate::config::{
     Config, ConfigError, ELECTION_FACTOR_MIN, HEARTBEAT_MIN, InitialCluster, LogFormat, NAME_BYTES_MAX,
@@ -234,6 +235,8 @@ impl<'a> Reader<'a> {
             client_addr: stand_in(),
             peer_addr: peer_addr.map(|addr| addr.to_string()).or_else(stand_in),
             admin_addr: base.admin_addr.clone().or_else(stand_in),
+            // The peer port follows etcd's flags. The admin port is checked below.
+            trusted_network: Some("true".to_owned()),
             advertise_client: None,
             // Replaced below: it may be a Unix socket.
             advertise_peer: Some("localhost:2380".to_owned()),
@@ -295,6 +298,14 @@ impl<'a> Reader<'a> {
         config.advertise_peer = Some(own?);
         config.tls = tls;
         config.admin_addr = config.admin_addr.filter(|_| base.admin_addr.is_some());
+        let checks_callers = config.tls.peers.is_some() && !self.auto_tls.peers;
+        let is_safe = checks_callers || base.trusted_network.as_deref() == Some("true");
+        if let Some(addr) = config.admin_addr.filter(|addr| !is_safe && is_exposed(*addr)) {
+            self.problems.push(format!(
+                "ALTHING_ADMIN_ADDR {addr} checks no certificates, so whoever reaches it controls the cluster: use 127.0.0.1, give peers \
+                 certificates of a CA, or set ALTHING_TRUSTED_NETWORK=true if only members and administrators can reach it"
+            ));
+        }
         config.initial_cluster = initial_cluster;
         config.self_managed = true;
         config.corrupt_checks = crate::config::corrupt_checks::CorruptChecks {

@@ -337,6 +337,32 @@ fn clients_may_come_over_unix_sockets_named_as_in_etcd() {
 }
 
 #[test]
+fn only_the_admin_port_needs_a_trusted_network_if_it_checks_no_certificates() {
+    let plain = "--listen-peer-urls=http://10.0.0.6:2380";
+    let automatic =
+        "--listen-peer-urls=https://10.0.0.6:2380 --initial-advertise-peer-urls=https://a:1 --peer-auto-tls";
+    let checked = "--listen-peer-urls=https://10.0.0.6:2380 --initial-advertise-peer-urls=https://a:1 --peer-cert-file=/a.crt \
+                   --peer-key-file=/a.key --peer-trusted-ca-file=/ca.crt";
+    for (arguments, admin, trusted, starts) in [
+        (plain, None, None, true),
+        (plain, Some("127.0.0.1:2381"), None, true),
+        (plain, Some("10.0.0.6:2381"), None, false),
+        (plain, Some("10.0.0.6:2381"), Some("true"), true),
+        (automatic, Some("10.0.0.6:2381"), None, false),
+        (checked, Some("10.0.0.6:2381"), None, true),
+    ] {
+        let base = RunArgs {
+            admin_addr: admin.map(str::to_owned),
+            trusted_network: trusted.map(str::to_owned),
+            ..RunArgs::default()
+        };
+        let refused = translate(&values(arguments).unwrap(), &base, MACHINE).err();
+        let names_way_on = refused.map(|error| error.to_string().contains("ALTHING_TRUSTED_NETWORK=true"));
+        assert_eq!(names_way_on, (!starts).then_some(true), "{arguments} {admin:?}");
+    }
+}
+
+#[test]
 fn settings_of_althing_that_would_protect_nothing_here_are_refused() {
     let with = |tls: TlsArgs, arguments: &str| {
         let base = RunArgs {

@@ -6,6 +6,7 @@
 
 use crate::net::port_log::PortLog;
 use crate::net::socket::{DetachedSocket, Socket};
+use crate::net::tls::AdminCaller;
 use crate::net::tls::socket::{DetachedTls, TlsSocket};
 use althing_api::ClientCertificate;
 use std::io;
@@ -101,6 +102,14 @@ impl Connection {
         match self {
             Self::Plain(..) => None,
             Self::Tls(tls) => Some(tls.certificate()),
+        }
+    }
+
+    /// Who calls; `None` but at an admin port with TLS.
+    pub(crate) fn admin_caller(&self) -> Option<AdminCaller> {
+        match self {
+            Self::Plain(..) => None,
+            Self::Tls(tls) => tls.admin_caller(),
         }
     }
 

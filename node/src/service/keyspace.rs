@@ -5,12 +5,14 @@ mod membership;
 mod platform_admission;
 mod streams;
 
+use crate::admin::awaits_upgrade;
 use crate::platform::RequestLayer;
 use crate::platform::member::Member;
 use crate::service::local_member::LocalMember;
 use crate::service::scratch_places::ScratchPlaces;
 use crate::telemetry::etcd_names::{self, MemberFacts};
 use crate::telemetry::metrics::CONTENT_TYPE;
+use crate::telemetry::own_series;
 use althing_api::keyspace::{
     Admission, Alarm, Auth, AuthCommand, AuthError, AuthState, Cluster, Consistency, HashQuery, Header, HistoryHash,
     Identity, Keyspace, KeyspaceError, Kv, Maintenance, MemberChange, MemberEntry, MemberMove, MemberRefusal,
@@ -281,8 +283,12 @@ impl Maintenance for RoutedKeyspace {
     }
 
     async fn metrics(&self) -> Option<MetricsPage> {
-        let scraper = &self.member.scraper;
-        let page = scraper.text(self.layer.shard_maps.current()).await?;
+        let (scraper, shard_map) = (&self.member.scraper, self.layer.shard_maps.current());
+        let is_closed = !awaits_upgrade(&shard_map);
+        if is_closed && self.id != KeyspaceId::DEFAULT {
+            return None;
+        }
+        let page = scraper.text(Arc::clone(&shard_map)).await?;
         let on_disk = u64::try_from(scraper.metrics.store_bytes.get()).unwrap_or_default();
         let facts = MemberFacts {
             version: ETCD_API_VERSION,
@@ -290,9 +296,18 @@ impl Maintenance for RoutedKeyspace {
             listed_id: self.member.listed_id(),
             is_learner: self.member.is_learner(),
         };
+        let mut text = etcd_names::beside(&page, &facts);
+        // Under the name etcd, scrapers have no other port.
+        let has_had_tenants = shard_map.state.counters.next_keyspace > KeyspaceId::DEFAULT.0 + 1;
+        if is_closed && has_had_tenants && !self.member.self_managed {
+            let keyspace_of = |group| shard_map.state.shards.get(&group).map(|shard| shard.keyspace);
+            text = own_series::of_default(&text, |group| {
+                group == GroupId::META || keyspace_of(group) == Some(self.id)
+            });
+        }
         Some(MetricsPage {
             content_type: CONTENT_TYPE,
-            text: etcd_names::beside(&page, &facts),
+            text,
         })
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod etcd_names;
 mod export;
 mod keyspace_observer;
 pub(crate) mod metrics;
+pub(crate) mod own_series;
 pub(crate) mod process;
 pub(crate) mod recent;
 mod recent_entries;

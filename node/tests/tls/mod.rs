@@ -4,6 +4,7 @@ mod kamaji;
 mod kubeadm;
 mod neighbour;
 mod pki;
+mod readers;
 mod tenants;
 
 use crate::support::http1::{SOON, http_request, send};
@@ -53,7 +54,7 @@ impl Drop for Member {
 impl Member {
     fn new(name: &'static str) -> Self {
         let host = loopback();
-        Self {
+        let member = Self {
             name,
             peer_host: host.clone(),
             host,
@@ -62,7 +63,23 @@ impl Member {
             installed: 0,
             process: None,
             runs: 0,
-        }
+        };
+        fs::write(member.readers_file(), "").unwrap();
+        member
+    }
+
+    fn readers_file(&self) -> PathBuf {
+        self.dir.path().join("readers.crt")
+    }
+
+    /// Has the running member trust a CA for readers, and waits until this one reads.
+    async fn admit(&self, readers: &Authority, reader: &Client) {
+        fs::write(self.readers_file(), readers.pem()).unwrap();
+        eventually("the reader reads", || async {
+            let answer = reader.ask_admin(&self.host, "GET", "/v1/status").await;
+            answer.starts_with("HTTP/1.1 200").then_some(()).ok_or(answer)
+        })
+        .await;
     }
 
     /// Gives the member a certificate of `signer` and the bundle of `trusted`, all at once, as Kubernetes does it: by a link.
@@ -103,6 +120,7 @@ impl Member {
         let mut command = etcd_command("etcd");
         command
             .env("ALTHING_ADMIN_ADDR", format!("{}:2381", self.host))
+            .env("ALTHING_READER_CA_FILE", self.readers_file())
             .args(["--name", self.name, "--initial-cluster", initial_cluster])
             .arg("--data-dir")
             .arg(self.dir.path().join("data"))
@@ -300,7 +318,8 @@ async fn the_peer_port_and_changes_are_for_certificates_of_members() {
 
     let change = ("POST", "/v1/bootstrap");
     for (own, (method, path), status) in [
-        (None, ("GET", "/v1/status"), "200"),
+        (None, ("GET", "/healthz"), "200"),
+        (None, ("GET", "/v1/status"), "403"),
         (None, change, "403"),
         (Some(&of_member), ("GET", "/v1/status"), "200"),
         // The request has no body.
@@ -335,8 +354,13 @@ async fn only_callers_with_a_certificate_of_a_member_see_which_keys_are_used() {
     for _ in 0..16 {
         write(&channel).await.unwrap();
     }
-    for (own, sees_keys) in [(Some(&of_member), true), (None, false)] {
-        let answer = Client::new(&[&ours], own).ask_admin(host, "GET", "/v1/activity").await;
+    let readers = Authority::new("readers");
+    let of_reader = readers.client();
+    member.admit(&readers, &Client::new(&[&ours], Some(&of_reader))).await;
+    for (own, sees_keys) in [(&of_member, true), (&of_reader, false)] {
+        let answer = Client::new(&[&ours], Some(own))
+            .ask_admin(host, "GET", "/v1/activity")
+            .await;
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
         assert_eq!(answer.contains(r#""start":"k""#), sees_keys, "{answer}");
         assert_eq!(answer.contains(r#""redacted":true"#), !sees_keys, "{answer}");

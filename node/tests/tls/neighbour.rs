@@ -270,7 +270,7 @@ async fn call_everything(stranger: &Client, hosts: &[&str]) {
     }
 }
 
-/// Tries every path of the admin API with every method of HTTP. It is open for reading, to callers without a certificate.
+/// Tries every path of the admin API with every method of HTTP. Callers without a certificate get only the probes.
 async fn administer(stranger: &Client, hosts: &[&str], paths: &[String], has_certificate: bool) {
     let requests = paths.iter().flat_map(|path| METHODS.map(|method| (method, path)));
     for ((method, path), host) in requests.zip(hosts.iter().cycle()) {
@@ -279,7 +279,7 @@ async fn administer(stranger: &Client, hosts: &[&str], paths: &[String], has_cer
         check_hides_secret(answer.as_bytes(), path);
         if has_certificate {
             assert_eq!(answer, "", "{method} {path}");
-        } else if !["GET", "HEAD"].contains(&method) {
+        } else if !(["GET", "HEAD"].contains(&method) && ["/healthz", "/readyz"].contains(&path.as_str())) {
             assert!(answer.starts_with("HTTP/1.1 403"), "{method} {path}: {answer}");
         }
     }

@@ -82,6 +82,13 @@ pub fn tag(reference: &str) -> Option<&str> {
     (!tag.contains('/')).then_some(tag)
 }
 
+/// Whether the declared version or the image's tag names a release before 0.2. They differ while lost members start as they ran.
+#[must_use]
+pub fn is_before_0_2(version: &str, image: &str) -> bool {
+    let mut named = Minor::of_version(version).into_iter().chain(Minor::of_image(image));
+    named.any(|release| release < Minor { major: 0, minor: 2 })
+}
+
 /// Why the declared image must not start now; `None` if it may. `served` is the image that members served with last,
 /// and `members` is what they say of their programs.
 ///

@@ -2,7 +2,7 @@
 
 use althing_crds::{ValidatedCluster, names};
 use althing_plan::model::Ordinal;
-use k8s_openapi::api::core::v1::{KeyToPath, Pod, SecretVolumeSource, Volume};
+use k8s_openapi::api::core::v1::{KeyToPath, Pod, PodSpec, SecretVolumeSource, Volume};
 
 /// Where members find their files.
 pub(super) const FOLDER: &str = "/etc/althing-tls";
@@ -54,6 +54,20 @@ pub(super) fn volume(cluster: &ValidatedCluster, ordinal: Ordinal) -> Volume {
     }
 }
 
+/// Adds the CAs of readers to that volume, and returns their file.
+pub(super) fn mount_reader_ca(spec: &mut PodSpec) -> String {
+    let volumes = spec.volumes.iter_mut().flatten();
+    let own = volumes.filter(|volume| volume.name == names::VOLUME_CERTIFICATES);
+    for secret in own.filter_map(|volume| volume.secret.as_mut()) {
+        secret.items.get_or_insert_default().push(KeyToPath {
+            key: names::ENTRY_READER_CA.to_owned(),
+            path: names::ENTRY_READER_CA.to_owned(),
+            mode: None,
+        });
+    }
+    format!("{FOLDER}/{}", names::ENTRY_READER_CA)
+}
+
 /// The flags that make a member speak TLS on all its ports, with clients that need certificates. They are flags and no
 /// settings: the settings file may change under a running pod, which has no certificates.
 pub(super) fn flags(cluster: &ValidatedCluster) -> impl Iterator<Item = String> {
@@ -88,6 +102,31 @@ mod tests {
         let earlier = serde_json::from_str(&earlier).expect("a pod");
         let holder = |pod| certificate_holder("orders", Ordinal(10), pod).0;
         assert_eq!([holder(None), holder(Some(&new)), holder(Some(&earlier))], [9, 9, 10]);
+    }
+
+    #[test]
+    fn only_pods_that_take_readers_mount_their_ca_and_say_so_to_prometheus() {
+        for (mode, version, tag, takes_readers) in [
+            ("Auto", "0.2.0", "0.2.0", true),
+            ("Auto", "0.2.0", "nightly", true),
+            ("Auto", "0.1.1", "nightly", false),
+            // A lost member starts as it ran until the canary has served.
+            ("Auto", "0.2.0", "0.1.1", false),
+            ("Disabled", "0.2.0", "0.2.0", false),
+        ] {
+            let spec = json!({"members": 3, "version": version, "storage": {"size": "1Gi"}, "tls": {"mode": mode}});
+            let mut image = image();
+            image.reference = format!("localhost/althing-node:{tag}");
+            let pod = json!(pod(&valid(spec), Ordinal(0), &image, "00ff")).to_string();
+            for part in [
+                r#""althing.dev/reader-ca":"true""#,
+                r#""key":"reader-ca.crt""#,
+                "/etc/althing-tls/reader-ca.crt",
+            ] {
+                assert_eq!(pod.contains(part), takes_readers, "{mode} {version} {tag}: {part}");
+            }
+            assert_eq!(pod.contains("ALTHING_TRUSTED_NETWORK"), mode == "Disabled");
+        }
     }
 
     #[test]

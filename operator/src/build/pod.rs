@@ -3,12 +3,13 @@
 
 use althing_crds::{PullPolicy, ValidatedCluster, names};
 use althing_plan::model::Ordinal;
+use althing_plan::release;
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, HTTPGetAction, LocalObjectReference,
-    PersistentVolumeClaimVolumeSource, Pod, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec, Probe,
-    ResourceRequirements, SeccompProfile, SecurityContext, TopologySpreadConstraint, Volume, VolumeMount,
-    WeightedPodAffinityTerm,
+    Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction,
+    LocalObjectReference, PersistentVolumeClaimVolumeSource, Pod, PodAffinityTerm, PodAntiAffinity, PodSecurityContext,
+    PodSpec, Probe, ResourceRequirements, SeccompProfile, SecurityContext, TopologySpreadConstraint, Volume,
+    VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -30,6 +31,11 @@ const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi"
 
 const DATA: &str = "/var/lib/althing";
 const SETTINGS: &str = "/etc/althing";
+
+// Variables, because release 0.1 exits at an unknown flag.
+/// What `tls.mode: Disabled` states.
+const TRUSTED_NETWORK: &str = "ALTHING_TRUSTED_NETWORK";
+const READER_CA_FILE: &str = "ALTHING_READER_CA_FILE";
 
 /// Builds the pod of one member.
 pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImage, workload_hash: &str) -> Pod {
@@ -62,6 +68,13 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
     if let Some(otlp) = &cluster.telemetry.otlp {
         super::otlp::add_to_pod(otlp, &mut spec);
     }
+    if cluster.tls.is_none() {
+        set_variable(&mut spec, TRUSTED_NETWORK, "true".to_owned());
+    } else if !release::is_before_0_2(&cluster.version, &image.reference) {
+        labels.insert(names::LABEL_READER_CA.to_owned(), "true".to_owned());
+        let file = certificates::mount_reader_ca(&mut spec);
+        set_variable(&mut spec, READER_CA_FILE, file);
+    }
     spec.merge_from(cluster.pod_overlay.clone());
     for container in spec
         .containers
@@ -84,6 +97,20 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
         metadata,
         spec: Some(spec),
         ..Pod::default()
+    }
+}
+
+fn set_variable(spec: &mut PodSpec, name: &str, value: String) {
+    for member in spec
+        .containers
+        .iter_mut()
+        .filter(|container| container.name == CONTAINER)
+    {
+        member.env.get_or_insert_default().push(EnvVar {
+            name: name.to_owned(),
+            value: Some(value.clone()),
+            value_from: None,
+        });
     }
 }
 
@@ -370,6 +397,8 @@ mod tests {
                 - --advertise-peer=orders-2.orders-peers.shop.svc:2380
                 - --advertise-admin=http://orders-2.orders-peers.shop.svc:2381
                 env:
+                - name: ALTHING_TRUSTED_NETWORK
+                  value: "true"
                 - name: ALTHING_SHUTDOWN_DELAY_MAX_SECONDS
                   value: "60"
                 image: localhost/althing-node:0.1.0
@@ -551,6 +580,8 @@ mod tests {
             member:
               args: 10
               env:
+              - name: ALTHING_TRUSTED_NETWORK
+                value: "true"
               - name: TZ
                 value: UTC
               - name: ALTHING_SHUTDOWN_DELAY_MAX_SECONDS

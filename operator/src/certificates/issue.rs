@@ -23,7 +23,7 @@ const LIFE: Duration = Duration::from_secs(365 * 86400);
 const CLOCK_ERROR: Duration = Duration::from_secs(3600);
 /// New authorities are so for a month: members refuse what one signs before it is valid itself. So a cluster can start at
 /// once that was declared while the operator's clock was ahead.
-const AUTHORITY_CLOCK_ERROR: Duration = Duration::from_secs(30 * 86400);
+pub(super) const AUTHORITY_CLOCK_ERROR: Duration = Duration::from_secs(30 * 86400);
 
 /// The default domain of Kubernetes clusters; [`in_domain`] adds another one.
 const DEFAULT_DOMAIN: &str = "cluster.local";
@@ -213,14 +213,14 @@ fn name(cluster: &ValidatedCluster, common_name: &str) -> DistinguishedName {
     name
 }
 
-fn set_validity(params: &mut CertificateParams, begins: Duration, ends: Duration) {
+pub(super) fn set_validity(params: &mut CertificateParams, begins: Duration, ends: Duration) {
     let epoch = date_time_ymd(1970, 1, 1);
     let whole = |time: Duration| Duration::from_secs(time.as_secs());
     params.not_before = epoch + whole(begins);
     params.not_after = epoch + whole(ends);
 }
 
-fn pair(certificate: &rcgen::Certificate, key: &KeyPair) -> Pair {
+pub(super) fn pair(certificate: &rcgen::Certificate, key: &KeyPair) -> Pair {
     Pair {
         certificate: certificate.pem().into_bytes(),
         key: key.serialize_pem().into_bytes(),

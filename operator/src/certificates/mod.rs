@@ -202,6 +202,9 @@ impl<'a> Files<'a> {
         if let Some(secret) = files.find(name.clone()).await? {
             files.version = secret.resource_version().unwrap_or_default();
             files.members = MemberFiles::read(&secret, &cluster.name);
+            if secrets::entry(&secret, names::ENTRY_READER_CA).is_none() {
+                files.stale.insert(name.clone());
+            }
         }
         // Clients have their time again if its beginning is lost.
         let now = now();

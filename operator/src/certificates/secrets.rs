@@ -49,6 +49,8 @@ pub(super) struct MemberFiles {
     pub(super) since: Duration,
     /// The declared hosts that the certificates have.
     pub(super) hosts: String,
+    /// The CAs whose certificates may read the admin port.
+    pub(super) readers: Bundle,
 }
 
 /// What clients have.
@@ -162,6 +164,7 @@ impl MemberFiles {
             pairs: holders.collect(),
             since: since.map_or(Duration::MAX, Duration::from_secs),
             hosts: annotation(names::ANNOTATION_HOSTS).unwrap_or_default(),
+            readers: bundle(&entry(secret, names::ENTRY_READER_CA).unwrap_or_default()),
         }
     }
 
@@ -175,8 +178,10 @@ impl MemberFiles {
             entries([&certificate, &key], pair)
         });
         let trusted = (names::ENTRY_AUTHORITIES.to_owned(), to_pem(&self.trusted));
+        // Also if it is empty: a pod does not start without an entry that it mounts.
+        let readers = (names::ENTRY_READER_CA.to_owned(), to_pem(&self.readers));
         let name = names::members_secret(&cluster.name);
-        let mut secret = secret(cluster, name, OPAQUE, pairs.chain([trusted]));
+        let mut secret = secret(cluster, name, OPAQUE, pairs.chain([trusted, readers]));
         secret.annotations_mut().extend([
             (
                 names::ANNOTATION_AUTHORITIES_SINCE.to_owned(),
@@ -256,10 +261,11 @@ mod tests {
             .into(),
             since: Duration::from_secs(7),
             hosts: "orders.example.com".to_owned(),
+            readers: bundle(&authority.certificate),
         };
         let secret = files.secret(&cluster);
         let read = MemberFiles::read(&secret, "orders");
-        assert!(read.pairs == files.pairs && read.trusted == files.trusted);
+        assert!(read.pairs == files.pairs && read.trusted == files.trusted && read.readers == files.readers);
         assert_eq!((read.since, read.hosts), (files.since, files.hosts));
         let entries: Vec<String> = secret.data.unwrap().into_keys().collect();
         assert_eq!(
@@ -271,7 +277,8 @@ mod tests {
                 "orders-0.crt",
                 "orders-0.key",
                 "orders-12.crt",
-                "orders-12.key"
+                "orders-12.key",
+                "reader-ca.crt"
             ]
         );
 

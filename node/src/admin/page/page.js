@@ -252,7 +252,7 @@ function showActivity(activity) {
   const silent = activity.silent.map(nameOf).join(', ');
   const parts = [
     silent && `Without the clients of ${silent}, which did not answer.`,
-    activity.redacted && 'Keys and clients are left out, because your browser has shown no certificate of the cluster.',
+    activity.redacted && 'Keys and clients are left out, because your browser has shown no certificate of a member or the operator.',
   ];
   write(find('activity-note'), parts.filter(Boolean).join(' '), 'quiet');
 }

@@ -10,11 +10,13 @@ use crate::etcd::auto_tls;
 use std::path::PathBuf;
 
 impl Reader<'_> {
-    /// For the ports that are listened on: those of clients, those of metrics, and that of peers. Of Althing's own settings only `admin_reads`
-    /// counts, because etcd has no admin API.
+    /// For the ports that are listened on: those of clients, those of metrics, and that of peers. Of Althing's own settings only those of
+    /// the admin API count, because etcd has none.
     pub(super) fn tls(&mut self, clients: &[Listen], metrics: &[Listen], base: &TlsArgs) -> TlsSettings {
         for (key, value) in base.given() {
-            if key != "admin_reads" && value.as_ref().is_some_and(|value| !value.is_empty()) {
+            if !["admin_reads", "reader_ca_file"].contains(&key)
+                && value.as_ref().is_some_and(|value| !value.is_empty())
+            {
                 self.problems.push(format!(
                     "ALTHING_{} does not count here: give etcd's own flag (docs/operate/tls.md)",
                     key.to_uppercase()
@@ -51,11 +53,18 @@ impl Reader<'_> {
         let suites = self.list("cipher-suites");
         let has_only_tls13 = !suites.is_empty() && suites.iter().all(|suite| is_of_tls13(suite));
         let oldest = if has_only_tls13 { TlsVersion::Tls13 } else { oldest };
-        let reads = base.admin_reads.as_deref();
-        let reads = reads.map_or(Some(AdminReads::Open), AdminReads::parse);
+        let readers = base.reader_ca_file.as_ref().filter(|file| !file.is_empty());
+        if readers.is_some() && peers.is_none() {
+            self.problems.push(
+                "ALTHING_READER_CA_FILE needs https:// in --listen-peer-urls: without TLS, callers of the admin API show no certificate"
+                    .to_owned(),
+            );
+        }
+        let reads = AdminReads::parse(base.admin_reads.as_deref());
         if reads.is_none() {
-            self.problems
-                .push("ALTHING_ADMIN_READS must be open or closed".to_owned());
+            self.problems.push(
+                "ALTHING_ADMIN_READS can only be closed: leave it out, and give readers a certificate of ALTHING_READER_CA_FILE".to_owned(),
+            );
         }
         if reads == Some(AdminReads::Closed) && !self.peers_have_tls {
             self.problems.push(
@@ -76,6 +85,7 @@ impl Reader<'_> {
                 .map(|port| port.addr.clone())
                 .collect(),
             peers,
+            readers: readers.map(PathBuf::from),
             admin_reads: reads.unwrap_or_default(),
             oldest,
             cipher_suites: self.cipher_suites(oldest),

@@ -32,6 +32,11 @@ impl Contents {
         }
     }
 
+    /// Whether a file is there, and has nothing in it.
+    pub(super) fn is_empty(&self, path: &Path) -> bool {
+        self.bytes(path).is_ok_and(<[u8]>::is_empty)
+    }
+
     /// All PEM sections of one kind.
     fn sections<T: PemObject>(&self, path: &Path, kind: &str) -> Result<Vec<T>, String> {
         let bytes = self.bytes(path)?;

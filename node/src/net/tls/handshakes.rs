@@ -1,7 +1,7 @@
 //! What rustls needs for a handshake, from settings and files. Versions and cipher suites are stated here, and the same for all ports but
 //! those of peers: both ends of a connection between members are this program, so they speak TLS 1.3 only.
 
-use crate::config::tls::{CertificateFiles, ClientTls, PeerTls, TlsSettings, TlsVersion};
+use crate::config::tls::{AllowedNames, CertificateFiles, ClientTls, PeerTls, TlsSettings, TlsVersion, TrustFiles};
 use crate::net::tls::files::Contents;
 use crate::net::tls::follow::Made;
 use crate::net::tls::trust::{Role, Trust, server_flaw};
@@ -54,6 +54,8 @@ impl ForClients {
 pub(crate) struct ForMembers {
     pub(super) port: Arc<ServerConfig>,
     pub(super) admin: Arc<ServerConfig>,
+    /// Whose certificates the peer port takes.
+    pub(super) trust: Arc<Trust>,
     /// For the members that this one calls.
     pub(super) calls: Arc<ClientConfig>,
 }
@@ -111,10 +113,11 @@ pub(super) fn for_members(
     };
     let own = peers.calls_with.as_ref().unwrap_or(&peers.own);
     let flaw = member_flaw(&called, contents, &peers.own)?.or(member_flaw(&calling, contents, own)?);
-    let admin = Arc::new(calling.optional());
+    let admin = Arc::new(calling.for_admin_port(readers(settings, contents)?));
+    let trust = Arc::new(calling);
     let mut admin = server(&provider, versions(settings), admin, contents, &peers.own)?;
     admin.alpn_protocols = alpn(HTTP);
-    let mut port = server(&provider, TLS_13, Arc::new(calling), contents, &peers.own)?;
+    let mut port = server(&provider, TLS_13, Arc::clone(&trust) as _, contents, &peers.own)?;
     port.alpn_protocols = alpn(PEERS);
     let mut calls = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(TLS_13)
@@ -128,10 +131,23 @@ pub(super) fn for_members(
         value: ForMembers {
             port: Arc::new(port),
             admin: Arc::new(admin),
+            trust,
             calls: Arc::new(calls),
         },
         flaw,
     })
+}
+
+/// Whose certificates may read the admin API. An empty file names nobody: the operator writes one until it has a CA for readers.
+fn readers(settings: &TlsSettings, contents: &Contents) -> Result<Option<Trust>, String> {
+    let file = settings.readers.clone().filter(|file| !contents.is_empty(file));
+    let files = file.map(|authorities| TrustFiles {
+        authorities,
+        revoked: None,
+        names: AllowedNames::default(),
+    });
+    let trust = files.map(|files| Trust::read(contents, &files, Role::Client));
+    trust.transpose()
 }
 
 /// Why other members will refuse a certificate of this one: they trust the same as it does.
@@ -198,7 +214,7 @@ fn alpn(protocols: &[&[u8]]) -> Vec<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::tls::{AllowedNames, CIPHER_SUITES, TrustFiles};
+    use crate::config::tls::CIPHER_SUITES;
     use crate::net::tls::testing::Authority;
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
     use rcgen::{CertificateParams, date_time_ymd};

@@ -7,6 +7,7 @@
 //! What it is not: it knows no requests. `trust.rs` says which certificates count; `admin/access.rs` says what a caller with such a
 //! certificate may do, and authentication what a client may.
 
+mod admin_caller;
 mod common_name;
 mod files;
 mod follow;
@@ -17,6 +18,7 @@ pub(crate) mod socket;
 pub(crate) mod testing;
 mod trust;
 
+pub(crate) use admin_caller::AdminCaller;
 pub(crate) use keyspace_clients::{KeyspaceClients, check_authorities};
 
 use crate::config::tls::{AllowedNames, CertificateFiles, ClientTls, PeerTls, TlsSettings, TrustFiles};
@@ -48,7 +50,7 @@ pub(crate) enum PortTls {
     Metrics(Arc<Latest<ForClients>>),
     /// The peer port.
     Peers(Arc<Latest<ForMembers>>),
-    /// The admin port. It also takes callers without a certificate.
+    /// The admin port. It also takes readers, and callers without a certificate.
     Admin(Arc<Latest<ForMembers>>),
 }
 
@@ -69,6 +71,7 @@ impl PortTls {
     /// If rustls refuses its settings.
     pub(super) fn accept(&self, socket: Socket, port: Arc<PortLog>) -> io::Result<TlsSocket> {
         let mut certificate = ClientCertificate::default();
+        let mut admin_caller = None;
         let settings = match self {
             Self::Clients(latest) => Arc::clone(&latest.get().port),
             Self::Keyspace(latest, clients) => {
@@ -78,10 +81,15 @@ impl PortTls {
             }
             Self::Metrics(latest) => Arc::clone(&latest.get().metrics),
             Self::Peers(latest) => Arc::clone(&latest.get().port),
-            Self::Admin(latest) => Arc::clone(&latest.get().admin),
+            Self::Admin(latest) => {
+                let latest = latest.get();
+                admin_caller = Some(AdminCaller::new(Arc::clone(&latest.trust)));
+                Arc::clone(&latest.admin)
+            }
         };
         let session = ServerConnection::new(settings).map_err(io::Error::other)?;
-        Ok(TlsSocket::new(socket, Session::Server(session), Some(port)).with_certificate(certificate))
+        let socket = TlsSocket::new(socket, Session::Server(session), Some(port));
+        Ok(socket.with_certificate(certificate).with_admin_caller(admin_caller))
     }
 }
 
@@ -134,7 +142,8 @@ impl Tls {
             follow("clients", paths, move |read| for_clients(&settings, &clients, read))
         });
         let members = settings.peers.clone().map(|peers| {
-            let (settings, paths) = (settings.clone(), peer_paths(&peers));
+            let (settings, mut paths) = (settings.clone(), peer_paths(&peers));
+            paths.extend(settings.readers.clone());
             follow("members", paths, move |read| for_members(&settings, &peers, read))
         });
         let (clients, client_files) = clients.transpose()?.unzip();

@@ -12,6 +12,7 @@
 
 use crate::net::port_log::PortLog;
 use crate::net::socket::{DetachedSocket, Socket};
+use crate::net::tls::AdminCaller;
 use crate::net::tls::common_name::Subject;
 use althing_api::ClientCertificate;
 use rustls::Connection as Session;
@@ -49,6 +50,7 @@ struct Shared {
     phase: Phase,
     /// The task that reads, if it waits.
     reader: Option<Waker>,
+    admin_caller: Option<AdminCaller>,
 }
 
 /// A connection with TLS, in the runtime that serves it.
@@ -119,6 +121,7 @@ impl TlsSocket {
             session,
             phase: Phase::Greeting(None),
             reader: None,
+            admin_caller: None,
         };
         Self {
             socket,
@@ -131,6 +134,16 @@ impl TlsSocket {
     /// The same, for a client whose certificate is to be kept here.
     pub(super) fn with_certificate(self, certificate: ClientCertificate) -> Self {
         Self { certificate, ..self }
+    }
+
+    /// The same, for a caller of the admin port.
+    pub(super) fn with_admin_caller(self, caller: Option<AdminCaller>) -> Self {
+        self.shared().admin_caller = caller;
+        self
+    }
+
+    pub(crate) fn admin_caller(&self) -> Option<AdminCaller> {
+        self.shared().admin_caller.clone()
     }
 
     /// The socket below, for its options.
@@ -182,7 +195,10 @@ impl TlsSocket {
         match &greeted {
             Ok(()) => {
                 shared.phase = Phase::Open;
-                if let Some([certificate, ..]) = shared.session.peer_certificates() {
+                if let Some([certificate, intermediates @ ..]) = shared.session.peer_certificates() {
+                    if let Some(caller) = &shared.admin_caller {
+                        caller.has_shown(certificate, intermediates);
+                    }
                     // One whose name cannot be read has not come this far.
                     let subject = Subject::of(certificate).unwrap_or_default();
                     self.certificate

@@ -49,6 +49,8 @@ pub(super) struct Trust {
     role: Role,
     /// Whether callers without a certificate are turned away.
     is_required: bool,
+    /// Whose certificates pass the handshake too.
+    readers: Option<Arc<Trust>>,
 }
 
 impl Trust {
@@ -75,6 +77,7 @@ impl Trust {
             hosts: hosts.collect::<Result<_, _>>()?,
             role,
             is_required: true,
+            readers: None,
         })
     }
 
@@ -83,10 +86,11 @@ impl Trust {
         Self { role, ..self.clone() }
     }
 
-    /// The same for a port that also takes callers without a certificate.
-    pub(super) fn optional(&self) -> Self {
+    /// The same for the port that also takes readers, and callers without a certificate.
+    pub(super) fn for_admin_port(&self, readers: Option<Trust>) -> Self {
         Self {
             is_required: false,
+            readers: readers.map(Arc::new),
             ..self.clone()
         }
     }
@@ -150,7 +154,13 @@ impl ClientCertVerifier for Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.check(end_entity, intermediates, now)?;
+        if let Err(refusal) = self.check(end_entity, intermediates, now) {
+            let readers = self.readers.as_ref().ok_or_else(|| refusal.clone())?;
+            // The log gets the reason of the CA that knows the certificate.
+            let is_unknown = refusal == CertificateError::UnknownIssuer.into();
+            let as_reader = readers.check(end_entity, intermediates, now);
+            as_reader.map_err(|error| if is_unknown { error } else { refusal })?;
+        }
         Ok(ClientCertVerified::assertion())
     }
 
