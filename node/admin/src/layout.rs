@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::ReadsRequest;
 use crate::retention::RetentionStatus;
 use crate::text::write_key;
+use crate::{KeyspaceAccess, ReadsRequest};
 
 /// The most shards per keyspace: each group costs memory on all its replicas, and the shard map must fit one message.
 pub const MAX_SHARDS: u32 = 1024;
@@ -127,10 +127,12 @@ pub struct KeyspaceRequest {
     /// unchanged, so that a request which knows nothing of the load does not end it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub loading: bool,
-    /// The authorities of its own clients, in PEM. Their certificates open its port and nothing else. Absent: its port takes
-    /// the certificates that the client port takes.
+    /// The authorities of its own clients, in PEM. Their certificates open its port and nothing else. Absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_authorities: Option<String>,
+    /// Which other credentials open it; absent: unchanged, and a new keyspace refuses the cluster's clients. Ignored for `default`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<KeyspaceAccess>,
     /// Seconds of history that it [retains](crate::retention) after its clients have compacted it; absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_seconds: Option<u64>,
@@ -250,6 +252,9 @@ pub struct KeyspaceStatus {
     /// The authorities of its own clients, in PEM; absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_authorities: Option<String>,
+    /// Which other credentials open it; absent: it is `default`, or older than this record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<KeyspaceAccess>,
     /// The history that it retains after its clients have compacted it; absent: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionStatus>,
@@ -426,6 +431,7 @@ mod tests {
             },
             loading: false,
             client_authorities: Some("PEM".into()),
+            access: None,
             retention_seconds: Some(7200),
             max_shards: None,
         };

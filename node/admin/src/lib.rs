@@ -4,6 +4,7 @@
 //! Not here: serving (in `althing-node`), deciding what to request (in `althing-plan`).
 //! Member ids are strings of sixteen hex digits everywhere, as etcd prints them: JSON numbers lose bits.
 
+mod access;
 pub mod activity;
 pub mod address;
 #[cfg(feature = "client")]
@@ -26,6 +27,7 @@ pub mod tenants;
 pub mod text;
 pub mod volume;
 
+pub use access::{ClusterClients, KeyspaceAccess};
 pub use layout::{
     KeyspaceLimits, KeyspaceList, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LabelsRequest, LayoutMember,
     LayoutStatus, MAX_SHARDS, MemberState, OperationKind, OperationStatus, Partitioning, RevisionSource, ShardInfo,

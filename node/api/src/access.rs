@@ -5,12 +5,12 @@
 //! the user of the request. So a new call cannot forget the check, and operations are checked in their parsed form, after
 //! `range_end` has got its meaning. A member that has just started guards every keyspace until it has heard of the users.
 //!
-//! Before all that, [`Gate::check_keyspace`] turns away clients whose certificate is for another keyspace, whether
+//! Before all that, [`Gate::check_keyspace`] turns away clients whose certificate is not for this keyspace, whether
 //! authentication is on or not. [`crate::server`] asks it about every request, also those that no service sees.
 
 mod watches;
 
-use crate::client_certificate::{CommonName, user_and_keyspace};
+use crate::client_certificate::{ClusterCredential, CommonName, user_and_keyspace};
 use crate::clients::{Clients, Counts};
 use crate::errors::{access_refused, status_of};
 use crate::keyspace::{
@@ -67,6 +67,10 @@ pub(crate) fn asks_for_retained<M>(request: &Request<M>) -> bool {
     value.is_some_and(|value| value.as_bytes() == RETAINED.as_bytes())
 }
 
+fn is_admitted(keyspace: &dyn Keyspace, common_name: Option<&CommonName>) -> bool {
+    ClusterCredential::of(common_name).is_none_or(|credential| keyspace.admits(credential))
+}
+
 /// Lets requests to a keyspace.
 #[derive(Clone)]
 pub(crate) struct Gate {
@@ -114,15 +118,21 @@ impl Gate {
         self.clients.counts(self.logins.keyspace(), request.extensions())
     }
 
-    /// Whether clients with this common name may use the keyspace at all. Those whose name has a keyspace use that one alone,
-    /// and not for another tenant than their certificate names.
-    pub(crate) fn is_open_to(&self, common_name: &CommonName) -> bool {
-        let name = common_name.as_str();
-        let is_own_tenant = || common_name.tenant().is_none_or(|uid| self.keyspace.has_tenant(uid));
-        user_and_keyspace(name).is_none() || (self.keyspace.user_of(name).is_some() && is_own_tenant())
+    /// Whether a client with this certificate, or without one, may use the keyspace at all.
+    pub(crate) fn is_open_to(&self, common_name: Option<&CommonName>) -> bool {
+        !self.is_for_another(common_name) && is_admitted(&*self.keyspace, common_name)
     }
 
-    /// Refuses a client whose certificate is for another keyspace, whatever else it shows, and one that says that it means
+    /// A certificate whose name has a keyspace opens that one alone, and not for another tenant than it names.
+    fn is_for_another(&self, common_name: Option<&CommonName>) -> bool {
+        common_name.is_some_and(|common_name| {
+            let name = common_name.as_str();
+            let is_own_tenant = || common_name.tenant().is_none_or(|uid| self.keyspace.has_tenant(uid));
+            user_and_keyspace(name).is_some() && !(self.keyspace.user_of(name).is_some() && is_own_tenant())
+        })
+    }
+
+    /// Refuses a client whose certificate is not for this keyspace, whatever else it shows, and one that says that it means
     /// another.
     ///
     /// # Errors
@@ -138,10 +148,16 @@ impl Gate {
             )));
         }
         let common_name = request.extensions().get::<CommonName>();
-        if common_name.is_none_or(|name| self.is_open_to(name)) {
+        if self.is_for_another(common_name) {
+            Err(access_refused(AccessError::Denied))
+        } else if is_admitted(&*self.keyspace, common_name) {
             Ok(())
         } else {
-            Err(access_refused(AccessError::Denied))
+            Err(tonic::Status::permission_denied(format!(
+                "{}: keyspace {:?} needs a certificate of its own; see \"Keep tenants apart\" in docs/concepts/tenants.md",
+                AccessError::Denied,
+                self.logins.keyspace()
+            )))
         }
     }
 
@@ -306,6 +322,10 @@ impl Client {
     /// The users to decide by; `None` while authentication is off. Those of a linearizable request have every change that
     /// was acknowledged before.
     async fn auth(&self, consistency: Consistency) -> Result<Option<Arc<AuthState>>, KeyspaceError> {
+        // A stream outlives the settings that have let it in.
+        if !is_admitted(&*self.keyspace, self.common_name.as_ref()) {
+            return Err(AccessError::Denied.into());
+        }
         let knows_users = self.keyspace.knows_users();
         let known = self.keyspace.guard()?;
         if knows_users && (known.is_none() || consistency == Consistency::Serializable) {
@@ -323,7 +343,7 @@ impl Client {
         let shown = match &self.token {
             Some(token) => self.logins.identify(token, auth)?,
             None => {
-                let common_name = self.common_name.as_ref().map(CommonName::as_str);
+                let common_name = self.common_name.as_ref().and_then(CommonName::non_empty);
                 let common_name = common_name.filter(|_| self.keyspace.certificates_log_in());
                 let user = common_name.and_then(|name| self.keyspace.user_of(name));
                 Identity {
@@ -584,6 +604,10 @@ impl Auth for Guarded {
 
     fn has_tenant(&self, uid: &str) -> bool {
         self.0.keyspace.has_tenant(uid)
+    }
+
+    fn admits(&self, credential: ClusterCredential) -> bool {
+        self.0.keyspace.admits(credential)
     }
 
     fn certificates_log_in(&self) -> bool {

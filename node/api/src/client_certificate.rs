@@ -4,7 +4,7 @@
 use std::sync::{Arc, OnceLock};
 
 /// The common name of the client's certificate, as an extension of its requests. The certificate was verified. A request without this
-/// extension comes from a client that has no certificate, or one without a common name.
+/// extension comes from a client that has no certificate.
 ///
 /// Requests over the JSON gateway have it too: the gateway runs in this process, so the certificate is the client's own. (etcd's gateway is a
 /// client with the server's certificate, and there the name means nothing.)
@@ -15,18 +15,61 @@ pub struct CommonName(Arc<CertificateSubject>);
 struct CertificateSubject {
     common_name: String,
     tenant: Option<String>,
+    kind: CertificateKind,
+}
+
+/// Whose a certificate is, by the CA that has signed it and by what it is meant for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CertificateKind {
+    /// A client's, of a CA that all keyspaces trust.
+    Cluster,
+    /// A member's or the operator's.
+    Member,
+    /// Of a CA of this keyspace. What that signs is for this keyspace alone, also if the common name does not say so: `app` is taken
+    /// for `app@orders`, and no name for `@orders`, which is no user.
+    Keyspace(Arc<str>),
+}
+
+/// What a client shows that is no member, and has no certificate of a keyspace's own CA.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ClusterCredential {
+    /// No certificate.
+    Absent,
+    /// A certificate that names no keyspace.
+    Plain,
+    /// A certificate that names the keyspace.
+    Named,
 }
 
 impl CommonName {
-    /// The name, which is not empty.
+    /// The name; empty if the certificate has none.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0.common_name
     }
 
+    /// The name, if the certificate has one.
+    pub(crate) fn non_empty(&self) -> Option<&str> {
+        Some(self.as_str()).filter(|name| !name.is_empty())
+    }
+
     /// The UID of the only tenant that the certificate opens.
     pub(crate) fn tenant(&self) -> Option<&str> {
         self.0.tenant.as_deref()
+    }
+}
+
+impl ClusterCredential {
+    /// `None` for a certificate that needs no setting of the keyspace.
+    pub(crate) fn of(common_name: Option<&CommonName>) -> Option<Self> {
+        let Some(name) = common_name else {
+            return Some(Self::Absent);
+        };
+        match name.0.kind {
+            CertificateKind::Member | CertificateKind::Keyspace(_) => None,
+            CertificateKind::Cluster if user_and_keyspace(name.as_str()).is_some() => Some(Self::Named),
+            CertificateKind::Cluster => Some(Self::Plain),
+        }
     }
 }
 
@@ -42,20 +85,14 @@ pub fn user_and_keyspace(common_name: &str) -> Option<(&str, &str)> {
 /// earlier. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct ClientCertificate {
-    common_name: Arc<OnceLock<Option<CommonName>>>,
-    /// The keyspace whose own authorities sign certificates with plain names.
-    keyspace: Option<Arc<str>>,
+    common_name: Arc<OnceLock<CommonName>>,
+    kind: Arc<OnceLock<CertificateKind>>,
 }
 
 impl ClientCertificate {
-    /// That of a client at the port of a keyspace with authorities of its own. What they sign is for this keyspace alone, also
-    /// if the common name does not say so: `app` is taken for `app@orders`, and no name for `@orders`, which is no user.
-    #[must_use]
-    pub fn for_keyspace(keyspace: Arc<str>) -> Self {
-        Self {
-            keyspace: Some(keyspace),
-            ..Self::default()
-        }
+    /// Notes during the handshake that the certificate is not just one of the cluster's clients. The first call counts.
+    pub fn classify(&self, kind: CertificateKind) {
+        let _ = self.kind.set(kind);
     }
 
     /// Notes that a certificate was shown and verified, with its common name if it has one.
@@ -65,19 +102,19 @@ impl ClientCertificate {
 
     /// As [`Self::verified`], for one that may name a tenant's UID. That counts only beside a common name with a keyspace.
     pub fn verified_for(&self, common_name: Option<&str>, tenant: Option<String>) {
+        let kind = self.kind.get().cloned().unwrap_or(CertificateKind::Cluster);
         let name = common_name.unwrap_or_default();
-        let name = match &self.keyspace {
-            Some(keyspace) if user_and_keyspace(name).is_none() => format!("{name}@{keyspace}"),
-            Some(_) | None => name.to_owned(),
+        let common_name = match &kind {
+            CertificateKind::Keyspace(keyspace) if user_and_keyspace(name).is_none() => format!("{name}@{keyspace}"),
+            CertificateKind::Keyspace(_) | CertificateKind::Cluster | CertificateKind::Member => name.to_owned(),
         };
-        let common_name = (!name.is_empty()).then(|| {
-            CommonName(Arc::new(CertificateSubject {
-                common_name: name,
-                tenant,
-            }))
-        });
+        let subject = CertificateSubject {
+            common_name,
+            tenant,
+            kind,
+        };
         // A connection has one handshake.
-        let _ = self.common_name.set(common_name);
+        let _ = self.common_name.set(CommonName(Arc::new(subject)));
     }
 
     /// Whether there is one.
@@ -89,7 +126,7 @@ impl ClientCertificate {
     /// Its common name.
     #[must_use]
     pub fn common_name(&self) -> Option<&CommonName> {
-        self.common_name.get()?.as_ref()
+        self.common_name.get()
     }
 }
 
@@ -106,7 +143,11 @@ mod tests {
         assert_eq!(clone.common_name().map(CommonName::as_str), Some("root"));
         let nameless = ClientCertificate::default();
         nameless.verified(Some(""));
-        assert!(nameless.is_verified() && nameless.common_name().is_none());
+        assert!(nameless.is_verified() && nameless.common_name().unwrap().non_empty().is_none());
+        assert_eq!(
+            ClusterCredential::of(nameless.common_name()),
+            Some(ClusterCredential::Plain)
+        );
     }
 
     #[test]
@@ -119,7 +160,8 @@ mod tests {
             // This one opens nothing.
             (Some("app@events"), "app@events"),
         ] {
-            let certificate = ClientCertificate::for_keyspace("orders".into());
+            let certificate = ClientCertificate::default();
+            certificate.classify(CertificateKind::Keyspace("orders".into()));
             certificate.verified(name);
             assert_eq!(certificate.common_name().map(CommonName::as_str), Some(expected));
         }

@@ -99,7 +99,7 @@ impl Clients {
         self.counts_of(ClientId {
             keyspace: keyspace.to_owned(),
             address: extensions.get::<ClientAddress>().map(|address| address.0),
-            common_name: common_name.map(|name| name.as_str().to_owned()),
+            common_name: common_name.and_then(CommonName::non_empty).map(str::to_owned),
         })
     }
 

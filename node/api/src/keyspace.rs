@@ -381,6 +381,11 @@ pub trait Auth: Send + Sync + 'static {
         true
     }
 
+    /// Whether the keyspace's settings let such a client in. It is asked for every request, and for every event of a watch.
+    fn admits(&self, _credential: crate::ClusterCredential) -> bool {
+        true
+    }
+
     /// Whether the user that it names is logged in by the certificate alone. If not, a certificate only limits the keyspace.
     fn certificates_log_in(&self) -> bool {
         true

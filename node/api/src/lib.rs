@@ -54,7 +54,7 @@ mod write_coalescer;
 pub use althing_exposition::MetricsFormat;
 /// The wire types and services.
 pub use althing_proto as pb;
-pub use client_certificate::{ClientCertificate, CommonName, user_and_keyspace};
+pub use client_certificate::{CertificateKind, ClientCertificate, ClusterCredential, CommonName, user_and_keyspace};
 pub use clients::{ClientId, ClientUse, Clients};
 pub use gateway::PATHS as GATEWAY_PATHS;
 pub use in_place::pin_in_place;

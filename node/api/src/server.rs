@@ -432,8 +432,8 @@ async fn revoked(port_service: &mut PortService, deadline: Option<tokio::time::I
 }
 
 impl ClientServer {
-    /// Whether clients with this common name may use the keyspace.
-    pub(crate) fn is_open_to(&self, common_name: &CommonName) -> bool {
+    /// Whether clients with this common name, or without a certificate, may use the keyspace.
+    pub(crate) fn is_open_to(&self, common_name: Option<&CommonName>) -> bool {
         self.0.gate.is_open_to(common_name)
     }
 

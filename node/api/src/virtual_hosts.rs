@@ -105,10 +105,7 @@ impl NamedConnection {
 
     fn call(&self, server: &ClientServer, request: Request<Incoming>) -> ResponseFuture {
         // A client of another keyspace is refused by the server, and takes nothing of this one.
-        let is_stranger = || {
-            let name = request.extensions().get::<CommonName>();
-            name.is_some_and(|name| !server.is_open_to(name))
-        };
+        let is_stranger = || !server.is_open_to(request.extensions().get::<CommonName>());
         if self.hold.get().is_none() && !is_stranger() {
             let Some(hold) = server.connect(&request) else {
                 self.control.dismissed.notify_one();
@@ -416,7 +413,7 @@ impl PortService {
     #[must_use]
     pub fn is_open_to(&self, certificate: &ClientCertificate) -> bool {
         match &self.behind {
-            Behind::One(server) => certificate.common_name().is_none_or(|name| server.is_open_to(name)),
+            Behind::One(server) => server.is_open_to(certificate.common_name()),
             Behind::ByName(_) => true,
         }
     }

@@ -190,6 +190,7 @@ mod tests {
                 limits: althing_admin::KeyspaceLimits::default(),
                 loading: false,
                 client_authorities: None,
+                access: None,
                 sequencer: None,
                 retention: None,
                 shards,

@@ -570,10 +570,10 @@ fn a_wish_that_makes_no_sense_says_what_would() {
         (
             "events",
             KeyspaceSpec {
-                client_authorities: Some("x".repeat(16_385)),
+                client_authorities: Some("x".repeat(81_921)),
                 ..spec(1)
             },
-            "clientAuthorities: 16385 bytes are too many, at most 16384 are allowed",
+            "clientAuthorities: 81921 bytes are too many, at most 81920 are allowed",
         ),
         (
             "events",

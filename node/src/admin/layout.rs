@@ -1,5 +1,7 @@
 //! Keyspaces, drains, labels and operations: wishes about the shard map, and how it is.
 
+pub(super) mod access;
+
 use super::Context;
 use super::access::Viewer;
 use super::error::{ApiError, not_leader, parse_member, refuse};
@@ -233,6 +235,7 @@ pub(super) fn spec(request: KeyspaceRequest) -> Result<KeyspaceSpec, ApiError> {
         limits: limits(request.limits),
         loading: request.loading,
         client_authorities: request.client_authorities,
+        access: request.access.map(access::recorded),
         retention_seconds: request.retention_seconds,
     })
 }

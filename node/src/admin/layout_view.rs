@@ -255,6 +255,7 @@ impl View<'_> {
             limits: limits(record),
             loading: record.loading,
             client_authorities: record.client_authorities.clone(),
+            access: record.access.as_ref().map(super::layout::access::shown),
             retention,
             shards,
             sequencer,

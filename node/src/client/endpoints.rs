@@ -22,7 +22,7 @@ use althing_api::{ClientServer, PortGuard, PortService, ServerSettings, VirtualH
 use althing_raft::ids::MemberId;
 use althing_routing::shard_map::ShardMap;
 use althing_routing::tenants::Tenants;
-use althing_shard::map::KeyspaceId;
+use althing_shard::map::{ClusterClients, KeyspaceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -51,6 +51,8 @@ pub(crate) struct Wanted {
     pub(crate) port: Option<u16>,
     /// The authorities of its own clients, in PEM, if it has any.
     pub(crate) client_authorities: Option<String>,
+    /// Whether its port takes the cluster's certificates beside those.
+    pub(crate) admits_cluster_clients: bool,
     /// Whether this member holds one of its shards.
     pub(crate) has_replica: bool,
 }
@@ -65,6 +67,10 @@ fn wanted(shard_map: &ShardMap, member: MemberId, outdated: &BTreeSet<String>) -
             id: id.0,
             port: record.port.filter(|_| !outdated.contains(&record.name)),
             client_authorities: record.client_authorities.clone(),
+            admits_cluster_clients: record
+                .access
+                .as_ref()
+                .is_some_and(|access| access.cluster_clients != ClusterClients::Refused),
             has_replica: held.contains(id),
         };
         (record.name.clone(), wanted)
@@ -145,7 +151,10 @@ impl Port {
     fn follow(&mut self, wanted: &Wanted, reconnect_delay: Duration) -> bool {
         let authorities = wanted.client_authorities.as_deref();
         let is_followed = match &self.clients {
-            Some(clients) => clients.trust(authorities).is_ok(),
+            Some(clients) => {
+                clients.admit_cluster_clients(wanted.admits_cluster_clients);
+                clients.trust(authorities).is_ok()
+            }
             None => authorities.is_none(),
         };
         if self.followed != *wanted {
@@ -354,6 +363,9 @@ impl Endpoint {
         let addr = SocketAddr::new(config.ip, number);
         let bound = async {
             let (tls, clients) = tls_for(name, authorities, config.tls.as_ref())?.unzip();
+            if let Some(clients) = &clients {
+                clients.admit_cluster_clients(wanted.admits_cluster_clients);
+            }
             let acceptor = Acceptor::bind(addr.into(), Caller::Client, tls).await?;
             io::Result::Ok((acceptor, clients))
         };

@@ -88,6 +88,7 @@ pub(crate) fn spec_of(record: &KeyspaceRecord) -> KeyspaceSpec {
         limits: record.limits,
         loading: false,
         client_authorities: record.client_authorities.clone(),
+        access: None,
         retention_seconds: record.retained.as_ref().map(|past| past.seconds),
     }
 }

@@ -36,6 +36,7 @@ pub(crate) fn keyspace(name: &str) -> KeyspaceStatus {
         limits: KeyspaceLimits::default(),
         loading: false,
         client_authorities: None,
+        access: None,
         sequencer: None,
         retention: None,
         shards: vec![],

@@ -276,6 +276,7 @@ impl Group {
             limits: keyspace.request.limits,
             loading: keyspace.request.loading,
             client_authorities: keyspace.request.client_authorities.clone(),
+            access: keyspace.request.access.clone(),
             sequencer: None,
             retention: keyspace.request.retention_seconds.map(|seconds| RetentionStatus {
                 seconds,

@@ -261,6 +261,7 @@ impl Group {
             limits: request.limits,
             loading: false,
             client_authorities: None,
+            access: None,
             retention: None,
             shards: vec![shard],
             sequencer: None,

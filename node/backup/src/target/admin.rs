@@ -48,6 +48,7 @@ fn keys(status: &KeyspaceStatus) -> u64 {
 #[must_use]
 pub fn settings(status: KeyspaceStatus) -> KeyspaceRequest {
     KeyspaceRequest {
+        access: status.effective_access(),
         shards: status.desired_shards,
         max_shards: status.autoscales_to(),
         replicas: status.replicas,

@@ -7,11 +7,13 @@
 //! What it is not: it does not know the present state of the groups (`crate::scheduler` observes it), and it does no
 //! IO.
 
+mod access;
 mod operation;
 mod records;
 mod retained;
 mod route;
 
+pub use access::{ClusterClients, KeyspaceAccess};
 pub use operation::{MergePhase, Operation, SequencePhase, Work};
 pub(crate) use records::EVACUATE_LABEL;
 pub use records::{

@@ -1,6 +1,6 @@
 //! The records of members, keyspaces and shards in the meta group.
 
-use crate::map::RetainedHistory;
+use crate::map::{KeyspaceAccess, RetainedHistory};
 use crate::meta::rows;
 use crate::tenancy::KeyspaceLimits;
 use althing_raft::ids::{GroupId, MemberId};
@@ -162,6 +162,9 @@ pub struct KeyspaceRecord {
     /// The authorities of its own clients, in PEM; `None`: those of the cluster's clients alone.
     #[serde(default)]
     pub client_authorities: Option<String>,
+    /// Which other credentials open it; `None`: it is `default`, or older than [`FeatureLevel::CLOSED`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<KeyspaceAccess>,
     /// The history that it retains after its clients have compacted it; `None`: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retained: Option<RetainedHistory>,

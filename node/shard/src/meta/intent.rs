@@ -2,8 +2,8 @@
 //! rest.
 
 use crate::map::{
-    KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, MemberState, MergePhase, Operation, OperationId,
-    RetainedHistory, SequencePhase, ShardBounds, ShardRecord, Work,
+    KeyspaceAccess, KeyspaceId, KeyspaceRecord, KeyspaceState, MemberRecord, MemberState, MergePhase, Operation,
+    OperationId, RetainedHistory, SequencePhase, ShardBounds, ShardRecord, Work,
 };
 use crate::meta::{Counters, MetaChange, MetaError, MetaState};
 use crate::tenancy::KeyspaceLimits;
@@ -29,9 +29,11 @@ pub const SLOTS_MAX: u32 = 1 << 20;
 pub const SPLIT_KEYS_MAX: usize = 1_024;
 /// Longest such key: etcd's keys are rarely longer, and a boundary is copied often.
 const SPLIT_KEY_BYTES_MAX: usize = 1_024;
-/// Most bytes of the authorities of a keyspace's own clients. One has up to 2 KiB, and there are two while one replaces
-/// the other. Every node keeps those of all keyspaces in memory.
-const CLIENT_AUTHORITIES_BYTES_MAX: usize = 16 * 1_024;
+/// Most bytes of the authorities of a keyspace's own clients. The operator's have 700 bytes, and each of up to 49 holders has two
+/// while one replaces the other. Every node keeps those of all keyspaces in memory.
+const CLIENT_AUTHORITIES_BYTES_MAX: usize = 80 * 1_024;
+/// Most bytes of the names of a keyspace's recipients.
+const RECIPIENTS_BYTES_MAX: usize = 8 * 1_024;
 /// Least and most seconds of history that a keyspace retains. Marks in the map say which revision was present when, and fewer
 /// seconds would have hardly any; more than six weeks belong into backups.
 const RETENTION_SECONDS_MIN: u64 = 60;
@@ -67,6 +69,8 @@ pub struct KeyspaceSpec {
     pub loading: bool,
     /// The authorities of its own clients, in PEM; `None`: those of the cluster's clients alone.
     pub client_authorities: Option<String>,
+    /// Which other credentials open it; `None`: unchanged, or none for a new tenant.
+    pub access: Option<KeyspaceAccess>,
     /// Seconds of history that it retains after its clients have compacted it; `None`: none.
     pub retention_seconds: Option<u64>,
 }
@@ -204,6 +208,13 @@ fn check_spec(spec: &KeyspaceSpec, partitioning: Partitioning) -> Result<(), Met
             ),
         ));
     }
+    let recipients = spec.access.iter().flat_map(|access| access.recipients.iter().flatten());
+    if recipients.map(|name| name.len() + 1).sum::<usize>() > RECIPIENTS_BYTES_MAX {
+        return Err(invalid(
+            "access.recipients",
+            format!("they may have at most {RECIPIENTS_BYTES_MAX} bytes together"),
+        ));
+    }
     if let Some(seconds) = spec.retention_seconds
         && !(RETENTION_SECONDS_MIN..=RETENTION_SECONDS_MAX).contains(&seconds)
     {
@@ -254,6 +265,7 @@ impl MetaState {
             loading: false,
             frozen: None,
             client_authorities: None,
+            access: None,
             retained: None,
             state: KeyspaceState::Active,
         };
@@ -313,6 +325,7 @@ impl MetaState {
             loading: spec.loading || present.is_some_and(|(_, record)| record.loading),
             frozen: present.and_then(|(_, record)| record.frozen),
             client_authorities: spec.client_authorities.clone(),
+            access: spec.access.clone().or_else(|| present?.1.access.clone()),
             retained: spec.retention_seconds.map(|seconds| {
                 let past = present.and_then(|(_, record)| record.retained.clone());
                 RetainedHistory {

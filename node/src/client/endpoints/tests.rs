@@ -190,6 +190,7 @@ impl Harness {
                     id: *id,
                     port: *port,
                     client_authorities: None,
+                    admits_cluster_clients: false,
                     has_replica: true,
                 };
                 ((*name).to_owned(), wanted)
@@ -317,6 +318,7 @@ async fn a_port_of_plain_text_closes_when_its_keyspace_gets_authorities_for_its_
         id: 3,
         port: Some(4001),
         client_authorities: Some("PEM".to_owned()),
+        admits_cluster_clients: false,
         has_replica: true,
     };
     let wanted = BTreeMap::from([("orders".to_owned(), wanted)]);
@@ -388,6 +390,7 @@ async fn clients_reconnect_once_after_the_replica_has_left_and_no_request_fails(
         id: 3,
         port: Some(4001),
         client_authorities: None,
+        admits_cluster_clients: false,
         has_replica: false,
     };
     let wanted = BTreeMap::from([("orders".to_owned(), wanted)]);

@@ -1,7 +1,7 @@
 //! Whose certificates open the port of one keyspace, if it has authorities of its own for its clients.
 //!
 //! Contract: certificates of these authorities count at this port and at no other. Of the certificates that all ports for clients take, only
-//! those count here that name the keyspace: the operator signs one for its clients. [`KeyspaceClients::trust`] replaces the authorities while
+//! those count here that name the keyspace, unless it admits the cluster's clients. [`KeyspaceClients::trust`] replaces the authorities while
 //! the port is open.
 //!
 //! What it is not: it keeps no certificate out because it names another keyspace, if the keyspace's own authorities have signed it.
@@ -13,12 +13,13 @@ use crate::net::tls::files::Contents;
 use crate::net::tls::follow::Latest;
 use crate::net::tls::handshakes::ForClients;
 use crate::net::tls::trust::{Role, Trust};
-use althing_api::{ClientCertificate, user_and_keyspace};
+use althing_api::{CertificateKind, ClientCertificate, user_and_keyspace};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What the admin API calls the authorities, for messages about them.
 const FIELD: &str = "clientAuthorities";
@@ -27,6 +28,7 @@ const FIELD: &str = "clientAuthorities";
 pub(crate) struct KeyspaceClients {
     keyspace: Arc<str>,
     own: Latest<Own>,
+    admits_cluster_clients: AtomicBool,
 }
 
 /// The authorities that a keyspace has of its own. Without any, its port takes the certificates that all ports for clients take.
@@ -73,7 +75,13 @@ impl KeyspaceClients {
         Ok(Self {
             keyspace: keyspace.into(),
             own: Latest::new(Own::new(authorities)?),
+            admits_cluster_clients: AtomicBool::new(false),
         })
+    }
+
+    /// Has new connections accepted or refused whose certificate is of the cluster, and names no keyspace.
+    pub(crate) fn admit_cluster_clients(&self, admits: bool) {
+        self.admits_cluster_clients.store(admits, Ordering::Relaxed);
     }
 
     /// Has new connections judged by these authorities from now on.
@@ -101,26 +109,30 @@ impl KeyspaceClients {
         let Some(trust) = &own.trust else {
             return Ok((Arc::clone(&clients.port), ClientCertificate::default()));
         };
+        let certificate = ClientCertificate::default();
         let verifier = Verifier {
+            certificate: certificate.clone(),
             keyspace: Arc::clone(&self.keyspace),
             own: Arc::clone(trust),
             shared: clients.trust.clone(),
+            admits_cluster_clients: self.admits_cluster_clients.load(Ordering::Relaxed),
         };
         // Made anew for each connection: that takes microseconds, and a handshake up to milliseconds.
         let settings = clients.port_with(Arc::new(verifier))?;
-        let certificate = ClientCertificate::for_keyspace(Arc::clone(&self.keyspace));
         Ok((Arc::new(settings), certificate))
     }
 }
 
-/// Judges the certificates of a keyspace's clients.
+/// Judges the certificate of one client of a keyspace.
 #[derive(Debug)]
 struct Verifier {
+    certificate: ClientCertificate,
     keyspace: Arc<str>,
     /// The keyspace's own authorities.
     own: Arc<Trust>,
     /// Those of all keyspaces, if there are any.
     shared: Option<Arc<Trust>>,
+    admits_cluster_clients: bool,
 }
 
 impl Verifier {
@@ -146,10 +158,14 @@ impl ClientCertVerifier for Verifier {
     ) -> Result<ClientCertVerified, Error> {
         let judged = self.own.check(end_entity, intermediates, now);
         match &self.shared {
-            Some(shared) if judged.is_err() && self.is_named_by(end_entity) => {
+            Some(shared) if judged.is_err() && (self.admits_cluster_clients || self.is_named_by(end_entity)) => {
                 shared.check(end_entity, intermediates, now)?;
             }
-            Some(_) | None => judged?,
+            Some(_) | None => {
+                judged?;
+                self.certificate
+                    .classify(CertificateKind::Keyspace(Arc::clone(&self.keyspace)));
+            }
         }
         Ok(ClientCertVerified::assertion())
     }
@@ -188,9 +204,11 @@ mod tests {
         let [own, shared, foreign] = ["own", "shared", "foreign"].map(Authority::new);
         let trust = |authority: &Authority| Arc::new(read(&authority.0.pem()).unwrap());
         let mut verifier = Verifier {
+            certificate: ClientCertificate::default(),
             keyspace: "blue".into(),
             own: trust(&own),
             shared: Some(trust(&shared)),
+            admits_cluster_clients: false,
         };
         let takes = |verifier: &Verifier, authority: &Authority, name: &str| {
             let (certificate, _) = authority.sign(|params| params.distinguished_name.push(DnType::CommonName, name));
@@ -207,6 +225,8 @@ mod tests {
         ] {
             assert_eq!(takes(&verifier, authority, name), expected, "{name}");
         }
+        verifier.admits_cluster_clients = true;
+        assert!(takes(&verifier, &shared, "root") && !takes(&verifier, &foreign, "root"));
         // Where clients need no certificate, those of this keyspace do.
         verifier.shared = None;
         assert!(verifier.client_auth_mandatory());

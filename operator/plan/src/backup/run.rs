@@ -626,6 +626,7 @@ fn closed(present: &KeyspaceStatus) -> KeyspaceRequest {
         limits: present.limits,
         loading: true,
         client_authorities: present.client_authorities.clone(),
+        access: None,
         retention_seconds: present.retention.map(|retention| retention.seconds),
     }
 }

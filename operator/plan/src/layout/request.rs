@@ -28,6 +28,7 @@ pub fn request(desired: &ValidatedLayout) -> KeyspaceRequest {
         limits: limits(desired.limits),
         loading: false,
         client_authorities: None,
+        access: None,
         retention_seconds: desired.retention.map(|retention| retention.as_secs()),
     }
 }

@@ -6,6 +6,7 @@
 //! The meta group decides, and the tenant's shards enforce: [`KeyspaceRecord::frozen`] names the seal that they are to have. With
 //! [`FREEZE_BIT`](althing_store::FREEZE_BIT) it stops writes, and without it closes them. The scheduler lifts all other seals.
 
+mod access;
 mod deletion;
 mod departure;
 mod level;
@@ -251,7 +252,7 @@ impl<'a> TenantMap<'a> {
     ) -> Result<TenantChange, TenantError> {
         self.check_visible(name)?;
         self.check_unreserved(name, spec.port, None)?;
-        let mut change = TenantChange::from(self.state.put_keyspace(name, spec)?);
+        let mut change = TenantChange::from(self.state.put_keyspace(name, &self.with_access(name, spec)?)?);
         let present = self.state.keyspace(name).map(|(id, _)| id);
         let (id, mut tenant) = present.map_or_else(|| self.next_tenant(false), |id| (id, self.tenant(id)));
         tenant.temporary |= temporary && present.is_none();

@@ -109,6 +109,9 @@ pub struct LoadRecord {
     pub freeze: Option<u64>,
     /// Whether it goes on without shards that do not respond.
     pub is_forced: bool,
+    /// Whether its keys needed a login at their source.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_login: bool,
 }
 
 /// Why a load does not fit.

@@ -46,6 +46,8 @@ pub struct LoadSpec {
     pub order: Option<(String, String)>,
     /// Whether the tenant moves here, which it may also do after it has left.
     pub is_move: bool,
+    /// Whether its keys needed a login at their source.
+    pub needs_login: bool,
 }
 
 /// What has become of the shards that a load replaces.
@@ -180,7 +182,8 @@ impl<'a> TenantMap<'a> {
             } = before;
             self.state.keyspaces[&replaced].clone()
         } else {
-            let created = self.state.put_keyspace(name, &spec.layout)?.keyspaces.remove(&id);
+            let layout = self.with_access(name, &spec.layout)?;
+            let created = self.state.put_keyspace(name, &layout)?.keyspaces.remove(&id);
             created.flatten().expect("invariant: a new name gets the next id")
         };
         if let Some(uid) = &spec.uid {
@@ -209,6 +212,7 @@ impl<'a> TenantMap<'a> {
             order,
             freeze: None,
             is_forced: false,
+            needs_login: spec.needs_login,
         }));
         change.put_tenant(id, Some(&tenant));
         change.map.keyspaces.insert(id, Some(hidden));

@@ -1,5 +1,5 @@
 use super::*;
-use crate::map::MemberRecord;
+use crate::map::{ClusterClients, KeyspaceAccess, MemberRecord};
 use althing_raft::ids::MemberId;
 
 const BLUE: KeyspaceId = KeyspaceId(2);
@@ -90,6 +90,80 @@ fn credentials_for_an_empty_keyspace_stay_good_through_a_restore_into_it_and_a_r
         assert_eq!(tenant.uid, RESTORED);
         assert!(tenant.has_had(UID) && tenant.has_had(RESTORED) && !tenant.has_had("00000000000000c1-3"));
     }
+}
+
+fn with_own_ca() -> KeyspaceSpec {
+    KeyspaceSpec {
+        client_authorities: Some("own".to_owned()),
+        ..layout()
+    }
+}
+
+#[test]
+fn the_level_closes_new_tenants_and_those_with_a_ca_and_leaves_the_others_to_the_clusters_clients() {
+    let (mut meta, [green, red]) = (Meta::new(), [3, 4].map(KeyspaceId));
+    let without_port = |spec| KeyspaceSpec { port: None, ..spec };
+    meta.run(|map| map.put_keyspace("green", &without_port(with_own_ca()), false, None));
+    assert!(meta.map().admits_cluster_clients(green) && !meta.map().needs_own_certificate(green));
+    let closed = KeyspaceSpec {
+        access: Some(KeyspaceAccess::default()),
+        ..layout()
+    };
+    let early = meta.map().put_keyspace("blue", &closed, false, None);
+    assert!(matches!(early, Err(TenantError::NotNow(_))));
+
+    meta.run(|map| Ok(map.upkeep(0, || None)));
+    meta.run(|map| map.put_keyspace("red", &without_port(layout()), false, None));
+    meta.run(|map| map.put_keyspace("blue", &layout(), false, None));
+    let all = [KeyspaceId::DEFAULT, BLUE, green, red];
+    assert_eq!(
+        all.map(|id| meta.map().admits_cluster_clients(id)),
+        [true, true, false, false]
+    );
+    assert_eq!(
+        all.map(|id| meta.map().needs_own_certificate(id)),
+        [false, false, true, false]
+    );
+    meta.run(|map| map.put_keyspace("green", &without_port(layout()), false, None));
+    assert!(
+        !meta.map().admits_cluster_clients(green),
+        "the loss of its CA opens nothing"
+    );
+}
+
+#[test]
+fn access_outlives_a_request_without_it_and_a_rollback_and_comes_along_with_a_new_tenants_load() {
+    let (mut meta, closed) = Meta::closed();
+    meta.run(|map| Ok(map.upkeep(0, || None)));
+    let access = Some(KeyspaceAccess {
+        cluster_clients: ClusterClients::Refused,
+        own_authorities_only: true,
+        recipients: Some(vec!["blue/etcd".to_owned()]),
+    });
+    let declared = KeyspaceSpec {
+        access: access.clone(),
+        ..with_own_ca()
+    };
+    meta.run(|map| map.put_keyspace("blue", &declared, false, None));
+    meta.run(|map| map.put_keyspace("blue", &with_own_ca(), false, None));
+    assert!(meta.map().needs_own_certificate(LOAD));
+    meta.run(|map| map.swap(LOAD, closed));
+    assert_eq!(meta.0.keyspaces[&LOAD].access, access);
+    assert!(!meta.map().admits_named_clients(LOAD));
+
+    let (arrival, id) = (
+        LoadSpec {
+            keyspace: "green".to_owned(),
+            key: "key".to_owned(),
+            layout: KeyspaceSpec { port: None, ..declared },
+            ..LoadSpec::default()
+        },
+        KeyspaceId(4),
+    );
+    meta.run(|map| map.stage(&arrival, |_| false));
+    meta.run(|map| map.end_load(id, 7));
+    meta.run(|map| map.swap(id, ClosedShards::Unknown));
+    assert_eq!(meta.0.keyspaces[&id].access, access);
 }
 
 #[test]
