@@ -59,11 +59,23 @@ impl AccessFloor {
     }
 }
 
-/// Asks a replica for its shard's floor as of now, or the shard's leader to raise it.
+/// What a member wants of a shard's floor.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FloorRequest {
+    /// As a replica has applied it. That needs no quorum.
+    Applied,
+    /// With every change that was acknowledged before.
+    Present,
+    Raise(AccessFloor),
+}
+
+/// A [`FloorRequest`] on the wire. Only the shard's leader raises the floor.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct FloorQuery {
     floor_of: u64,
     raise_to: Option<AccessFloor>,
+    #[serde(default)]
+    is_serializable: bool,
 }
 
 impl FloorQuery {
@@ -74,7 +86,9 @@ impl FloorQuery {
             .store(group)
             .filter(|_| health::serves(platform, group) && !platform.lacks_state(group))?;
         let Some(wanted) = self.raise_to else {
-            platform.catch_up(group, Footprint::All).await.ok()?;
+            if !self.is_serializable {
+                platform.catch_up(group, Footprint::All).await.ok()?;
+            }
             return Some(AccessFloor::of_shard::<P>(&store));
         };
         loop {
@@ -104,7 +118,7 @@ impl FloorQuery {
     }
 }
 
-/// The floor of a shard, with every change that was acknowledged before this was called.
+/// The floor of a shard.
 ///
 /// # Errors
 /// `NoLeader` if no replica can tell it, or raise it.
@@ -112,13 +126,21 @@ pub(crate) async fn query<P: Platform>(
     platform: &P,
     client: &ShardClient<P>,
     route: &Route,
-    raise_to: Option<AccessFloor>,
+    wanted: FloorRequest,
 ) -> Result<AccessFloor, KeyspaceError> {
     let request = ShardRequest::Control(json(&FloorQuery {
         floor_of: route.group.0,
-        raise_to,
+        raise_to: match wanted {
+            FloorRequest::Raise(floor) => Some(floor),
+            FloorRequest::Applied | FloorRequest::Present => None,
+        },
+        is_serializable: wanted == FloorRequest::Applied,
     }));
-    for member in client.order(route.group, &route.replicas) {
+    let mut members = client.order(route.group, &route.replicas);
+    if wanted == FloorRequest::Applied {
+        members.sort_by_key(|member| *member != platform.me());
+    }
+    for member in members {
         if let Ok(ShardResponse::Control(json)) = relay::call(platform, member, &request, CALL_TIMEOUT).await
             && let Ok(floor) = serde_json::from_slice(&json)
         {
@@ -132,6 +154,12 @@ pub(crate) async fn query<P: Platform>(
 mod tests {
     use super::*;
     use crate::member_info::MemberInfo;
+
+    #[test]
+    fn a_query_of_an_earlier_release_asks_for_the_present_floor() {
+        let query: FloorQuery = serde_json::from_str(r#"{"floor_of":7,"raise_to":null}"#).unwrap();
+        assert!(!query.is_serializable);
+    }
 
     #[test]
     fn a_floor_is_stored_beside_what_earlier_releases_read() {

@@ -320,7 +320,11 @@ impl ReadinessProbe {
         if let Some(reason) = self.unplaced(shard_map) {
             return Readiness::unready(reason);
         }
-        let meta = self.probe(GroupId::META, self.clock.now().after(PROBE_TIMEOUT)).await;
+        let asked = self.clock.now();
+        let meta = self.probe(GroupId::META, asked.after(PROBE_TIMEOUT)).await;
+        if meta.is_ok() {
+            self.peer_health.confirm_meta_group(asked);
+        }
         if let Err(reason) = &meta
             && !self.outlives_meta_group()
         {

@@ -42,12 +42,18 @@ impl GuardedWatches {
         }
     }
 
+    /// The users to decide by are those of a linearizable request: a member that hears of new values, and not of a revocation,
+    /// must not show them. Without authentication, a watch needs no quorum, as in etcd.
+    async fn auth(client: &Client) -> Result<Option<Arc<AuthState>>, KeyspaceError> {
+        if client.keyspace.guard()?.is_none() && client.auth(Consistency::Serializable).await?.is_none() {
+            return Ok(None);
+        }
+        client.auth(Consistency::Linearizable).await
+    }
+
     /// A watch whose keys the client may not read. If the users are as they were, no watch is looked at.
-    ///
-    /// The users are those of a linearizable request: a member that hears of new values, and not of a revocation, must
-    /// not show them.
     async fn find_refused(&mut self) -> Option<WatchId> {
-        let Ok(auth) = self.client.auth(Consistency::Linearizable).await else {
+        let Ok(auth) = Self::auth(&self.client).await else {
             return self.watched.keys().next().copied();
         };
         let changes = auth.as_ref().map(|auth| auth.changes());
@@ -69,7 +75,9 @@ impl GuardedWatches {
 #[async_trait]
 impl WatchStream for GuardedWatches {
     async fn permit(&mut self, keys: &KeyRange) -> Result<(), KeyspaceError> {
-        self.client.check(Consistency::Linearizable, Asked::Read(keys)).await?;
+        if let Some(auth) = Self::auth(&self.client).await? {
+            self.client.decide(&auth, Asked::Read(keys))?;
+        }
         self.watches.permit(keys).await
     }
 

@@ -19,7 +19,7 @@ use althing_shard::map::KeyspaceId;
 use althing_shard::multi_raft::Participation;
 use assessment::HealthAssessment;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// How the last probe has reached a peer.
@@ -65,6 +65,8 @@ pub struct MemberHealth {
     state: RwLock<HealthState>,
     /// Spares the requests of a healthy cluster the lock.
     has_findings: AtomicBool,
+    /// See [`Self::confirm_meta_group`]; 0: never.
+    meta_confirmed: AtomicU64,
 }
 
 impl MemberHealth {
@@ -94,6 +96,15 @@ impl MemberHealth {
     pub fn is_withdrawn(&self, group: GroupId) -> bool {
         self.findings()
             .is_some_and(|state| state.withdrawn.contains_key(&group))
+    }
+
+    /// Notes that this member has applied all that the meta group had committed when a linearizable read was `asked` for.
+    pub fn confirm_meta_group(&self, asked: Now) {
+        self.meta_confirmed.fetch_max(asked.0, Ordering::AcqRel);
+    }
+
+    pub(crate) fn meta_confirmed(&self) -> Option<Now> {
+        Some(Now(self.meta_confirmed.load(Ordering::Acquire))).filter(|asked| asked.0 > 0)
     }
 
     /// Whether a read of the meta group would wait in vain here.

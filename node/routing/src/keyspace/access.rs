@@ -1,9 +1,10 @@
 //! Lets a keyspace's first shard stand in for the meta group, to confirm who may use the keyspace: see [`crate::access_floor`].
 
 use super::KeyspaceRouter;
-use crate::access_floor::{self, AccessFloor};
+use crate::access_floor::{self, AccessFloor, FloorRequest};
 use crate::health::lacks_meta_group;
 use crate::platform::Platform;
+use crate::queue::within;
 use crate::retry::RetryState;
 use althing_raft::ids::GroupId;
 use althing_shard::map::FeatureLevel;
@@ -12,6 +13,8 @@ use std::time::Duration;
 
 /// How long the meta group has for a confirmation before the shard is asked too, and the pause between two such attempts.
 const META_PATIENCE: Duration = Duration::from_millis(300);
+/// How long a request that needs no quorum waits for a replica of the first shard.
+const REPLICA_PATIENCE: Duration = Duration::from_millis(500);
 
 impl<P: Platform> KeyspaceRouter<P> {
     /// Commits in the keyspace's first shard that members with an older shard map must not serve it.
@@ -35,7 +38,9 @@ impl<P: Platform> KeyspaceRouter<P> {
             let first = first.filter(|first| map.supports(FeatureLevel::VITALS, &first.replicas));
             drop(map);
             let raised = match first {
-                Some(first) => access_floor::query(&self.platform, &self.shard_client, &first, Some(floor)).await,
+                Some(first) => {
+                    access_floor::query(&self.platform, &self.shard_client, &first, FloorRequest::Raise(floor)).await
+                }
                 None => has_change.then_some(floor).ok_or(KeyspaceError::NoLeader),
             };
             match raised {
@@ -60,6 +65,15 @@ impl<P: Platform> KeyspaceRouter<P> {
             && store().is_some_and(|store| !self.has_reached(AccessFloor::of_shard::<P>(&store)))
     }
 
+    /// Whether some replica of the first shard responds, and has applied a change that this member has missed.
+    pub(super) async fn is_below_applied_floor(&self) -> bool {
+        let Ok(table) = self.table() else { return false };
+        let first = &table.shards()[0];
+        let query = access_floor::query(&self.platform, &self.shard_client, first, FloorRequest::Applied);
+        let floor = within(Box::pin(query), self.platform.sleep(REPLICA_PATIENCE)).await;
+        floor.is_some_and(|floor| floor.is_ok_and(|floor| !self.has_reached(floor)))
+    }
+
     /// Ends once the first shard has confirmed that this member has every change that was acknowledged before.
     pub(super) async fn confirm_by_shard(&self) {
         if !lacks_meta_group(&self.platform) {
@@ -74,8 +88,13 @@ impl<P: Platform> KeyspaceRouter<P> {
                     .cloned()
             };
             if let Some(table) = table
-                && let Ok(floor) =
-                    access_floor::query(&self.platform, &self.shard_client, &table.shards()[0], None).await
+                && let Ok(floor) = access_floor::query(
+                    &self.platform,
+                    &self.shard_client,
+                    &table.shards()[0],
+                    FloorRequest::Present,
+                )
+                .await
                 && self.has_reached(floor)
             {
                 return;

@@ -3,8 +3,8 @@
 //!
 //! A change is acknowledged once it is in force at every member. Most members say within a round trip that they have it.
 //! For the others time says it: a member relies on its replica only for [`CONFIRMED_FOR`] after the meta group has
-//! confirmed it, and the change waits longer than that. While authentication is off, a member asks for one confirmation
-//! after its start and no more, so that it costs nothing. [`ENABLE_WAIT`] is for these members.
+//! confirmed it, and the change waits longer than that. That authentication is off holds for [`OPEN_FOR`], and the member's
+//! readiness probe confirms it for all keyspaces at once, so it costs no request a message.
 //!
 //! Without the meta group, the keyspace's first shard gives the confirmation. So each change is committed there too.
 
@@ -37,8 +37,9 @@ use std::time::Duration;
 const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 /// How long a change waits for members that do not answer. Longer than [`CONFIRMED_FOR`] by more than clocks drift.
 const SPREAD_WAIT: Duration = Duration::from_millis(1500);
-/// The same when authentication is switched on. A member that is cut off from the others for longer learns of it when it
-/// hears from them again. Clients wait 5 seconds.
+/// How long a member relies on a confirmation that authentication is off: several readiness probes, or an election.
+const OPEN_FOR: Duration = Duration::from_secs(2);
+/// As [`SPREAD_WAIT`] for [`OPEN_FOR`], when authentication is switched on. Clients wait 5 seconds.
 const ENABLE_WAIT: Duration = Duration::from_secs(3);
 /// How long one member may take to answer, so that a silent one does not keep the others from being asked.
 const MEMBER_TIMEOUT: Duration = Duration::from_millis(200);
@@ -67,8 +68,8 @@ pub(super) struct AuthCache {
     known: RwLock<Known>,
     /// When this member last asked for a confirmation that it got.
     confirmed: Mutex<Option<Now>>,
-    /// Whether it ever got one. Every request looks at it while authentication is off.
-    heard: AtomicBool,
+    /// When it last asked a replica of the first shard whether it has missed a change, and heard of none.
+    floor_checked: Mutex<Option<Now>>,
     /// Whether this member has applied everything that it knew to be committed when it stopped.
     replayed: AtomicBool,
     /// One request asks for a confirmation, and the others wait for it.
@@ -89,7 +90,6 @@ impl AuthCache {
     fn set_confirmed(&self, at: Now) {
         let mut confirmed = self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
         *confirmed = (*confirmed).max(Some(at));
-        self.heard.store(true, Ordering::Release);
     }
 }
 
@@ -112,11 +112,17 @@ fn written_at(answer: CommandResult) -> Result<Revision, KeyspaceError> {
 }
 
 impl<P: Platform> KeyspaceRouter<P> {
-    /// Whether the meta group has confirmed this member's users since it started. Before that, [`KeyspaceRouter::guard`]
-    /// may lack what came while the member was down, or has not been applied again yet.
+    /// Whether this member's users were confirmed so lately that it cannot have missed an acknowledged `auth enable`. Otherwise
+    /// [`KeyspaceRouter::guard`] may lack what came while the member was down or cut off.
     #[must_use]
     pub fn knows_users(&self) -> bool {
-        self.auth.heard.load(Ordering::Acquire)
+        let now = self.platform.now();
+        let is_recent = |asked: Option<Now>| asked.is_some_and(|asked| now.since(asked) < OPEN_FOR);
+        is_recent(self.meta_confirmed()) || is_recent(self.auth.confirmed())
+    }
+
+    fn meta_confirmed(&self) -> Option<Now> {
+        self.platform.health()?.meta_confirmed()
     }
 
     /// The keyspace's users as this member has them; `None` if clients need not log in. No message, and no waiting.
@@ -183,9 +189,9 @@ impl<P: Platform> KeyspaceRouter<P> {
     ///
     /// # Errors
     /// If the member has just started, and the meta group has a leader that does not answer in time, or none and the
-    /// member has not applied again what it knew.
+    /// member has not applied again what it knew. Also if authentication is off here, and the first shard knows better.
     pub async fn known_users(&self) -> Result<Arc<AuthState>, KeyspaceError> {
-        if !self.knows_users() {
+        if self.meta_confirmed().or(self.auth.confirmed()).is_none() {
             let leader = self.platform.soft(GroupId::META).and_then(|soft| soft.leader);
             if leader.is_some() {
                 return self.users().await;
@@ -194,7 +200,24 @@ impl<P: Platform> KeyspaceRouter<P> {
                 return Err(KeyspaceError::NoLeader);
             }
         }
+        if !self.knows_users() && !self.present_auth()?.state.enabled() {
+            self.check_floor().await?;
+        }
         Ok(self.present_auth()?.state)
+    }
+
+    /// A cut-off etcd shows no write that came after `auth enable`, but this member may still reach the keyspace's shards.
+    async fn check_floor(&self) -> Result<(), KeyspaceError> {
+        let checked = || self.auth.floor_checked.lock().unwrap_or_else(PoisonError::into_inner);
+        let asked = self.platform.now();
+        if checked().is_some_and(|checked| asked.since(checked) < CONFIRMED_FOR) {
+            return Ok(());
+        }
+        if self.is_below_applied_floor().await {
+            return Err(KeyspaceError::NoLeader);
+        }
+        *checked() = Some(asked);
+        Ok(())
     }
 
     async fn has_replayed(&self) -> bool {
@@ -232,6 +255,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             }
         })?;
         let mut retry = self.retry_state();
+        let wait_for = |switches_on: bool| if switches_on { ENABLE_WAIT } else { SPREAD_WAIT };
         for _ in 0..RACES_MAX {
             self.confirm_auth(&mut retry).await?;
             let present = self.present_auth()?;
@@ -248,7 +272,11 @@ impl<P: Platform> KeyspaceRouter<P> {
 
                     // The client may repeat a change that was never answered, because a member did not have it yet.
                     self.commit_in_shard(present.written_at).await?;
-                    self.spread(present.written_at, SPREAD_WAIT).await;
+                    let wait = wait_for(matches!(
+                        command,
+                        AuthCommand::Enable { .. } | AuthCommand::Restore { .. }
+                    ));
+                    self.spread(present.written_at, wait).await;
                     return Ok(unchanged.map(|_| ()));
                 }
             };
@@ -269,8 +297,7 @@ impl<P: Platform> KeyspaceRouter<P> {
             };
             if let OpResult::Txn { succeeded: true, .. } = answer.result? {
                 drop(turn);
-                let switched_on = next.enabled() && !present.state.enabled();
-                let wait = if switched_on { ENABLE_WAIT } else { SPREAD_WAIT };
+                let wait = wait_for(next.enabled() && !present.state.enabled());
                 let written_down = within(self.write_down(&route, &retry), self.platform.sleep(wait));
                 let in_force = async {
                     // First, because confirmations by the shard must have expired too.
@@ -406,7 +433,7 @@ impl<P: Platform> KeyspaceRouter<P> {
         // A member that was just removed cannot be asked, and may still rely on its last confirmation.
         let removals = self.platform.member_removals();
         if removals > self.auth.expired_removals.load(Ordering::Relaxed) {
-            self.platform.sleep(SPREAD_WAIT).await;
+            self.platform.sleep(ENABLE_WAIT).await;
             self.auth.expired_removals.fetch_max(removals, Ordering::Relaxed);
         }
         let contexts = self.local.store(GroupId::META).map(|meta| meta.members());
