@@ -1,6 +1,7 @@
 //! Checks of addresses that other programs connect to. An address is checked when it is configured; otherwise the
 //! mistake shows only when a client or peer fails to connect.
 
+use std::borrow::Cow;
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Longest host name (RFC 1035, section 2.3.4).
@@ -128,9 +129,47 @@ pub fn host_port(url: &str) -> Result<&str, AddressError> {
     Ok(authority)
 }
 
+/// A text with `***` for the user and password of each URL in it, to be logged or printed.
+#[must_use]
+pub fn without_passwords(text: &str) -> Cow<'_, str> {
+    if !text.contains('@') {
+        return Cow::Borrowed(text);
+    }
+    let (mut shown, mut rest) = (String::with_capacity(text.len()), text);
+    while let Some((before, after)) = rest.split_once("://") {
+        shown.extend([before, "://"]);
+        // In a list, a URL ends where the next one begins.
+        let url = after.split("://").next().unwrap_or_default();
+        let url = url
+            .split(|c: char| c.is_whitespace() || c == '"')
+            .next()
+            .unwrap_or_default();
+        // A password that is not encoded may have `/` and `@`, as AWS's keys do. Without a colon before it, a slash begins the path.
+        let host = url.split('/').next().filter(|host| !host.contains(':'));
+        let login = host.unwrap_or(url).rfind('@');
+        shown.extend(login.map(|_| "***"));
+        rest = &after[login.unwrap_or_default()..];
+    }
+    Cow::Owned(shown + rest)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_login_of_a_url_is_hidden_and_nothing_else() {
+        for (text, shown) in [
+            ("http://user:secret@a:1 is down", "http://***@a:1 is down"),
+            (r#"{"url":"https://secret@a/b@c"}"#, r#"{"url":"https://***@a/b@c"}"#),
+            ("s3://KEY:se/cr@et@bucket/folder", "s3://***@bucket/folder"),
+            ("http://a:1,http://u:secret@b:2", "http://a:1,http://***@b:2"),
+            ("app@orders at http://a:1 as b@c", "app@orders at http://a:1 as b@c"),
+            ("s3://bucket/ann@example.com", "s3://bucket/ann@example.com"),
+        ] {
+            assert_eq!(without_passwords(text), shown);
+        }
+    }
 
     #[test]
     fn what_others_can_connect_to_is_accepted() {
