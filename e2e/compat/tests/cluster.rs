@@ -23,6 +23,7 @@ pub(crate) struct Cluster {
     members: Vec<(Addresses, Process)>,
     directory: TempDir,
     flags: &'static [&'static str],
+    environment: &'static [(&'static str, &'static str)],
 }
 
 fn name(member: usize) -> String {
@@ -50,6 +51,7 @@ impl Cluster {
             members: Vec::new(),
             directory: tempfile::tempdir().unwrap(),
             flags,
+            environment: &[],
         };
         cluster.start(0, build);
         cluster.call_leader("POST", "/v1/bootstrap", &json!({"clusterId": id}));
@@ -63,10 +65,16 @@ impl Cluster {
             members: Vec::new(),
             directory,
             flags: &[],
+            environment: &[],
         };
         cluster.start(0, &Build::Current);
         cluster.wait_until_ready(0);
         cluster
+    }
+
+    /// For the members that start from now on.
+    pub(crate) fn set_environment(&mut self, environment: &'static [(&'static str, &'static str)]) {
+        self.environment = environment;
     }
 
     pub(crate) fn add_voter(&mut self, build: &Build) {
@@ -75,8 +83,8 @@ impl Cluster {
         self.join(member);
     }
 
-    /// Adds and promotes a member that runs.
-    pub(crate) fn join(&mut self, member: usize) {
+    /// Adds a member that runs, and returns its id.
+    pub(crate) fn add_learner(&self, member: usize) -> String {
         let status = self.get(member, "/v1/status");
         let id = status["memberId"].as_str().unwrap();
         let mut learner = json!({"id": id});
@@ -84,6 +92,12 @@ impl Cluster {
             learner[field] = status[field].clone();
         }
         self.call_leader("POST", "/v1/members", &learner);
+        id.to_owned()
+    }
+
+    /// Adds and promotes a member that runs.
+    pub(crate) fn join(&mut self, member: usize) {
+        let id = self.add_learner(member);
         self.call_leader("POST", &format!("/v1/members/{id}/promote"), &json!({}));
         self.wait_until_ready(member);
     }
@@ -98,7 +112,10 @@ impl Cluster {
         }
         .command(&build.binary(NODE));
         Process::start(
-            command.args(SMALL_VOLUME).args(self.flags),
+            command
+                .args(SMALL_VOLUME)
+                .args(self.flags)
+                .envs(self.environment.iter().copied()),
             &data_dir.with_extension("log"),
         )
         .unwrap()
@@ -149,6 +166,11 @@ impl Cluster {
 
     pub(crate) fn directory(&self) -> &Path {
         self.directory.path()
+    }
+
+    pub(crate) fn identity(&self, member: usize) -> Value {
+        let file = self.directory().join(name(member)).join("identity.json");
+        serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap()
     }
 
     pub(crate) fn client_address(&self, member: usize) -> SocketAddr {

@@ -12,6 +12,7 @@ mod loads;
 mod proxy;
 mod records;
 mod telemetry;
+mod tenant_lives;
 mod tenant_states;
 mod upgrades;
 mod users;

@@ -6,7 +6,7 @@ use std::{env, fs};
 use crate::build::Build;
 
 /// The release from which `upgrades.rs` upgrades a running cluster.
-pub(crate) const LATEST_RELEASE: &str = "d7ef0d03";
+pub(crate) const LATEST_RELEASE: &str = "90313641";
 
 fn releases() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")

@@ -119,8 +119,10 @@ async fn a_tenant_adopts_a_released_folder_only_if_it_was_saved_last_there() {
         let (cluster, record) = open(&file);
         let (backups, _) = archive::unpack::<TenantRecord>(&file.with_file_name(BACKUPS));
         let released = manifests(backups.path());
+        // Later releases record each folder's tenant.
+        let knows_owner = !file.parent().unwrap().ends_with("d7ef0d03");
         for (location, keyspace, is_adopted) in [
-            (EARLY_BACKUPS, ROLLED_BACK, false),
+            (EARLY_BACKUPS, ROLLED_BACK, knows_owner),
             (CLUSTER_BACKUPS, ROLLED_BACK, true),
             (CLUSTER_BACKUPS, FROZEN, true),
         ] {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use althing_admin::volume::EXIT_OTHER_RELEASE;
 use althing_admin::{Formats, NodeStatus};
+use althing_harness::command::wait_until;
 use althing_harness::workload::{Attach, Plan, Workload};
 use serde_json::json;
 
@@ -91,24 +92,43 @@ async fn upgrade_under_load(commit: &str, store_format: u32) {
         load();
     };
     load();
+    replace(&mut cluster, 0, &Build::Current);
+    if formats(&cluster, 0).parts["store"] == store_format {
+        println!("rolling the canary back");
+        assert_eq!(formats(&cluster, 0).oldest_reader, "0.1.1");
+        replace(&mut cluster, 0, &release);
+        assert_eq!(formats(&cluster, 0), released);
+    }
     for member in 0..MEMBERS {
         replace(&mut cluster, member, &Build::Current);
         // A batch would stop the members that are not upgraded yet.
         cluster.client(0, CONTENDED).write_contended().await;
     }
-    let current = formats(&cluster, 0);
-    if current.parts["store"] == store_format {
-        println!("rolling one member back");
-        replace(&mut cluster, 0, &release);
-        assert_eq!(formats(&cluster, 0), released);
-        replace(&mut cluster, 0, &Build::Current);
-    } else {
-        cluster.stop(0);
-        assert_eq!(cluster.refusal(0, &release), Some(EXIT_OTHER_RELEASE.into()));
-        cluster.start(0, &Build::Current);
-        cluster.wait_until_ready(0);
-        load();
+    for member in 0..MEMBERS {
+        wait_until("the volume has recorded the cluster's level", TIMEOUT, || {
+            let identity = cluster.identity(member);
+            (identity["formatVersion"] == 2)
+                .then_some(())
+                .ok_or(identity.to_string())
+        })
+        .unwrap();
     }
+    let current = formats(&cluster, 0);
+    assert_eq!(current.oldest_reader, "0.2.0");
+    cluster.stop(0);
+    assert_eq!(cluster.refusal(0, &release), Some(EXIT_OTHER_RELEASE.into()));
+    cluster.start(0, &Build::Current);
+    cluster.wait_until_ready(0);
+
+    println!("adding a member of the release");
+    cluster.start(MEMBERS, &release);
+    cluster.add_learner(MEMBERS);
+    load();
+    assert_eq!(cluster.identity(MEMBERS)["clusterId"], json!(null));
+    assert_eq!(cluster.get(0, "/v1/tenants")["isUpgraded"], true);
+    cluster.stop(MEMBERS);
+    cluster.start(MEMBERS, &Build::Current);
+    cluster.join(MEMBERS);
     assert_sound(workload);
 
     assert_eq!(cluster.shards(), shards);
