@@ -41,7 +41,7 @@ pub(crate) const OPERATOR: &str = "operator";
 /// The name of the continuous backup.
 pub(crate) const FOLLOWER: &str = "follower";
 const FOLLOWER_PORT: u16 = 2382;
-const ADMIN_PORT: u16 = 2381;
+pub(crate) const ADMIN_PORT: u16 = 2381;
 const OPERATOR_PORT: u16 = 8080;
 const TICK: Duration = Duration::from_millis(80);
 

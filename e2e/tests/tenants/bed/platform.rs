@@ -19,8 +19,8 @@ use tokio::runtime::{Handle, Runtime};
 
 use super::network;
 
-/// The last release whose tenants have no UID.
-const EARLIER_RELEASE: &str = "d7ef0d03";
+/// The latest release.
+const EARLIER_RELEASE: &str = "90313641";
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 6443);
 const FLAGS: [&str; 2] = [
     // Each needs a controller.

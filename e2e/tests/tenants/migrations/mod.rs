@@ -38,7 +38,7 @@ fn plan(seed: u64, length: usize) -> Plan {
     }
 }
 
-fn await_object(site: &Site, kind: &str, name: &str, holds: impl Fn(&Value) -> bool) -> Object {
+pub(crate) fn await_object(site: &Site, kind: &str, name: &str, holds: impl Fn(&Value) -> bool) -> Object {
     eventually(&format!("{kind} {name} is as expected"), || {
         let object = site.api.get(kind, name).ok_or("it is absent")?;
         if holds(&object) {
@@ -55,7 +55,7 @@ fn await_reason(site: &Site, kind: &str, name: &str, reason: &str) -> Object {
     })
 }
 
-fn remove(site: &Site, kind: &str, name: &str) {
+pub(crate) fn remove(site: &Site, kind: &str, name: &str) {
     eventually(&format!("{kind} {name} is gone"), || {
         site.api
             .get(kind, name)
@@ -64,7 +64,7 @@ fn remove(site: &Site, kind: &str, name: &str) {
     });
 }
 
-fn cluster(site: &Site, plan: &Plan, name: &str) -> Value {
+pub(crate) fn cluster(site: &Site, plan: &Plan, name: &str) -> Value {
     let spec = json!({
         "members": plan.members, "version": site.platform.current.version,
         "storage": {"size": "1Gi"}, "tls": {"mode": if plan.has_tls { "Auto" } else { "Disabled" }},
@@ -73,7 +73,7 @@ fn cluster(site: &Site, plan: &Plan, name: &str) -> Value {
 }
 
 /// Runs a story in a site whose first cluster is declared.
-fn in_site(platform: &Arc<Platform>, plan: &Plan, story: impl FnOnce(&Site)) -> Result<(), String> {
+pub(crate) fn in_site(platform: &Arc<Platform>, plan: &Plan, story: impl FnOnce(&Site)) -> Result<(), String> {
     let folder = platform.folder.join(&plan.name);
     let mut bed = Bed::start(platform, &folder, plan.name.clone(), PAIR_HOSTS);
     bed.site.install(Some(&platform.current));
