@@ -8,6 +8,8 @@ export interface Options {
   maxBytes?: number;
   /** Milliseconds after which the cache asks whether it has everything; 30,000 if not given. */
   refresh?: number;
+  /** Accepts keys and values that are not UTF-8. Their bytes from 128 on become the lone surrogates U+DC80 to U+DCFF. */
+  escapeBytes?: boolean;
   /** Headers of each request, such as `{ authorization: token }`, or a function that returns them. */
   headers?: Record<string, string> | (() => Record<string, string> | Promise<Record<string, string>>);
 }

@@ -55,13 +55,13 @@ const aborted = signal => new Promise((_, reject) => signal.addEventListener('ab
 
 /** Lists a prefix, and follows its changes until the cache is closed. `cache.d.ts` has the options. */
 export async function open(options, platform) {
-  const { endpoint, prefix = '', maxBytes = MAX_BYTES, refresh = REFRESH, headers = {} } = options;
+  const { endpoint, prefix = '', maxBytes = MAX_BYTES, refresh = REFRESH, headers = {}, escapeBytes } = options;
   if (!(maxBytes > 0)) throw new RangeError(`maxBytes is ${maxBytes}, and must be a number of bytes`);
   if (!(refresh > 0 && refresh <= TIMER_MAX)) throw new RangeError(`refresh is ${refresh}, and must be 1 to ${TIMER_MAX} milliseconds`);
   const { fetch, now, monotonic, random, after } = { ...PLATFORM, ...platform };
   const charsMax = charsMaxOf(maxBytes);
   const listeners = new Set();
-  let state = begin(prefix, maxBytes);
+  let state = begin(prefix, maxBytes, escapeBytes);
   /** The error for the user. A list that follows a failure has succeeded only with its last page. */
   let error = null;
   let isClosed = false;

@@ -28,13 +28,16 @@ const PAUSES = [250, 30_000];
 /** The code of gRPC for a revision that is compacted, or lies in the future. */
 const OUT_OF_RANGE = 11;
 
-const UTF8 = new TextDecoder('utf-8', { ignoreBOM: true });
+const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** A prefix of which nothing is known. `written` has the revision of each key, by its base64: as text, two keys may be the same. */
+/** With `escapeBytes`, a byte from 128 on is added to this. Valid UTF-8 never decodes to such lone surrogates. */
+const ESCAPES = 0xdc00;
+
+/** A prefix of which nothing is known. `written` has the revision of each key, by its base64. */
 const NOTHING = { entries: new Map(), written: new Map(), bytes: 0, revision: 0 };
 
 /** The state of a cache that has asked nothing yet. */
-export function begin(prefix, maxBytes) {
+export function begin(prefix, maxBytes, escapeBytes = false) {
   // For the gateway, a range from the zero byte to the zero byte is all keys. UTF-8 has no byte 255, so the last byte of a
   // prefix has a successor.
   const first = prefix ? String.fromCharCode(...new TextEncoder().encode(prefix)) : '\0';
@@ -42,6 +45,7 @@ export function begin(prefix, maxBytes) {
   return listAgain({
     range: { key: btoa(first), range_end: btoa(end) },
     maxBytes,
+    escapeBytes,
     held: NOTHING,
     /** When nothing was missing in what is held. */
     asOf: -Infinity,
@@ -113,6 +117,11 @@ function tooLarge(state) {
   return failed(listAgain(state), `the prefix needs more than ${state.maxBytes} bytes: raise maxBytes or name a longer prefix`);
 }
 
+function notText(state, key) {
+  const shown = atob(key).replace(/[^ -[\]-~]/g, char => `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`);
+  return failed(listAgain(state), `the key "${shown}" or its value is not UTF-8: change it, name a longer prefix, or set escapeBytes`);
+}
+
 /** How long to wait after a failure, in milliseconds. `random` is from 0 to 1, so that not all clients come back at once. */
 export function pause({ failures }, random) {
   const [first, longest] = PAUSES;
@@ -133,7 +142,8 @@ function takePage(state, { header, kvs = [], more }, asked) {
   const isFirst = state.draft.revision === 0;
   // All pages are of the revision of the first one.
   const found = isFirst ? present(header, asked) : state.present;
-  const draft = change({ ...state.draft, revision: found.revision }, kvs.map(kv => ({ kv })));
+  const draft = change({ ...state.draft, revision: found.revision }, kvs.map(kv => ({ kv })), state.escapeBytes);
+  if (draft.undecodable) return notText(state, draft.undecodable);
   if (draft.bytes > state.maxBytes) return tooLarge(state);
   const next = { ...state, present: found };
   if (!more) return hold({ ...next, step: 'watch' }, draft);
@@ -166,24 +176,25 @@ function takeNews(state, { header, created, canceled, compact_revision: compacte
   if (created) return header.cluster_id === state.present.cluster ? hold(state, held) : replaced(state);
   const next = { ...state, failures: 0 };
   if (!events) return hold(next, { ...held, revision: Math.max(held.revision, Number(header.revision)) });
-  const draft = change(state.draft ?? held, events);
+  const draft = change(state.draft ?? held, events, state.escapeBytes);
+  if (draft.undecodable) return notText(state, draft.undecodable);
   if (draft.bytes > state.maxBytes) return tooLarge(state);
   return fragment ? { ...next, draft } : hold(next, { ...draft, revision: Number(events.at(-1).kv.mod_revision) });
 }
 
-/** What is held after some events. */
-function change(held, events) {
+/** What is held after some events, or the first key among them that is `undecodable`. */
+function change(held, events, escapeBytes) {
   const entries = new Map(held.entries);
   const written = new Map(held.written);
   let { bytes } = held;
   for (const { type, kv } of events) {
-    const key = text(kv.key);
+    const [key, value] = [text(kv.key, escapeBytes), text(kv.value ?? '', escapeBytes)];
+    if (key === null || value === null) return { undecodable: kv.key };
     if (entries.has(key)) bytes -= size(key, entries.get(key));
     if (type === 'DELETE') {
       entries.delete(key);
       written.delete(kv.key);
     } else {
-      const value = text(kv.value ?? '');
       entries.set(key, value);
       written.set(kv.key, Number(kv.mod_revision));
       bytes += size(key, value);
@@ -196,10 +207,16 @@ function size(key, value) {
   return ENTRY_BYTES + CHAR_BYTES * (key.length + value.length);
 }
 
-function text(base64) {
+/** `null` if the bytes are not UTF-8, and are not to be escaped. */
+function text(base64, escapeBytes) {
   const binary = atob(base64);
   // Most text is ASCII, and that is the same in UTF-8.
-  return /[\x80-\xff]/.test(binary) ? UTF8.decode(Uint8Array.from(binary, char => char.charCodeAt(0))) : binary;
+  if (!/[\x80-\xff]/.test(binary)) return binary;
+  try {
+    return UTF8.decode(Uint8Array.from(binary, char => char.charCodeAt(0)));
+  } catch {
+    return escapeBytes ? binary.replace(/[\x80-\xff]/g, char => String.fromCharCode(ESCAPES + char.charCodeAt(0))) : null;
+  }
 }
 
 /** The keys whose values differ between two maps, with the new values. That of a deleted key is undefined. */

@@ -205,3 +205,26 @@ test('a check notices a keyspace that was made again and has a higher revision',
   }
   assert.equal(after({ header: at(5) }, timeIsUp, { header: at(9) }).step, 'watch');
 });
+
+const bytes = binary => Buffer.from(binary, 'latin1');
+
+test('a key or value that is not UTF-8 is named, and what is held stays whole', () => {
+  const listed = after(page(5, [[bytes('f/\xfe'), '1'], [bytes('f/\xff'), '2']]));
+  assert.deepEqual([listed.held.revision, listed.held.entries.size], [0, 0]);
+  assert.match(listed.error, /^the key "f\/\\xfe" or its value is not UTF-8/);
+
+  for (const [event, shown] of [[put(bytes('f/\\\xff'), '3', 6), 'f/\\x5c\\xff'], [put('f/a', bytes('\xc3'), 6), 'f/a']]) {
+    const watching = after(...LISTED, CREATED, news({ events: [put('f/b', 'later', 6), event] }));
+    assert.deepEqual([watching.held.revision, [...watching.held.entries]], [5, [['f/a', '1'], ['f/b', '2']]]);
+    assert.ok(watching.error.startsWith(`the key "${shown}" `), watching.error);
+    const mended = take(again(watching), page(8, [['f/a', '\ufffd']]), 9);
+    assert.deepEqual([mended.error, [...mended.held.entries]], [null, [['f/a', '\ufffd']]]);
+  }
+});
+
+test('escaped bytes keep all keys apart', () => {
+  const keys = [bytes('f/\xfe'), bytes('f/\xff'), 'f/\xff', 'f/\ufffd'];
+  const { held, error } = take(begin('f/', 2 * MAX_BYTES, true), page(5, keys.map(key => [key, bytes('a\x80')])), 1);
+  assert.deepEqual([error, [...held.entries.keys()]], [null, ['f/\udcfe', 'f/\udcff', 'f/\xff', 'f/\ufffd']]);
+  assert.equal(held.entries.get('f/\udcfe'), 'a\udc80');
+});

@@ -47,7 +47,7 @@ async function begin() {
   const options = { endpoint: find('key-endpoint').value.replace(/\/$/, ''), prefix: find('key-prefix').value };
   write(find('key-note'), 'Reading …', 'quiet');
   try {
-    stop = show(await open({ ...options, headers: token ? { authorization: token } : {} }));
+    stop = show(await open({ ...options, escapeBytes: true, headers: token ? { authorization: token } : {} }));
   } catch (error) {
     const advice = `The port must be on 127.0.0.1 or localhost, and the member needs --cors ${location.origin}.`;
     write(find('key-note'), `${error.message}. ${advice}`, 'bad');
