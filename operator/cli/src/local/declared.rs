@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use kube::{Resource, ResourceExt};
 
 use super::layout::ClusterKey;
+use super::unsupported;
 use crate::manifest::{self, Object};
 use crate::view::shards::declared_shards;
 
@@ -38,7 +39,23 @@ pub(crate) struct Change {
 const MAX_LAYOUTS: usize = 64;
 
 /// Returns all clusters after `objects` were applied, or every complaint. It applies all objects or none.
-pub(crate) fn apply(mut all: All, objects: Vec<Object>, now: &Time) -> Result<(All, Vec<Change>), Vec<String>> {
+pub(crate) fn apply(all: All, objects: Vec<Object>, now: &Time) -> Result<(All, Vec<Change>), Vec<String>> {
+    let refusals = |object: &Object| {
+        let found = match object {
+            Object::Cluster(cluster) => unsupported::of_cluster(cluster),
+            Object::Layout(layout) => unsupported::of_layout(layout),
+        };
+        Vec::from_iter(found.iter().map(|refusal| format!("{}: {refusal}", object.reference())))
+    };
+    let complaints: Vec<String> = objects.iter().flat_map(refusals).collect();
+    if complaints.is_empty() {
+        store(all, objects, now)
+    } else {
+        Err(complaints)
+    }
+}
+
+fn store(mut all: All, objects: Vec<Object>, now: &Time) -> Result<(All, Vec<Change>), Vec<String>> {
     let mut changes = Vec::new();
     let mut complaints = Vec::new();
     // Clusters first, because a file may have a layout before its cluster.
@@ -66,14 +83,7 @@ pub(crate) fn apply(mut all: All, objects: Vec<Object>, now: &Time) -> Result<(A
     }
 }
 
-/// Ignoring the field would serve an empty keyspace.
-fn refuse_restore(source: Option<&althing_crds::RestoreSource>) -> Result<(), Vec<String>> {
-    let refusal = "spec.restoreFrom needs Kubernetes; leave it out, and run `althing restore`";
-    source.map_or(Ok(()), |_| Err(vec![refusal.to_owned()]))
-}
-
 fn apply_cluster(all: &mut All, new: RaftCluster, now: &Time) -> Result<(ClusterKey, String), Vec<String>> {
-    refuse_restore(new.spec.restore_from.as_ref())?;
     let key = key_of(&new);
     let Some(declared) = all.get_mut(&key) else {
         let mut cluster = new;
@@ -110,7 +120,6 @@ fn apply_cluster(all: &mut All, new: RaftCluster, now: &Time) -> Result<(Cluster
 }
 
 fn apply_layout(all: &mut All, new: ShardLayout, now: &Time) -> Result<(ClusterKey, String), Vec<String>> {
-    refuse_restore(new.spec.restore_from.as_ref())?;
     let name = new.name_any();
     let namespace = new.namespace().unwrap_or_default();
     let key = ClusterKey::new(namespace.clone(), new.spec.cluster_ref.name.clone());
@@ -229,9 +238,9 @@ pub(crate) fn to_yaml(declared: &Declared) -> Result<String, String> {
     Ok(text)
 }
 
-/// Parses `desired.yaml`.
+/// Parses `desired.yaml`. An earlier release may have stored unsupported fields; a layout with one is not ready.
 pub(crate) fn from_yaml(path: &str, text: &str, namespace: &str, now: &Time) -> Result<All, Vec<String>> {
-    apply(All::new(), manifest::parse(path, text, namespace)?, now).map(|(all, _)| all)
+    store(All::new(), manifest::parse(path, text, namespace)?, now).map(|(all, _)| all)
 }
 
 #[cfg(test)]

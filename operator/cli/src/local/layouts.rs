@@ -25,6 +25,7 @@ use super::action::{Ask, leader};
 use super::declared::Declared;
 use super::layout::{ClusterKey, MemberKey};
 use super::shared::{Shared, is_free};
+use super::unsupported;
 use crate::error::Error;
 use crate::view::hosts;
 use crate::view::paint::Tone;
@@ -240,6 +241,12 @@ impl Round<'_> {
             layout: self.layout.clone(),
             ..observed
         };
+        let ignored = unsupported::of_layout(raw).into_iter().next();
+        let refused = refused.or(ignored.map(|message| Obstacle {
+            reason: Reason::Refused.word(),
+            message,
+            stuck: true,
+        }));
         let mut assessment = assess_layout(&layout, &observed, &self.conditions, &planned, refused.as_ref());
         // The members share an address, so one of them serves the port, and the others take over when it stops.
         let unserved = layout.port.filter(|_| assessment.is_ready()).and_then(|port| {

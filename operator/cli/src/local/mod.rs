@@ -1,7 +1,7 @@
 //! Clusters on this machine: the same YAML and the same planner as in Kubernetes, with processes for pods and folders
 //! for volumes.
 //!
-//! Pure: `layout`, `ports`, `restarts`, `declared`, `node_args`, `action`, `status`. The other modules do the IO.
+//! Pure: `layout`, `ports`, `restarts`, `declared`, `node_args`, `action`, `status`, `unsupported`. The other modules do the IO.
 
 mod action;
 mod ask;
@@ -22,5 +22,6 @@ mod shared;
 mod standing;
 mod status;
 pub(crate) mod supervisor;
+mod unsupported;
 mod volume;
 mod worker;
