@@ -76,9 +76,9 @@ pub(crate) fn layout_of<'a>(
     layouts.iter().find(has_keyspace).ok_or_else(missing).map(Some)
 }
 
-/// The environment for a cluster on this machine, or for the keyspace of a layout.
-pub(crate) fn on_this_machine(cluster: &RaftCluster, layout: Option<&ShardLayout>) -> Result<String, Error> {
-    let addresses: Vec<&str> = match layout {
+/// Where clients reach a cluster on this machine, or the keyspace of a layout.
+pub(crate) fn local_addresses<'a>(cluster: &'a RaftCluster, layout: Option<&'a ShardLayout>) -> Vec<&'a str> {
+    match layout {
         Some(layout) => {
             let endpoint = layout.status.as_ref().and_then(|status| status.endpoint.as_deref());
             endpoint.into_iter().flat_map(|list| list.split(',')).collect()
@@ -87,7 +87,12 @@ pub(crate) fn on_this_machine(cluster: &RaftCluster, layout: Option<&ShardLayout
             let members = cluster.status.iter().flat_map(|status| &status.members);
             members.filter_map(|member| member.node.as_deref()).collect()
         }
-    };
+    }
+}
+
+/// The environment for these addresses.
+pub(crate) fn on_this_machine(cluster: &RaftCluster, layout: Option<&ShardLayout>) -> Result<String, Error> {
+    let addresses = local_addresses(cluster, layout);
     if addresses.is_empty() {
         return Err(Error::NoMember(cluster.name_any()));
     }

@@ -174,9 +174,15 @@ pub(crate) enum Error {
     #[error(
         "`kv` reaches clusters on this machine, and addresses\n  \
          start a cluster here with `althing up FILE`; for one in Kubernetes, evaluate what `althing connect NAME` prints, \
-         and call `kubectl althing kv` without --cluster, --keyspace, --namespace and --context"
+         and call `kv` without --cluster, --keyspace, --namespace and --context"
     )]
     KeysInKubernetes,
+    /// The command cannot follow `connect`; the text says what to do.
+    #[error(
+        "this shell is connected to a keyspace by ETCDCTL_ENDPOINTS, and the command might reach another\n  \
+         {0}; or unset the variable"
+    )]
+    Connected(&'static str),
     /// `sql` was called for Kubernetes, where only pods reach the members.
     #[error(
         "`sql` finds the members of clusters on this machine only\n  \
@@ -279,7 +285,6 @@ pub(crate) enum Error {
     #[error("{0}")]
     Data(String),
     /// It was called for Kubernetes, where only pods reach the members.
-    #[cfg(feature = "backup")]
     #[error(
         "this command finds the members of clusters on this machine only\n  \
          for a cluster in Kubernetes, name them with --endpoint, and to load keys also with --admin (docs/operate/backup.md)"

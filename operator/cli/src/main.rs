@@ -24,6 +24,7 @@ mod args;
 #[cfg(feature = "backup")]
 mod backup;
 mod connect;
+mod connection;
 #[cfg(feature = "kubernetes")]
 mod day_two;
 mod error;

@@ -9,8 +9,9 @@ use althing_crds::latest::ShardLayout;
 use clap::{CommandFactory, FromArgMatches};
 use kube::ResourceExt;
 
-use crate::args::{Cli, Command, DeleteKind, Kind, Kv, Place, Scale, Up, deleted};
+use crate::args::{Cli, Command, DeleteKind, Kind, Place, Scale, Up, deleted};
 use crate::connect;
+use crate::connection;
 #[cfg(feature = "kubernetes")]
 use crate::day_two;
 use crate::error::Error;
@@ -133,7 +134,10 @@ fn facts(place: &Place, plugin: bool) -> Facts {
 }
 
 async fn dispatch(cli: Cli, plugin: bool) -> Result<(), Error> {
-    let Cli { place, command } = cli;
+    let Cli { place, mut command } = cli;
+    if let Command::Kv(args) = &mut command {
+        connection::follow(args, &place, plugin).await?;
+    }
     match command {
         Command::Up(up) => return start(&place, &up).await,
         Command::Completion { shell } => return complete(shell),
@@ -152,6 +156,13 @@ async fn dispatch(cli: Cli, plugin: bool) -> Result<(), Error> {
             return kv::run(&server, args.output, args.action).await;
         }
         Command::Sql(args) if sql::names_members(&args.arguments) => return Err(sql::start(&args.arguments, &[])),
+        Command::Sql(args) if !connection::endpoints().is_empty() => {
+            // `althing-sql` reads the variable itself.
+            return Err(match args.cluster {
+                Some(_) => Error::Connected("leave out --cluster"),
+                None => sql::start(&args.arguments, &[]),
+            });
+        }
         Command::Apply { .. }
         | Command::Get { .. }
         | Command::Status { .. }
@@ -171,11 +182,6 @@ async fn dispatch(cli: Cli, plugin: bool) -> Result<(), Error> {
         (Command::Down, _) => Target::Local(facts.dir.clone()),
         (_, target) => target?,
     };
-    if matches!(target, Target::Kube { .. })
-        && let Command::Kv(args) = command
-    {
-        return kv::run(&connected(&args, &place, plugin)?, args.output, args.action).await;
-    }
     match target {
         Target::Local(dir) if matches!(command, Command::Down) && !facts.supervisor => {
             let ended = supervisor::end_left_running(&dir).await?;
@@ -192,25 +198,13 @@ async fn dispatch(cli: Cli, plugin: bool) -> Result<(), Error> {
             Err(no_supervisor(dir, guessed))
         }
         Target::Local(dir) => Supervised::new(dir, place.namespace.as_deref())?.run(command).await,
+        Target::Kube { .. } if matches!(command, Command::Kv(_)) => Err(Error::KeysInKubernetes),
         Target::Kube { .. } if matches!(command, Command::Sql(_)) => Err(Error::SqlInKubernetes),
         Target::Kube { context } => in_kubernetes(context.as_deref(), place.namespace.as_deref(), command).await,
     }
 }
 
-/// The members that `connect` has chosen. Flags that choose too might mean others, and are refused.
-fn connected(args: &Kv, place: &Place, plugin: bool) -> Result<kv::Server, Error> {
-    let choices = [&args.cluster, &args.keyspace, &place.namespace, &place.context];
-    let endpoints = std::env::var("ETCDCTL_ENDPOINTS").unwrap_or_default();
-    // Where Kubernetes is only a guess, the variable may be meant for some etcd.
-    if !(plugin || place.kube) || endpoints.is_empty() || choices.iter().any(|choice| choice.is_some()) {
-        return Err(Error::KeysInKubernetes);
-    }
-    let server = kv::Server::at(endpoints.split(',').map(str::to_owned).collect());
-    Ok(server.with(args.credentials.clone()))
-}
-
 /// The namespace that is meant on this machine, with its clusters and layouts.
-#[cfg(feature = "backup")]
 pub(crate) async fn on_this_machine(
     place: &Place,
     plugin: bool,

@@ -10,9 +10,8 @@ use crate::local::node_binary::installed;
 use crate::local::ports::admin_beside;
 
 const PROGRAM: &str = "althing-sql";
-/// Its flag for the addresses of members, and etcdctl's variable for the same.
+/// Its flag for the addresses of members.
 const FLAG: &str = "--endpoint";
-const VARIABLE: &str = "ETCDCTL_ENDPOINTS";
 /// Its flag for their admin ports, which know the revisions of times.
 const ADMIN_FLAG: &str = "--admin";
 /// Its flag for backups, which need no members.
@@ -24,7 +23,7 @@ pub(crate) fn names_members(arguments: &[OsString]) -> bool {
         let argument = argument.to_string_lossy();
         [FLAG, BACKUP_FLAG].contains(&argument.split('=').next().unwrap_or_default())
     };
-    std::env::var_os(VARIABLE).is_some() || arguments.iter().any(is_flag)
+    arguments.iter().any(is_flag)
 }
 
 /// The flags that name these members of this machine.

@@ -207,6 +207,8 @@ impl Calls {
             "; check the prefix, and whether the login may read all of it"
         } else if status.code() == Code::PermissionDenied {
             "; a user with the role root may read everything"
+        } else if self.is_unheard_of(status) {
+            "; check that --keyspace names the keyspace of this address"
         } else if status.code() == Code::ResourceExhausted {
             match self.platform_token {
                 Some(_) => "; the member is overloaded",

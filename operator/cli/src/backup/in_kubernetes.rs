@@ -57,8 +57,14 @@ pub(super) fn check_place(data: &Data) -> Result<(), Error> {
 /// Runs a command that `may_concern` Kubernetes.
 pub(super) async fn run(data: Data, kubernetes: &Kubernetes) -> Result<(), Error> {
     match data {
-        Data::Backup(args) => backup(&args, kubernetes).await,
-        Data::Restore(args) => restore(&args, kubernetes).await,
+        Data::Backup(args) => {
+            super::connected::require_keyspace(&args.members, args.all_keyspaces)?;
+            backup(&args, kubernetes).await
+        }
+        Data::Restore(args) => {
+            super::connected::require_keyspace(&args.members, args.all_keyspaces)?;
+            restore(&args, kubernetes).await
+        }
         Data::Import(_) | Data::Migrate(_) | Data::Export(_) => Err(Error::DataInKubernetes),
     }
 }

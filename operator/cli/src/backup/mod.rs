@@ -2,6 +2,7 @@
 //! machine reaches. `althing-backup` does the work.
 
 pub(crate) mod args;
+mod connected;
 mod destination;
 mod failure;
 mod folders;
@@ -35,7 +36,7 @@ use args::Data;
 pub(crate) use reach::tls;
 
 /// Runs a command. `plugin`: as `kubectl althing`, which means the clusters of Kubernetes.
-pub(crate) async fn run(data: Data, place: &common::Place, plugin: bool) -> Result<(), Error> {
+pub(crate) async fn run(mut data: Data, place: &common::Place, plugin: bool) -> Result<(), Error> {
     #[cfg(feature = "kubernetes")]
     if in_kubernetes::may_concern(&data)
         && let Some(kubernetes) = crate::run::kubernetes_if_meant(place, plugin).await?
@@ -45,6 +46,7 @@ pub(crate) async fn run(data: Data, place: &common::Place, plugin: bool) -> Resu
     #[cfg(feature = "kubernetes")]
     in_kubernetes::check_place(&data)?;
     let here = reach::Here { place, plugin };
+    connected::follow(&mut data, here).await?;
     let stages = stages::Stages::default();
     let ended = match data {
         Data::Backup(args) => save::backup(args, here).await,

@@ -50,6 +50,8 @@ pub(super) struct Reach {
     /// URLs of admin ports.
     admins: Vec<String>,
     pub(super) keyspace: String,
+    /// Whether members refuse to serve any other. Otherwise `keyspace` only stands for what the address leads to.
+    pub(super) is_named: bool,
     /// The host name that chooses the keyspace; without it, the address chooses.
     host: Option<String>,
     certificates: Certificates,
@@ -144,6 +146,7 @@ impl Reach {
             admins,
             admin_pool: Arc::default(),
             as_admin: false,
+            is_named: members.keyspace.is_some(),
             host: Some(keyspace.clone()).filter(|keyspace| keyspace != DEFAULT_KEYSPACE),
             keyspace,
             certificates: Certificates::read(
@@ -162,6 +165,7 @@ impl Reach {
             admin_pool: Arc::default(),
             as_admin: false,
             keyspace: DEFAULT_KEYSPACE.to_owned(),
+            is_named: false,
             host: None,
             certificates: Certificates::read([&login.from_cacert, &login.from_cert, &login.from_key], server_name)?,
             user: login.from_user.clone(),
@@ -173,6 +177,7 @@ impl Reach {
         Reach {
             as_admin: true,
             keyspace: name.to_owned(),
+            is_named: true,
             host: (name != DEFAULT_KEYSPACE).then(|| name.to_owned()),
             ..self.clone()
         }
@@ -193,7 +198,11 @@ impl Reach {
 
     /// The id of the keyspace at the client ports, if it tells that at once.
     pub(super) async fn answering_keyspace(&self) -> Option<u32> {
-        let asked = async { self.source().await.ok()?.answering_keyspace().await };
+        let unnamed = Reach {
+            is_named: false,
+            ..self.clone()
+        };
+        let asked = async { unnamed.source().await.ok()?.answering_keyspace().await };
         tokio::time::timeout(OPTIONAL_TIMEOUT, asked).await.ok()?
     }
 
@@ -218,10 +227,9 @@ impl Reach {
         let mut source = EtcdSource::new(channel, address.to_owned());
         let members = self.admin_ports()?;
         let _ = tokio::time::timeout(OPTIONAL_TIMEOUT, source.exempt(&members)).await;
-        let source = match &self.host {
-            Some(keyspace) => source.of_keyspace(keyspace)?,
-            None => source,
-        };
+        if self.is_named {
+            source = source.of_keyspace(&self.keyspace)?;
+        }
         if self.as_admin {
             match source.clone().with_admin(members, self.keyspace.clone()).await {
                 Ok(source) => return Ok(source),
@@ -311,6 +319,7 @@ QQClzaJAGn/ZaoEAIhhqmHcePsrwX47knmp/p3pDV8NL+kkqj15WA2uMQ7CTdRqd
                 admins: Vec::new(),
                 admin_pool: Arc::default(),
                 keyspace: String::new(),
+                is_named: false,
                 host: None,
                 user: None,
                 certificates: Certificates::read([&Some(file.path().to_owned()), &None, &None], None).unwrap(),

@@ -93,7 +93,9 @@ pub(super) async fn backup(args: Backup, here: Here<'_>) -> Result<(), Failure> 
             "--all-keyspaces lists them at the admin ports, and reads them at the client ports\n  name both: --admin and --endpoint",
         ));
     }
-    let reach = Reach::of(&args.members, here, Purpose::Read).await?;
+    let mut reach = Reach::of(&args.members, here, Purpose::Read).await?;
+    // A tenant's port must not fill the backups of `default`.
+    reach.is_named |= name == reach.keyspace;
     if !args.all_keyspaces && args.members.keyspace.is_none() {
         super::warn_of_left_out(&reach.keyspace, reach.keyspaces().await);
     }
@@ -594,9 +596,11 @@ pub(super) async fn export(args: Export, here: Here<'_>) -> Result<(), Error> {
     drop(Snapshot::open(&part.display().to_string(), whole)?);
     std::fs::rename(&part, &args.file).map_err(Error::file("write", &args.file))?;
     drop(meter);
-    let (name, file) = (&reach.keyspace, args.file.display().to_string());
+    let name = (reach.is_named || args.members.endpoint.is_empty()).then_some(reach.keyspace.as_str());
+    let file = args.file.display().to_string();
     let sentence = format!(
-        "{name} is saved to {file} ({})\n  make an etcd from it with: etcdutl snapshot restore {} --data-dir DIR",
+        "{} is saved to {file} ({})\n  make an etcd from it with: etcdutl snapshot restore {} --data-dir DIR",
+        name.unwrap_or("the keyspace of that endpoint"),
         HumanBytes(saved.bytes),
         quoted(&file)
     );

@@ -1,0 +1,98 @@
+//! The keyspace that `althing connect` has chosen for a shell. A command that reads or writes keys follows it, or refuses.
+//!
+//! Only etcdctl's variable says which one it is, so that both programs always mean the same keys.
+
+use std::collections::BTreeSet;
+
+use althing_crds::RaftCluster;
+use althing_crds::latest::ShardLayout;
+use althing_crds::names::DEFAULT_KEYSPACE;
+use kube::ResourceExt;
+
+use crate::args::{Kv, Place};
+use crate::connect;
+use crate::error::Error;
+use crate::run;
+
+/// What `ETCDCTL_ENDPOINTS` leads to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Connection {
+    endpoints: Vec<String>,
+    /// The cluster and the keyspace, if they are on this machine.
+    local: Option<(String, String)>,
+    /// Whether flags choose a folder, a context or a namespace, which the endpoints may not belong to.
+    names_place: bool,
+}
+
+/// The addresses in the shell's `ETCDCTL_ENDPOINTS`; none if it is not connected.
+pub(crate) fn endpoints() -> Vec<String> {
+    let list = std::env::var_os("ETCDCTL_ENDPOINTS").unwrap_or_default();
+    let list = list.to_string_lossy();
+    let endpoints = list.split(',').map(str::trim).filter(|endpoint| !endpoint.is_empty());
+    endpoints.map(str::to_owned).collect()
+}
+
+/// The cluster and the keyspace that `connect` prints these endpoints for, or did before members came or went.
+fn find(endpoints: &[String], clusters: &[RaftCluster], layouts: &[ShardLayout]) -> Option<(String, String)> {
+    let is_listed = |address: &&str| {
+        let mut endpoints = endpoints.iter();
+        endpoints.any(|endpoint| endpoint.strip_prefix("http://").unwrap_or(endpoint) == *address)
+    };
+    let mut found = BTreeSet::new();
+    for cluster in clusters {
+        let own = layouts.iter().filter(|one| one.cluster_name() == cluster.name_any());
+        for layout in own.map(Some).chain([None]) {
+            if connect::local_addresses(cluster, layout).iter().any(is_listed) {
+                let keyspace = layout.map_or(DEFAULT_KEYSPACE, |layout| layout.spec.keyspace.as_str());
+                found.insert((cluster.name_any(), keyspace.to_owned()));
+            }
+        }
+    }
+    found.pop_first().filter(|_| found.is_empty())
+}
+
+impl Connection {
+    /// `None` if the shell is not connected.
+    pub(crate) async fn of_shell(place: &Place, plugin: bool) -> Option<Self> {
+        let endpoints = Some(endpoints()).filter(|endpoints| !endpoints.is_empty())?;
+        let declared = run::on_this_machine(place, plugin).await.ok();
+        Some(Self {
+            local: declared.and_then(|(_, clusters, layouts)| find(&endpoints, &clusters, &layouts)),
+            endpoints,
+            names_place: place.local || place.dir.is_some() || place.context.is_some() || place.namespace.is_some(),
+        })
+    }
+
+    /// Fills in what `--cluster` and `--keyspace` leave out. Returns the endpoints to use instead, if they lead elsewhere and no flag chooses.
+    pub(crate) fn complete(
+        &self,
+        cluster: &mut Option<String>,
+        keyspace: &mut Option<String>,
+    ) -> Result<Vec<String>, Error> {
+        let is_meant = |(name, _): &&(String, String)| cluster.as_ref().is_none_or(|cluster| cluster == name);
+        if let Some((name, chosen)) = self.local.as_ref().filter(is_meant) {
+            *cluster = Some(name.clone());
+            if keyspace.is_none() && chosen != DEFAULT_KEYSPACE {
+                *keyspace = Some(chosen.clone());
+            }
+            return Ok(Vec::new());
+        }
+        match (cluster.is_some() || self.names_place, keyspace.is_some()) {
+            (false, false) => Ok(self.endpoints.clone()),
+            (true, true) => Ok(Vec::new()),
+            (true, false) | (false, true) => Err(Error::Connected(
+                "leave out the flags that choose a cluster or keyspace, or name both --cluster and --keyspace",
+            )),
+        }
+    }
+}
+
+/// Directs `kv` to the shell's keyspace, unless it names endpoints.
+pub(crate) async fn follow(kv: &mut Kv, place: &Place, plugin: bool) -> Result<(), Error> {
+    if kv.endpoint.is_empty()
+        && let Some(connection) = Connection::of_shell(place, plugin).await
+    {
+        kv.endpoint = connection.complete(&mut kv.cluster, &mut kv.keyspace)?;
+    }
+    Ok(())
+}
