@@ -99,6 +99,6 @@ podAnnotations: {}  # extra pod annotations
 podLabels: {}  # extra pod labels
 nodeSelector: {}  # labels that a node must have
 tolerations: []  # tolerated taints
-affinity: {}           # empty: members prefer different nodes
+affinity: {}  # node and pod affinity; members also prefer different nodes
 topologySpreadConstraints: []  # spreading over zones or nodes
 priorityClassName: ""  # priority class of the pods

@@ -182,18 +182,14 @@ spec:
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints: {{- toYaml . | nindent 8 }}
       {{- end }}
-      affinity:
-        {{- with .Values.affinity }}
-        {{- toYaml . | nindent 8 }}
-        {{- else }}
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "standalone.selector" . | nindent 20 }}
-        {{- end }}
+      {{- $affinity := deepCopy (.Values.affinity | default dict) }}
+      {{- $apart := $affinity.podAntiAffinity | default dict }}
+      {{- $members := dict "matchLabels" (include "standalone.selector" . | fromYaml) }}
+      {{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $members) }}
+      {{- $preferred := "preferredDuringSchedulingIgnoredDuringExecution" }}
+      {{- $terms := get $apart $preferred | default list }}
+      {{- $_ := set $apart $preferred (append $terms $term | uniq) }}
+      affinity: {{- toYaml (set $affinity "podAntiAffinity" $apart) | nindent 8 }}
   {{- with .Values.persistence }}
   {{- if .enabled }}
   volumeClaimTemplates:

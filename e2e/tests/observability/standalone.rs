@@ -52,6 +52,20 @@ fn an_application_gets_an_etcd_with_the_names_that_it_knows() {
 
 #[test]
 #[ignore = "needs Helm: cargo xtask setup"]
+fn members_prefer_different_nodes_also_with_an_affinity_of_the_user() {
+    let preferred = "preferredDuringSchedulingIgnoredDuringExecution";
+    let own = ["nodeAffinity", "podAntiAffinity"].map(|kind| format!("affinity.{kind}.{preferred}[0].weight=7"));
+    let objects = render(&[&own[0], &own[1]]).unwrap();
+    let affinity = &pod(&objects)["affinity"];
+    assert_eq!(affinity["nodeAffinity"][preferred], json!([{"weight": 7}]));
+    let plain = render(&[]).unwrap();
+    let apart = &pod(&plain)["affinity"]["podAntiAffinity"][preferred][0];
+    assert_eq!(apart["podAffinityTerm"]["topologyKey"], "kubernetes.io/hostname");
+    assert_eq!(affinity["podAntiAffinity"][preferred], json!([{"weight": 7}, apart]));
+}
+
+#[test]
+#[ignore = "needs Helm: cargo xtask setup"]
 fn three_members_know_each_other_and_are_evicted_one_at_a_time() {
     let objects = render(&["replicaCount=3"]).unwrap();
     let members = [0, 1, 2]
