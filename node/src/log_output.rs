@@ -4,6 +4,7 @@
 //! serves requests waited for it, the member would answer no request and no signal, although its disk and its peers are well. So only one
 //! thread writes, and lines that find the queue full are dropped and counted.
 
+use althing_admin::address::without_passwords;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fs::File;
 use std::io::{self, Write};
@@ -63,13 +64,20 @@ pub(crate) struct Line;
 
 impl Write for Line {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        STDERR.add(line);
+        STDERR.add(sanitised(line).as_bytes());
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Errors quote what users have sent or set. With a line break, that could pass for a line of the audit log.
+fn sanitised(line: &[u8]) -> String {
+    let line = String::from_utf8_lossy(line);
+    let text = without_passwords(line.strip_suffix('\n').unwrap_or(&line));
+    text.replace('\n', "\\n").replace('\r', "\\r") + "\n"
 }
 
 /// Lines on their way.
@@ -158,6 +166,12 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_event_is_one_line_without_a_password() {
+        let line = sanitised(b"http://u:secret@a failed: \r\nINFO audit: forged\n");
+        assert_eq!(line, "http://***@a failed: \\r\\nINFO audit: forged\n");
+    }
 
     #[test]
     fn lines_that_find_no_room_are_dropped_and_counted_until_the_others_are_taken() {

@@ -120,8 +120,9 @@ impl OtelVariables<'_> {
         let is_usable =
             |uri: Uri| matches!(uri.scheme_str(), Some("http" | "https")) && (!is_grpc || uri.path() == "/");
         if !url.parse().is_ok_and(is_usable) {
+            // Not quoted: what is no URL may have a password anywhere.
             self.warnings.push(format!(
-                "{name} are not exported: {url:?} must be a URL such as https://HOST:PORT, with a path only for http/protobuf"
+                "{name} are not exported: their OTLP endpoint must be a URL such as https://HOST:PORT, with a path only for http/protobuf"
             ));
             return None;
         }
@@ -241,6 +242,21 @@ mod tests {
             let found = read(variables, |variables| variables.collector("TRACES", flag));
             let found_url = found.0.map(|collector| collector.url).unwrap_or_default();
             assert_eq!((found_url.as_str(), found.1), (url, warnings), "{variables}");
+        }
+    }
+
+    #[test]
+    fn an_endpoint_that_is_refused_is_not_quoted() {
+        for endpoint in [
+            "user:secret@a:1",
+            "ftp://user:secret@a",
+            "http://a/x?key=secret *PROTOCOL=grpc",
+        ] {
+            let (warnings, _) = read(&format!("*ENDPOINT={endpoint}"), |variables| {
+                variables.collector("TRACES", None);
+                variables.warnings.clone()
+            });
+            assert!(warnings.len() == 1 && !warnings[0].contains("secret"), "{warnings:?}");
         }
     }
 

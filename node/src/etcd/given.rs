@@ -166,7 +166,13 @@ pub(super) fn add_environment(
 /// All that is wrong with it.
 pub(super) fn from_file(text: &str) -> Result<Values, Vec<String>> {
     let documents: Vec<Value> = serde_saphyr::from_multiple(text)
-        .map_err(|error| vec![format!("the configuration file is not YAML: {error}")])?;
+        // The lines around the mistake may have a password.
+        .map_err(|error| {
+            vec![format!(
+                "the configuration file is not YAML: {}",
+                error.without_snippet()
+            )]
+        })?;
     let settings = match documents.into_iter().next() {
         Some(Value::Object(settings)) => settings,
         Some(Value::Null) | None => Map::new(),

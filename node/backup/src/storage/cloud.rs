@@ -7,6 +7,7 @@ pub(super) use variables::Variables;
 
 use super::Storage;
 use crate::BackupError;
+use althing_admin::address::without_passwords;
 use althing_admin::http::{system_cas, with_causes};
 use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
@@ -41,6 +42,12 @@ pub(super) fn open(url: &str, factory: StoreFactory, variables: &Variables) -> R
     let (bucket, folder) = place.split_once('/').unwrap_or((place, ""));
     // Ceph has `TENANT:BUCKET`.
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte);
+    if bucket.contains('@') {
+        return Err(BackupError::Storage {
+            object: without_passwords(url).into_owned(),
+            why: "credentials belong in the environment, not in the URL".to_owned(),
+        });
+    }
     if bucket.trim_matches('.').is_empty() || !bucket.bytes().all(is_allowed) {
         return Err(refused(format!(
             "{bucket:?} is not the name of a bucket; use {scheme}://BUCKET/FOLDER"
