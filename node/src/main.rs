@@ -1,11 +1,13 @@
 //! `althing-node`: one member of a replicated, etcd-compatible key-value database. Under the name `etcd` or `althing-etcd` it takes etcd's flags.
 
+use althing_admin::address::without_passwords;
 use althing_node::config::{Config, ConfigError, RunArgs};
 use althing_node::etcd::{self, Launch, TakeoverCheckArgs};
 use althing_node::node::{Node, raise_descriptor_limit};
 use althing_node::storage::formats::formats;
 use althing_node::storage::identity::{self, Given};
 use althing_node::storage::inspect::{inspect, render};
+use althing_node::storage::permissions::close_new_files;
 use althing_node::telemetry::{Telemetry, flush_log};
 use althing_raft::ids::MemberId;
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -170,6 +172,7 @@ fn restore(args: &RestoreArgs) -> ExitCode {
 }
 
 fn main() -> ExitCode {
+    close_new_files();
     let mut arguments = std::env::args_os();
     if etcd::is_meant(arguments.next().as_deref()) {
         let arguments: Vec<String> = arguments
@@ -207,7 +210,7 @@ fn main() -> ExitCode {
         } => match settings(&args) {
             Ok(config) => run(config, None, Duration::from_secs(shutdown_delay_max_seconds)),
             Err(error) => {
-                eprintln!("althing-node: {error}");
+                eprintln!("althing-node: {}", without_passwords(&error.to_string()));
                 ExitCode::FAILURE
             }
         },
@@ -223,7 +226,7 @@ fn run_as_etcd(arguments: &[String]) -> ExitCode {
         }
         Ok(etcd::Start::Run(launch)) => run(launch.config.clone(), Some(&*launch), Duration::ZERO),
         Err(error) => {
-            eprintln!("etcd: {error}");
+            eprintln!("etcd: {}", without_passwords(&error.to_string()));
             ExitCode::FAILURE
         }
     }

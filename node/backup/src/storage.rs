@@ -36,6 +36,7 @@ const READ_BYTES_MAX: u64 = 128 << 20;
 /// The mode of a keyspace's local folder. Backups have all values and the hashes of passwords, so other users stay out.
 /// The group does not: in Kubernetes, the next Job may be another user with the same `fsGroup`.
 const FOLDER_MODE: u32 = 0o770;
+const OTHERS: u32 = 0o007;
 /// The bit by which a folder hands its group on to new files, as a volume with an `fsGroup` does.
 const SETGID: u32 = 0o2000;
 
@@ -297,7 +298,7 @@ impl Storage {
         Ok(newest.map(|newest| u64::try_from(newest).unwrap_or(0)))
     }
 
-    /// Makes the local folder of an object's keyspace, closed to other users. A folder that exists stays as it is.
+    /// Makes the local folder of an object's keyspace, closed to other users. One that exists is closed to them too.
     fn make_folder(&self, object: &Path) -> io::Result<()> {
         let (Some(local), Some(keyspace)) = (&self.local, object.parts().next()) else {
             return Ok(());
@@ -305,7 +306,17 @@ impl Storage {
         let name: &str = keyspace.as_ref();
         let folder = local.join(name);
         match DirBuilder::new().mode(FOLDER_MODE).create(&folder) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                let mode = folder.metadata()?.permissions().mode();
+                if mode & OTHERS != 0 {
+                    // Only its owner may, and the new files are closed in any case.
+                    drop(std::fs::set_permissions(
+                        &folder,
+                        Permissions::from_mode(mode & !OTHERS),
+                    ));
+                }
+                return Ok(());
+            }
             made => made?,
         }
         // The umask may have taken from the group. A file system without modes refuses this, and can have backups too.

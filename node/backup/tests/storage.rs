@@ -112,7 +112,7 @@ async fn a_folder_keeps_backups_and_leaves_no_empty_folders() {
 }
 
 #[tokio::test]
-async fn a_new_folder_of_a_keyspace_is_closed_to_other_users_and_one_that_exists_stays_as_it_is() {
+async fn the_folder_of_a_keyspace_is_closed_to_other_users_also_if_it_exists() {
     let folder = tempfile::tempdir().unwrap();
     // As a volume with an `fsGroup`.
     fs::set_permissions(folder.path(), Permissions::from_mode(0o2775)).unwrap();
@@ -130,7 +130,13 @@ async fn a_new_folder_of_a_keyspace_is_closed_to_other_users_and_one_that_exists
 
     fs::set_permissions(folder.path().join("orders"), Permissions::from_mode(0o755)).unwrap();
     write(&storage, &full).await;
-    assert_eq!(mode("orders"), 0o755);
+    assert_eq!(mode("orders"), 0o750);
+}
+
+#[test]
+fn credentials_in_a_url_are_refused_and_not_quoted() {
+    let error = Storage::open("s3://KEY:secret@bucket/folder").unwrap_err().to_string();
+    assert!(error.contains("environment") && !error.contains("secret"), "{error}");
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! A port that is a Unix socket: a file, for programs on the same machine.
 //!
-//! Contract: as in etcd, the file has the permissions that the process's umask leaves, and goes with the port. A process that is killed leaves
+//! Contract: as in etcd, the file has the permissions that the inherited umask leaves, and goes with the port. A process that is killed leaves
 //! it behind, so the next one replaces it. The socket of a process that still listens, and any other file, stay as they are.
 
+use crate::storage::permissions;
 use std::fs;
 use std::io;
 use std::os::unix::fs::FileTypeExt;
@@ -40,10 +41,12 @@ impl UnixPort {
             }
             bound => bound?,
         };
-        Ok(Self {
+        let port = Self {
             _file: SocketFile(path.to_owned()),
             listener,
-        })
+        };
+        permissions::open_socket(path)?;
+        Ok(port)
     }
 
     /// The next connection.

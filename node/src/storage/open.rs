@@ -5,6 +5,7 @@ use crate::storage::error::VolumeError;
 use crate::storage::identity::{self, Claim, Identity};
 use crate::storage::lost_entries;
 use crate::storage::meta_migration;
+use crate::storage::permissions;
 use crate::storage::recovery;
 use crate::storage::shard_recovery;
 use crate::storage::volume::Volume;
@@ -17,6 +18,7 @@ use althing_admin::volume::IDENTITY_FILE;
 pub(crate) fn open(config: &Config) -> Result<(Identity, Volume), VolumeError> {
     // The lock first: another process may be writing.
     let claim = Claim::take(&config.data_dir, &config.name)?;
+    permissions::close_existing(&config.data_dir);
     let mut volume = Volume::open_with_room(config)?;
     // An id is drawn for an empty volume only: a log belongs to the member that made promises by it.
     if !claim.is_known() && volume.holds_data() || !claim.has_cluster() && volume.outlived_birth() {
