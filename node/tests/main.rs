@@ -6,6 +6,7 @@
 )]
 
 mod admin_page;
+mod audit;
 mod auth;
 mod backups;
 mod bad_input;
@@ -33,6 +34,7 @@ mod memory_limit;
 mod one;
 mod otlp;
 mod peers;
+mod permissions;
 mod ports;
 mod power_cut;
 mod recovery_manual;

@@ -266,6 +266,12 @@ impl Gate {
         client.identity(&auth).map(|_| ()).map_err(access_refused)
     }
 
+    /// The user that a request shows to be, if authentication is on.
+    pub(crate) fn user(&self, headers: &HeaderMap, extensions: &Extensions) -> Option<String> {
+        let (auth, client) = (self.keyspace.guard().ok()??, self.client(headers, extensions));
+        Some(client.identity(&auth).ok()?.user.clone())
+    }
+
     fn client(&self, headers: &HeaderMap, extensions: &Extensions) -> Client {
         Client {
             keyspace: Arc::clone(&self.keyspace),

@@ -12,6 +12,7 @@
 mod access;
 mod admission;
 mod arrival;
+pub mod audit;
 mod authority;
 mod client_certificate;
 mod clients;

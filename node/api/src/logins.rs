@@ -341,7 +341,7 @@ impl Logins {
         if !known && !self.guesses().may_try(&guesser, self.now()) {
             return Err(later("too many wrong passwords for this user"));
         }
-        let (settings, auth, user) = (self.settings.clone(), Arc::clone(auth), name.clone());
+        let (settings, auth, user) = (self.settings.clone(), Arc::clone(auth), name);
         let work = move || {
             let is_right = bcrypt::verify(password, &hash).unwrap_or(false);
             // Here, because some signatures take a millisecond.
@@ -351,7 +351,6 @@ impl Logins {
             if !known {
                 self.guesses().wrong(guesser, self.now());
             }
-            tracing::info!(user = name, "a client gave a wrong password");
             return Err(failed());
         };
         if !known {

@@ -1,5 +1,6 @@
 //! The user root of a cluster that no person sets up: its members add the user and switch authentication on.
 
+use crate::audit::{AuditOutcome, calls};
 use crate::errors::status_of;
 use crate::keyspace::{AuthCommand, AuthState, Consistency, Identity, Keyspace};
 use crate::logins::{LoginSettings, Logins, later, new_secret};
@@ -87,10 +88,14 @@ impl RootUser {
                 },
                 Some(Missing::Authentication) => AuthCommand::Enable { secret: new_secret()? },
             };
+            let record = calls::change_of_root(self.logins.keyspace(), &command);
             let changed = keyspace.change_users(Some(&by), command).await;
             if let Err(refusal) = changed.map_err(|error| status_of(&error))? {
                 // Another member may have been faster. The next look shows it.
                 tracing::debug!(%refusal, "the user root stays as it is");
+                record.discard();
+            } else {
+                record.end(AuditOutcome::Ok, None);
             }
         }
         Err(later("the users change all the time"))

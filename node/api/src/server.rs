@@ -2,6 +2,7 @@
 
 use crate::access::Gate;
 use crate::admission::{Entered, Metered, PlatformRequest, Strangers, pause, turn};
+use crate::audit::calls::refused_certificate;
 use crate::authority::AnyAuthority;
 use crate::client_certificate::CommonName;
 use crate::clients::Clients;
@@ -283,14 +284,18 @@ impl hyper::service::Service<Request<Incoming>> for ConnectionService {
             if !unary::is_grpc(request.headers()) {
                 self.port_service.control().note_stream(false);
             }
-            if let Some(address) = self.port_service.address() {
-                request.extensions_mut().insert(address);
-            }
             if called(&request) == "etcdserverpb.Cluster/MemberList"
                 && let Some(url) = self.port_service.url_of(&request)
             {
                 request.extensions_mut().insert(url);
             }
+        }
+        // For the audit log too, where a range or a put appears only for its certificate.
+        let is_frequent = matches!(request.uri().path(), "/etcdserverpb.KV/Range" | "/etcdserverpb.KV/Put");
+        if let Some(address) = self.port_service.address()
+            && (!is_frequent || self.port_service.common_name().is_some())
+        {
+            request.extensions_mut().insert(address);
         }
         // For web pages, see `origins`.
         if let Some(certificate) = self.port_service.certificate()
@@ -493,6 +498,9 @@ impl ClientServer {
         is_admitted: bool,
     ) -> <Self as hyper::service::Service<Request<Incoming>>>::Future {
         if let Err(refused) = self.0.gate.check_keyspace(&request) {
+            if refused.code() == Code::PermissionDenied {
+                refused_certificate(&self.0.gate, &request, &refused);
+            }
             return self.turn_away(request, &refused);
         }
         let login = self.check_login(&request);

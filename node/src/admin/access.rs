@@ -23,6 +23,7 @@ use axum::http::{Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::serve::IncomingStream;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// What the caller at the other end of a connection shows.
@@ -32,6 +33,7 @@ pub(super) struct Caller {
     pub(super) certificate: Option<ClientCertificate>,
     /// Only at the admin port.
     pub(super) admin: Option<AdminCaller>,
+    pub(super) address: IpAddr,
 }
 
 /// Who calls the admin port.

@@ -2,6 +2,7 @@
 
 mod access;
 mod activity;
+mod audit;
 mod conditions;
 mod disruption;
 mod error;
@@ -123,6 +124,7 @@ fn access_rules(context: &Context) -> AccessRules {
 
 fn router(context: Context) -> Router {
     let access = from_fn_with_state(Arc::new(access_rules(&context)), access::check);
+    let audit = from_fn_with_state(context.clone(), audit::record);
     Router::new()
         .route(paths::BOOTSTRAP, post(members::bootstrap))
         .route(paths::RECOVERY, post(recovery::recover))
@@ -195,4 +197,5 @@ fn router(context: Context) -> Router {
         .route_layer(from_fn_with_state(context.tracer.clone(), trace::join))
         .with_state(context)
         .layer(access)
+        .layer(audit)
 }

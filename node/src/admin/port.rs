@@ -42,6 +42,7 @@ impl Listener for Admins {
             caller: Caller {
                 certificate: socket.certificate(),
                 admin: socket.admin_caller(),
+                address: from.ip(),
             },
             socket: Some(SlotStream::new(socket, place, Arc::default())),
             visit,

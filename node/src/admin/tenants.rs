@@ -1,6 +1,7 @@
 //! Tenants, their deletion, and orders: `althing_admin::tenants` has the contract.
 
 use super::Context;
+use super::audit::PurgeAudit;
 use super::error::{ApiError, conducted, refuse};
 use super::layout::{check_leads, no_map_yet};
 use crate::clock::wall_seconds;
@@ -87,15 +88,18 @@ impl Context {
         compute: &(dyn Fn(TenantMap<'_>) -> Result<TenantChange, TenantError> + Sync),
     ) -> Result<UpdatedMap, ApiError> {
         check_leads(self)?;
-        let cluster = self.cluster();
-        let updated = self.scheduler.update_tenants(move |state, rows| {
+        let (cluster, purges) = (self.cluster(), PurgeAudit::default());
+        let updated = self.scheduler.update_tenants(|state, rows| {
             if state.version == 0 {
                 // The first map names what was there before it. An earlier change would give the first shard's number out again.
                 return Err(no_map_yet());
             }
-            Ok(compute(TenantMap::new(state, rows, cluster))?)
+            let map = TenantMap::new(state, rows, cluster);
+            purges.before(map);
+            Ok(compute(map)?)
         });
         let (state, rows) = updated.await.map_err(|error| conducted(&error))??;
+        purges.after(TenantMap::new(&state, &rows, cluster));
         Ok(UpdatedMap { state, rows, cluster })
     }
 }
@@ -253,7 +257,6 @@ pub(super) async fn undelete_tenant(
     Path(uid): Path<String>,
 ) -> Result<Json<TenantInfo>, ApiError> {
     let updated = context.update(&|map| map.undelete(&uid)).await?;
-    tracing::info!(uid, "a tenant is brought back");
     let map = updated.tenants();
     Ok(Json(info(map, map.find(&uid)?)))
 }

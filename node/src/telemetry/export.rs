@@ -5,6 +5,7 @@ use crate::log_output;
 use crate::telemetry::etcd_lines::EtcdLines;
 use crate::telemetry::metrics::{Metrics, Outcome, Proposal, Shard};
 use crate::telemetry::tracer::Tracer;
+use althing_api::audit;
 use althing_otlp::{Exporters, MetricExporter};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -69,7 +70,7 @@ impl Telemetry {
             .log_filter
             .parse()
             .unwrap_or_else(|_| Targets::new().with_default(LevelFilter::INFO));
-        let filter = filter.and(Sparing::filter());
+        let filter = with_audit(filter).and(Sparing::filter());
         log_output::start().map_err(TelemetryError::LogThread)?;
         let log = tracing_subscriber::fmt::layer().with_writer(|| log_output::Line);
         let log: Box<dyn Layer<Registry> + Send + Sync> = match config.log_format {
@@ -104,10 +105,17 @@ impl Telemetry {
         for warning in exporters.warnings {
             tracing::warn!("{warning}");
         }
+        let mut tasks = JoinSet::new();
+        tasks.spawn(async {
+            loop {
+                tokio::time::sleep(audit::WINDOW).await;
+                audit::end_window();
+            }
+        });
         Ok(Self {
             tracer: Tracer::new(exporters.traces),
             metrics: Mutex::new(exporters.metrics.map(|exporter| (exporter, Handle::current()))),
-            tasks: Mutex::default(),
+            tasks: Mutex::new(tasks),
         })
     }
 
@@ -141,10 +149,19 @@ impl Telemetry {
 
     /// Sends what waits; bounded by the exporters' own timeouts.
     pub fn stop(self) {
+        audit::end_window();
         if let Some(tracer) = self.tracer.active() {
             tracer.exporter.stop();
         }
     }
+}
+
+/// A quieter level does not end the audit log; only its name in the filter does.
+fn with_audit(filter: Targets) -> Targets {
+    if filter.iter().any(|(target, _)| target == audit::TARGET) {
+        return filter;
+    }
+    filter.with_target(audit::TARGET, LevelFilter::INFO)
 }
 
 /// A page with the two sums over all shards that only OTLP has.
@@ -217,6 +234,12 @@ impl Sparing {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_audit_log_is_on_unless_the_filter_names_it() {
+        let is_on = |filter: &str| with_audit(filter.parse().unwrap()).would_enable(audit::TARGET, &Level::INFO);
+        assert_eq!(["info", "error", "info,audit=off"].map(is_on), [true, true, false]);
+    }
 
     #[test]
     fn only_an_address_in_kubernetes_names_a_cluster() {

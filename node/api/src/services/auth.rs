@@ -1,6 +1,7 @@
 //! `etcdserverpb.Auth`: users, roles, and what they may do.
 
 use crate::access::{Gate, token};
+use crate::audit::{AuditRecord, calls};
 use crate::errors::{auth_refused, status_of};
 use crate::keyspace::{AuthCommand, AuthError, AuthState, Consistency, Keyspace};
 use crate::logins::{Login, changed, given_hash, new_secret, undecided};
@@ -25,14 +26,75 @@ impl AuthService {
         Self { gate }
     }
 
+    fn audit<M>(&self, request: &Request<M>, action: &'static str) -> AuditRecord {
+        calls::change_of_users(&self.gate, request, action)
+    }
+
     /// Makes a change, if the client may. Returns the header of the answer.
     async fn change<M>(
         &self,
+        record: AuditRecord,
         request: Request<M>,
         command: impl FnOnce(M) -> AuthCommand,
     ) -> Result<Option<pb::ResponseHeader>, Status> {
+        let work = async {
+            let (keyspace, request) = self.gate.admit(request)?;
+            change(&*keyspace, command(request)).await
+        };
+        record.around(work).await
+    }
+
+    async fn add_user(&self, request: Request<pb::AuthUserAddRequest>) -> Result<Option<pb::ResponseHeader>, Status> {
         let (keyspace, request) = self.gate.admit(request)?;
-        change(&*keyspace, command(request)).await
+        let add = |password| AuthCommand::AddUser {
+            name: request.name.clone(),
+            password,
+        };
+        check_change(&*keyspace, &add(None)).await?;
+        let password = if request.options.is_some_and(|options| options.no_password) {
+            None
+        } else {
+            Some(self.gate.logins().hash(request.password).await?)
+        };
+        change(&*keyspace, add(password)).await
+    }
+
+    async fn change_password(
+        &self,
+        request: Request<pb::AuthUserChangePasswordRequest>,
+    ) -> Result<Option<pb::ResponseHeader>, Status> {
+        let (keyspace, request) = self.gate.admit(request)?;
+        let set = |password| AuthCommand::SetPassword {
+            name: request.name.clone(),
+            password,
+        };
+        check_change(&*keyspace, &set(String::new())).await?;
+        let password = if request.password.is_empty() {
+            given_hash(&request.hashed_password)?
+        } else {
+            self.gate.logins().hash(request.password).await?
+        };
+        change(&*keyspace, set(password)).await
+    }
+
+    async fn grant_permission(
+        &self,
+        request: Request<pb::AuthRoleGrantPermissionRequest>,
+    ) -> Result<Option<pb::ResponseHeader>, Status> {
+        let (keyspace, request) = self.gate.admit(request)?;
+        // Before the client hears what is wrong with the permission.
+        see(&*keyspace, Asked::Administer).await?;
+        let permission = request.perm;
+        let permission = permission.ok_or_else(|| Status::invalid_argument("etcdserver: permission not given"))?;
+        let command = AuthCommand::GrantPermission {
+            role: request.name,
+            grant: grant_of(&permission).map_err(auth_refused)?,
+            keys: PermittedKeys {
+                key: permission.key,
+                range_end: permission.range_end,
+            },
+        };
+        change(&*keyspace, command).await
     }
 }
 
@@ -92,7 +154,8 @@ impl pb::auth_server::Auth for AuthService {
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
         let secret = new_secret()?;
-        let header = self.change(request, |_| AuthCommand::Enable { secret }).await?;
+        let record = self.audit(&request, "auth.enable");
+        let header = self.change(record, request, |_| AuthCommand::Enable { secret }).await?;
         Ok(Response::new(pb::AuthEnableResponse { header }))
     }
 
@@ -100,7 +163,8 @@ impl pb::auth_server::Auth for AuthService {
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        let header = self.change(request, |_| AuthCommand::Disable).await?;
+        let record = self.audit(&request, "auth.disable");
+        let header = self.change(record, request, |_| AuthCommand::Disable).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
@@ -124,15 +188,24 @@ impl pb::auth_server::Auth for AuthService {
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
         let token = token(request.metadata()).map(str::to_owned);
         let address = request.extensions().get::<ClientAddress>().map(|address| address.0);
+        let record = calls::login(&self.gate, &request);
         let (keyspace, request) = self.gate.admit_stranger(request).map_err(undecided)?;
         let auth = users(&*keyspace).await.map_err(undecided)?;
+        // A name that is no user may be a password in the wrong field.
+        let user = auth.users().contains_key(&request.name).then(|| request.name.clone());
         let login = Login {
             name: request.name,
             password: request.password,
             token,
             address,
         };
-        let token = self.gate.logins().log_in(login, &auth).await?;
+        let token = self.gate.logins().log_in(login, &auth).await;
+        if let Err(refusal) = &token
+            && auth.enabled()
+        {
+            record.refuse(user, refusal);
+        }
+        let token = token?;
         Ok(Response::new(pb::AuthenticateResponse {
             header: header(&*keyspace),
             token,
@@ -143,18 +216,8 @@ impl pb::auth_server::Auth for AuthService {
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
-        let (keyspace, request) = self.gate.admit(request)?;
-        let add = |password| AuthCommand::AddUser {
-            name: request.name.clone(),
-            password,
-        };
-        check_change(&*keyspace, &add(None)).await?;
-        let password = if request.options.is_some_and(|options| options.no_password) {
-            None
-        } else {
-            Some(self.gate.logins().hash(request.password).await?)
-        };
-        let header = change(&*keyspace, add(password)).await?;
+        let record = self.audit(&request, "user.add").about(&request.get_ref().name);
+        let header = record.around(self.add_user(request)).await?;
         Ok(Response::new(pb::AuthUserAddResponse { header }))
     }
 
@@ -193,7 +256,8 @@ impl pb::auth_server::Auth for AuthService {
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
         let delete = |request: pb::AuthUserDeleteRequest| AuthCommand::DeleteUser { name: request.name };
-        let header = self.change(request, delete).await?;
+        let record = self.audit(&request, "user.delete").about(&request.get_ref().name);
+        let header = self.change(record, request, delete).await?;
         Ok(Response::new(pb::AuthUserDeleteResponse { header }))
     }
 
@@ -201,18 +265,8 @@ impl pb::auth_server::Auth for AuthService {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
-        let (keyspace, request) = self.gate.admit(request)?;
-        let set = |password| AuthCommand::SetPassword {
-            name: request.name.clone(),
-            password,
-        };
-        check_change(&*keyspace, &set(String::new())).await?;
-        let password = if request.password.is_empty() {
-            given_hash(&request.hashed_password)?
-        } else {
-            self.gate.logins().hash(request.password).await?
-        };
-        let header = change(&*keyspace, set(password)).await?;
+        let record = self.audit(&request, "user.password").about(&request.get_ref().name);
+        let header = record.around(self.change_password(request)).await?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
     }
 
@@ -224,7 +278,11 @@ impl pb::auth_server::Auth for AuthService {
             user: request.user,
             role: request.role,
         };
-        let header = self.change(request, grant).await?;
+        let pb::AuthUserGrantRoleRequest { user, role } = request.get_ref();
+        let record = self
+            .audit(&request, "user.grant")
+            .about(format_args!("user {user:?} role {role:?}"));
+        let header = self.change(record, request, grant).await?;
         Ok(Response::new(pb::AuthUserGrantRoleResponse { header }))
     }
 
@@ -236,7 +294,11 @@ impl pb::auth_server::Auth for AuthService {
             user: request.name,
             role: request.role,
         };
-        let header = self.change(request, revoke).await?;
+        let pb::AuthUserRevokeRoleRequest { name, role } = request.get_ref();
+        let record = self
+            .audit(&request, "user.revoke")
+            .about(format_args!("user {name:?} role {role:?}"));
+        let header = self.change(record, request, revoke).await?;
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
@@ -245,7 +307,8 @@ impl pb::auth_server::Auth for AuthService {
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
         let add = |request: pb::AuthRoleAddRequest| AuthCommand::AddRole { name: request.name };
-        let header = self.change(request, add).await?;
+        let record = self.audit(&request, "role.add").about(&request.get_ref().name);
+        let header = self.change(record, request, add).await?;
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
@@ -295,7 +358,8 @@ impl pb::auth_server::Auth for AuthService {
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
         let delete = |request: pb::AuthRoleDeleteRequest| AuthCommand::DeleteRole { name: request.role };
-        let header = self.change(request, delete).await?;
+        let record = self.audit(&request, "role.delete").about(&request.get_ref().role);
+        let header = self.change(record, request, delete).await?;
         Ok(Response::new(pb::AuthRoleDeleteResponse { header }))
     }
 
@@ -303,20 +367,18 @@ impl pb::auth_server::Auth for AuthService {
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
-        let (keyspace, request) = self.gate.admit(request)?;
-        // Before the client hears what is wrong with the permission.
-        see(&*keyspace, Asked::Administer).await?;
-        let permission = request.perm;
-        let permission = permission.ok_or_else(|| Status::invalid_argument("etcdserver: permission not given"))?;
-        let command = AuthCommand::GrantPermission {
-            role: request.name,
-            grant: grant_of(&permission).map_err(auth_refused)?,
-            keys: PermittedKeys {
-                key: permission.key,
-                range_end: permission.range_end,
-            },
-        };
-        let header = change(&*keyspace, command).await?;
+        let pb::AuthRoleGrantPermissionRequest { name, perm } = request.get_ref();
+        let granted = perm.as_ref().map_or_else(String::new, |perm| {
+            format!(
+                "{} {}",
+                perm.perm_type().as_str_name(),
+                calls::keys(&perm.key, &perm.range_end)
+            )
+        });
+        let record = self
+            .audit(&request, "role.grant")
+            .about(format_args!("role {name:?} {granted}"));
+        let header = record.around(self.grant_permission(request)).await?;
         Ok(Response::new(pb::AuthRoleGrantPermissionResponse { header }))
     }
 
@@ -331,7 +393,12 @@ impl pb::auth_server::Auth for AuthService {
                 range_end: request.range_end,
             },
         };
-        let header = self.change(request, revoke).await?;
+        let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request.get_ref();
+        let keys = calls::keys(key, range_end);
+        let record = self
+            .audit(&request, "role.revoke")
+            .about(format_args!("role {role:?} {keys}"));
+        let header = self.change(record, request, revoke).await?;
         Ok(Response::new(pb::AuthRoleRevokePermissionResponse { header }))
     }
 }

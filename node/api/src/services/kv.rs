@@ -4,6 +4,7 @@ use super::chunks::Chunks;
 use super::lost_values::status_with_key;
 use super::stream::Answers;
 use crate::access::{Gate, asks_for_retained};
+use crate::audit::calls;
 use crate::errors::{RequestError, mismatched, status_of};
 use crate::keyspace::{Consistency, Header, Keyspace};
 use crate::pb::etcdserverpb as pb;
@@ -31,6 +32,64 @@ pub(crate) struct KvService {
 impl KvService {
     pub(crate) fn new(gate: Gate, limits: Limits) -> Self {
         Self { gate, limits }
+    }
+
+    async fn run_deletion(
+        &self,
+        request: Request<pb::DeleteRangeRequest>,
+    ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
+        let (keyspace, request) = self.gate.admit(request)?;
+        let size = self.limits.check_size(&request);
+        let delete = parse::delete(request)?;
+        size?;
+        match execute(&*keyspace, &copies, Command::Delete(delete)).await? {
+            (header, OpResult::Delete { deleted, prev }) => {
+                Ok(Response::new(render::delete(render::header(header), deleted, prev)))
+            }
+            (
+                _,
+                OpResult::Range(_)
+                | OpResult::Put { .. }
+                | OpResult::Txn { .. }
+                | OpResult::Compact
+                | OpResult::Lease { .. }
+                | OpResult::Shard(_),
+            ) => Err(mismatched("DeleteRange")),
+        }
+    }
+
+    async fn run_txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+        let copies = ResponseCopies::of(&request);
+        let (keyspace, request) = self.gate.admit(request)?;
+        let limits = self.limits;
+        let (txn, consistency) = if is_nested(&request) {
+            Box::pin(off_thread(move || limits.parse_txn(request))).await?
+        } else {
+            limits.parse_txn(request)?
+        };
+        let (header, result) = if txn.read_only() {
+            let (header, result) = keyspace
+                .read_txn(txn, consistency)
+                .await
+                .map_err(|error| status_of(&error))?;
+            if copies.are_counted() {
+                copies.reserve(result.key_count(), result.bytes()).await?;
+            }
+            (header, result)
+        } else {
+            execute(&*keyspace, &copies, Command::Txn(txn)).await?
+        };
+        let response = match result {
+            OpResult::Txn { succeeded, results } => render::txn(render::header(header), succeeded, results),
+            OpResult::Range(_)
+            | OpResult::Put { .. }
+            | OpResult::Delete { .. }
+            | OpResult::Compact
+            | OpResult::Lease { .. }
+            | OpResult::Shard(_) => None,
+        };
+        response.map(Response::new).ok_or_else(|| mismatched("Txn"))
     }
 }
 
@@ -154,58 +213,21 @@ impl pb::kv_server::Kv for KvService {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let copies = ResponseCopies::of(&request);
-        let (keyspace, request) = self.gate.admit(request)?;
-        let size = self.limits.check_size(&request);
-        let delete = parse::delete(request)?;
-        size?;
-        match execute(&*keyspace, &copies, Command::Delete(delete)).await? {
-            (header, OpResult::Delete { deleted, prev }) => {
-                Ok(Response::new(render::delete(render::header(header), deleted, prev)))
-            }
-            (
-                _,
-                OpResult::Range(_)
-                | OpResult::Put { .. }
-                | OpResult::Txn { .. }
-                | OpResult::Compact
-                | OpResult::Lease { .. }
-                | OpResult::Shard(_),
-            ) => Err(mismatched("DeleteRange")),
+        let record = calls::deletion(&self.gate, &request);
+        let result = self.run_deletion(request).await;
+        if let Some(record) = record {
+            record.end_deletion(&result, |response| response.deleted > 0);
         }
+        result
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let copies = ResponseCopies::of(&request);
-        let (keyspace, request) = self.gate.admit(request)?;
-        let limits = self.limits;
-        let (txn, consistency) = if is_nested(&request) {
-            Box::pin(off_thread(move || limits.parse_txn(request))).await?
-        } else {
-            limits.parse_txn(request)?
-        };
-        let (header, result) = if txn.read_only() {
-            let (header, result) = keyspace
-                .read_txn(txn, consistency)
-                .await
-                .map_err(|error| status_of(&error))?;
-            if copies.are_counted() {
-                copies.reserve(result.key_count(), result.bytes()).await?;
-            }
-            (header, result)
-        } else {
-            execute(&*keyspace, &copies, Command::Txn(txn)).await?
-        };
-        let response = match result {
-            OpResult::Txn { succeeded, results } => render::txn(render::header(header), succeeded, results),
-            OpResult::Range(_)
-            | OpResult::Put { .. }
-            | OpResult::Delete { .. }
-            | OpResult::Compact
-            | OpResult::Lease { .. }
-            | OpResult::Shard(_) => None,
-        };
-        response.map(Response::new).ok_or_else(|| mismatched("Txn"))
+        let record = calls::deletion_in_txn(&self.gate, &request);
+        let result = self.run_txn(request).await;
+        if let Some(record) = record {
+            record.end_deletion(&result, calls::has_deleted);
+        }
+        result
     }
 
     /// `physical` has no effect: the answer always comes after this member has applied the compaction, and the state

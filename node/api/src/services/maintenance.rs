@@ -3,6 +3,7 @@
 use super::snapshot;
 use super::stream::{Answers, closed, until};
 use crate::access::Gate;
+use crate::audit::calls;
 use crate::errors::{status_of, unsupported};
 use crate::keyspace::{Alarm, Consistency, HashQuery, HistoryHash, Keyspace};
 use crate::pb::etcdserverpb as pb;
@@ -174,12 +175,17 @@ impl pb::maintenance_server::Maintenance for MaintenanceService {
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
         let (end, wants_users) = (closed(&request), snapshot::wants_users(request.metadata()));
-        let keyspace = self.gate.admit_to_snapshot(&request)?;
-        if wants_users {
-            return snapshot::users_alone(&*keyspace).await;
-        }
-        check(&*keyspace, Asked::Administer).await?;
-        Ok(Response::new(until(snapshot::answers(keyspace), end)))
+        let record = calls::snapshot(&self.gate, &request).about(if wants_users { "users" } else { "keys and users" });
+        let keyspace = self.gate.admit_to_snapshot(&request);
+        let begin = async {
+            let keyspace = keyspace?;
+            if wants_users {
+                return snapshot::users_alone(&*keyspace).await;
+            }
+            check(&*keyspace, Asked::Administer).await?;
+            Ok(Response::new(until(snapshot::answers(keyspace), end)))
+        };
+        record.around(begin).await
     }
 
     async fn move_leader(

@@ -114,6 +114,14 @@ pub struct LoadRecord {
     pub needs_login: bool,
 }
 
+impl LoadRecord {
+    /// The name that it gets.
+    #[must_use]
+    pub fn keyspace(&self) -> &str {
+        &self.wanted.name
+    }
+}
+
 /// Why a load does not fit.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
