@@ -20,7 +20,7 @@ use althing_api::keyspace::{
 };
 use althing_api::pin_in_place;
 use althing_api::render::ETCD_API_VERSION;
-use althing_api::user_and_keyspace;
+use althing_api::{ClusterCredential, user_and_keyspace};
 use althing_raft::ids::{GroupId, MemberId};
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::local::failed;
@@ -338,9 +338,8 @@ impl Auth for RoutedKeyspace {
         Ok(users)
     }
 
-    /// A member is ready only once a linearizable read in the meta group, which has the users, was answered here.
     fn knows_users(&self) -> bool {
-        self.member.health.has_been_ready() || self.router.knows_users()
+        self.router.knows_users()
     }
 
     fn can_confirm_users(&self) -> bool {
@@ -382,6 +381,20 @@ impl Auth for RoutedKeyspace {
         // A keyspace of an older leader has no row, and no UID that would last.
         let map = self.layer.shard_maps.current();
         map.tenants.get(self.id).is_none_or(|tenant| tenant.has_had(uid))
+    }
+
+    fn admits(&self, credential: ClusterCredential) -> bool {
+        if self.id == KeyspaceId::DEFAULT {
+            return true;
+        }
+        let map = self.layer.shard_maps.current();
+        // The cluster's id is only part of UIDs.
+        let tenants = TenantMap::new(&map.state, &map.tenants, 0);
+        match credential {
+            ClusterCredential::Absent => !tenants.needs_own_certificate(self.id),
+            ClusterCredential::Plain => tenants.admits_cluster_clients(self.id),
+            ClusterCredential::Named => tenants.admits_named_clients(self.id),
+        }
     }
 
     fn certificates_log_in(&self) -> bool {

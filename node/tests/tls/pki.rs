@@ -98,6 +98,14 @@ impl Authority {
         })
     }
 
+    /// For a client without a common name.
+    pub(crate) fn nameless_client(&self) -> Identity {
+        self.sign("nobody", |params| {
+            params.distinguished_name.remove(DnType::CommonName);
+            params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        })
+    }
+
     /// For a client of one tenant.
     pub(crate) fn client_of(&self, user: &str, uid: &str) -> Identity {
         self.sign(user, |params| {

@@ -5,6 +5,9 @@ use super::{Member, alone, greet};
 use crate::support::eventually;
 use crate::support::http1::http_request;
 use althing_admin::tenants::TenantList;
+use althing_api::pb::etcdserverpb::watch_client::WatchClient;
+use althing_api::pb::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
+use futures::StreamExt;
 use serde_json::json;
 
 /// The port that all keyspaces share.
@@ -60,12 +63,16 @@ async fn a_tenants_certificate_opens_its_own_keyspace_and_no_other() {
     declare(&member, &operator, "blue", &blue).await;
     declare(&member, &operator, "green", &green).await;
     let client = |user: &str| Client::new(&[&ours], Some(&ours.client_named(user)));
-    // The cluster's own clients have a certificate for no keyspace in particular.
     for port in [SHARED, BLUE, GREEN] {
-        opens(&member, &client("root"), port).await;
+        opens(&member, &operator, port).await;
     }
 
-    for (user, own) in [("root@blue", BLUE), ("root@green", GREEN), ("root@default", SHARED)] {
+    for (user, own) in [
+        ("root@blue", BLUE),
+        ("root@green", GREEN),
+        ("root@default", SHARED),
+        ("root", SHARED),
+    ] {
         let tenant = client(user);
         // These connections stay, and take none of the places that the clients of the keyspace have.
         let mut strangers = Vec::new();
@@ -83,7 +90,11 @@ async fn a_tenants_certificate_opens_its_own_keyspace_and_no_other() {
     }
 
     // By name, over JSON, and what tells about all keyspaces.
-    let (blue, root) = (client("root@blue"), client("root"));
+    let (blue, root, nameless) = (
+        client("root@blue"),
+        client("root"),
+        Client::new(&[&ours], Some(&ours.nameless_client())),
+    );
     let range = http_request("POST", "/v3/kv/range", r#"{"key":"aw=="}"#);
     let metrics = http_request("GET", "/metrics", "");
     for (client, port, name, request, status) in [
@@ -92,7 +103,11 @@ async fn a_tenants_certificate_opens_its_own_keyspace_and_no_other() {
         (&blue, SHARED, "localhost", &range, "403"),
         (&blue, BLUE, "green", &range, "200"),
         (&blue, BLUE, "blue", &metrics, "403"),
-        (&root, BLUE, "blue", &metrics, "200"),
+        (&root, BLUE, "blue", &metrics, "403"),
+        (&root, SHARED, "blue", &range, "403"),
+        (&nameless, SHARED, "blue", &range, "403"),
+        (&nameless, SHARED, "localhost", &range, "200"),
+        (&operator, SHARED, "blue", &range, "200"),
         (&blue, METRICS, "localhost", &metrics, "403"),
         (&root, METRICS, "localhost", &metrics, "200"),
     ] {
@@ -227,4 +242,71 @@ async fn certificates_of_a_keyspaces_own_authority_open_its_port_and_nothing_els
         }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_admits_the_clusters_certificates_only_for_as_long_as_its_access_says_so() {
+    let [ours, theirs] = ["ours", "theirs"].map(Authority::new);
+    let member = alone(&ours).await;
+    let host = member.host.as_str();
+    let operator = Client::new(&[&ours], Some(&ours.member(host)));
+    let client = |authority: &Authority, user: &str| Client::new(&[&ours], Some(&authority.client_named(user)));
+    let (plain, named, own) = (
+        client(&ours, "root"),
+        client(&ours, "root@blue"),
+        client(&theirs, "app"),
+    );
+    let range = http_request("POST", "/v3/kv/range", r#"{"key":"aw=="}"#).replacen("host: localhost", "host: blue", 1);
+    let set = async |access: serde_json::Value, expected: [bool; 2]| {
+        let blue = json!({"shards": 1, "port": BLUE, "clientAuthorities": theirs.pem(), "access": access});
+        declare(&member, &operator, "blue", &blue.to_string()).await;
+        opens(&member, &own, BLUE).await;
+        for port in [SHARED, BLUE] {
+            for (client, is_admitted) in [&plain, &named].into_iter().zip(expected) {
+                eventually(&format!("{access} holds at port {port}"), || async {
+                    let answer = client.ask(host, port, &range).await;
+                    let is_refused = answer.is_empty() || answer.starts_with("HTTP/1.1 403");
+                    let holds = if is_admitted {
+                        answer.starts_with("HTTP/1.1 200")
+                    } else {
+                        is_refused
+                    };
+                    holds.then_some(()).ok_or(answer)
+                })
+                .await;
+            }
+        }
+        assert!(operator.ask(host, SHARED, &range).await.starts_with("HTTP/1.1 200"));
+    };
+    set(json!(null), [false, true]).await;
+    set(json!({"clusterClients": "Admitted"}), [true, true]).await;
+
+    let create = WatchCreateRequest {
+        key: vec![0].into(),
+        range_end: vec![0].into(),
+        ..WatchCreateRequest::default()
+    };
+    let request = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+    };
+    let mut watches = WatchClient::new(plain.channel_at(host, BLUE).await.unwrap());
+    let requests = futures::stream::iter([request]).chain(futures::stream::pending());
+    let mut updates = watches.watch(requests).await.unwrap().into_inner();
+    assert!(updates.message().await.unwrap().unwrap().created);
+
+    set(json!({"ownAuthoritiesOnly": true}), [false, false]).await;
+    opens(&member, &own, BLUE).await;
+    // The last write is the first that the watch must not show.
+    let revision = |answer: String| {
+        let body: serde_json::Value = serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap();
+        body["header"]["revision"].as_str().unwrap().parse::<i64>().unwrap()
+    };
+    let last = revision(operator.ask(host, SHARED, &range).await);
+    while let Ok(Some(update)) = updates.message().await {
+        let mut written = update.events.iter().filter_map(|event| event.kv.as_ref());
+        assert!(written.all(|kv| kv.mod_revision < last), "{update:?}");
+        if update.canceled {
+            break;
+        }
+    }
 }

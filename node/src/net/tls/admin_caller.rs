@@ -1,4 +1,4 @@
-//! Tells members from readers at the admin port, whose handshake takes the certificates of both.
+//! Tells members from readers at the admin port, and from clients at theirs: these handshakes take the certificates of both.
 
 use crate::net::tls::trust::Trust;
 use rustls::pki_types::{CertificateDer, UnixTime};

@@ -42,10 +42,14 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// What a port with TLS shows, and asks for.
 #[derive(Clone)]
 pub(crate) enum PortTls {
-    /// A port for clients.
-    Clients(Arc<Latest<ForClients>>),
+    /// A port for clients. A member's certificate opens every keyspace there.
+    Clients(Arc<Latest<ForClients>>, Option<Arc<Latest<ForMembers>>>),
     /// The port of one keyspace, which may have authorities of its own for its clients.
-    Keyspace(Arc<Latest<ForClients>>, Arc<KeyspaceClients>),
+    Keyspace(
+        Arc<Latest<ForClients>>,
+        Option<Arc<Latest<ForMembers>>>,
+        Arc<KeyspaceClients>,
+    ),
     /// A port with metrics and checks of health alone.
     Metrics(Arc<Latest<ForClients>>),
     /// The peer port.
@@ -58,10 +62,10 @@ impl PortTls {
     /// The same for the port of one keyspace, if this is a port for clients.
     pub(crate) fn for_keyspace(&self, clients: Arc<KeyspaceClients>) -> Self {
         match self {
-            Self::Clients(latest) | Self::Keyspace(latest, _) | Self::Metrics(latest) => {
-                Self::Keyspace(Arc::clone(latest), clients)
+            Self::Clients(latest, members) | Self::Keyspace(latest, members, _) => {
+                Self::Keyspace(Arc::clone(latest), members.clone(), clients)
             }
-            Self::Peers(_) | Self::Admin(_) => self.clone(),
+            Self::Metrics(_) | Self::Peers(_) | Self::Admin(_) => self.clone(),
         }
     }
 
@@ -71,21 +75,22 @@ impl PortTls {
     /// If rustls refuses its settings.
     pub(super) fn accept(&self, socket: Socket, port: Arc<PortLog>) -> io::Result<TlsSocket> {
         let mut certificate = ClientCertificate::default();
-        let mut admin_caller = None;
+        let members = match self {
+            Self::Clients(_, members) | Self::Keyspace(_, members, _) => members.as_ref(),
+            Self::Admin(members) => Some(members),
+            Self::Metrics(_) | Self::Peers(_) => None,
+        };
+        let admin_caller = members.map(|members| AdminCaller::new(Arc::clone(&members.get().trust)));
         let settings = match self {
-            Self::Clients(latest) => Arc::clone(&latest.get().port),
-            Self::Keyspace(latest, clients) => {
+            Self::Clients(latest, _) => Arc::clone(&latest.get().port),
+            Self::Keyspace(latest, _, clients) => {
                 let (settings, of_keyspace) = clients.settings(&latest.get()).map_err(io::Error::other)?;
                 certificate = of_keyspace;
                 settings
             }
             Self::Metrics(latest) => Arc::clone(&latest.get().metrics),
             Self::Peers(latest) => Arc::clone(&latest.get().port),
-            Self::Admin(latest) => {
-                let latest = latest.get();
-                admin_caller = Some(AdminCaller::new(Arc::clone(&latest.trust)));
-                Arc::clone(&latest.admin)
-            }
+            Self::Admin(latest) => Arc::clone(&latest.get().admin),
         };
         let session = ServerConnection::new(settings).map_err(io::Error::other)?;
         let socket = TlsSocket::new(socket, Session::Server(session), Some(port));
@@ -157,7 +162,7 @@ impl Tls {
 
     /// For a port of clients.
     pub(crate) fn client_port(&self) -> Option<PortTls> {
-        self.clients.clone().map(PortTls::Clients)
+        Some(PortTls::Clients(self.clients.clone()?, self.members.clone()))
     }
 
     /// For a port of metrics.

@@ -14,7 +14,7 @@ use crate::net::port_log::PortLog;
 use crate::net::socket::{DetachedSocket, Socket};
 use crate::net::tls::AdminCaller;
 use crate::net::tls::common_name::Subject;
-use althing_api::ClientCertificate;
+use althing_api::{CertificateKind, ClientCertificate};
 use rustls::Connection as Session;
 use socket2::SockRef;
 use std::io::{self, BufRead, Read, Write};
@@ -136,7 +136,7 @@ impl TlsSocket {
         Self { certificate, ..self }
     }
 
-    /// The same, for a caller of the admin port.
+    /// The same, for a caller that may be a member.
     pub(super) fn with_admin_caller(self, caller: Option<AdminCaller>) -> Self {
         self.shared().admin_caller = caller;
         self
@@ -198,6 +198,9 @@ impl TlsSocket {
                 if let Some([certificate, intermediates @ ..]) = shared.session.peer_certificates() {
                     if let Some(caller) = &shared.admin_caller {
                         caller.has_shown(certificate, intermediates);
+                        if caller.is_member() {
+                            self.certificate.classify(CertificateKind::Member);
+                        }
                     }
                     // One whose name cannot be read has not come this far.
                     let subject = Subject::of(certificate).unwrap_or_default();
