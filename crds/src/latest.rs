@@ -53,13 +53,14 @@ pub struct ShardLayoutSpec {
     #[serde(flatten)]
     pub base: crate::ShardLayoutSpec,
     /// With deletionPolicy Delete: for how long tenantUID can bring the deleted tenant back, up to 90 days. It keeps its name,
-    /// port and disk space meanwhile. Not given: it is purged at once.
+    /// port and disk space meanwhile. Not given: seven days. With 0, it is purged at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 7_776_000))]
     #[x_kube(validation = Rule::new("self >= 0 && self <= 7776000")
         .message("spec.deletionGraceSeconds must be from 0 to 7776000, such as 86400 for a day"))]
     pub deletion_grace_seconds: Option<i32>,
-    /// The only tenant that this layout may change or delete. It brings a deleted one back, and never creates an empty one.
+    /// The only tenant that this layout may change or delete. It brings a deleted one back, adopts one that was given to other
+    /// Secrets, and never creates an empty one.
     #[serde(default, rename = "tenantUID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 27))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{16}-[0-9]{1,10}$')")
@@ -93,10 +94,13 @@ pub struct ShardLayoutStatus {
     /// The users of spec.auth that were applied last. They are deleted if that field is removed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<String>,
+    /// Whether the certificates of the cluster's clients open the keyspace. Absent for default, and until all members run 0.2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admits_cluster_clients: Option<bool>,
     /// Digests of the keyspace's own client CAs.
     #[serde(default, rename = "clientCAs", skip_serializing_if = "Vec::is_empty")]
     pub client_cas: Vec<String>,
-    /// The last removal of one of these CAs.
+    /// The last removal of one of these CAs, or of the cluster's clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revocation: Option<Revocation>,
     /// The RaftCluster to which the tenant has moved last. It counts in place of spec.clusterRef, which may be changed to it.

@@ -65,8 +65,8 @@ pub use raft_recovery::{
 pub use raft_restore::{KeyspaceReplacement, RaftRestore, RaftRestoreSpec};
 pub use restore_source::RestoreSource;
 pub use shard_layout::{
-    ClientCa, ClusterRef, DeletionPolicy, HashPartitioning, KeyspaceLimits, KeyspaceTls, Partitioning,
-    RangePartitioning, ReadMode, ReadResponders, ReadRevisions, Reads, ShardLayout, ShardLayoutSpec,
+    ClientCa, ClusterRef, DeletionPolicy, HashPartitioning, KeyspaceLimits, KeyspaceTls, PORT_NEEDS_KEYSPACE,
+    Partitioning, RangePartitioning, ReadMode, ReadResponders, ReadRevisions, Reads, ShardLayout, ShardLayoutSpec,
 };
 pub use status::{
     KeyspaceSummary, LayoutOperation, MemberStatus, RaftClusterStatus, RejectedImage, ServedMembers, ShardLayoutStatus,

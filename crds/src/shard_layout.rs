@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::status::ShardLayoutStatus;
 
+/// The refusal of a layout that would serve the keys of `default` at a port that is meant for a tenant.
+pub const PORT_NEEDS_KEYSPACE: &str =
+    "spec.port needs spec.keyspace: name the tenant's keyspace, or write `keyspace: default` for the cluster's own";
+
 /// One keyspace of a cluster and how it is split into shards.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[kube(
@@ -62,28 +66,34 @@ use crate::status::ShardLayoutStatus;
         .message("spec.maxShards is more than spec.partitioning.hash.slots: every shard needs a slot; lower spec.maxShards (slots cannot change)"),
     validation = Rule::new("(has(self.partitioning) && has(self.partitioning.hash)) == (has(oldSelf.partitioning) && has(oldSelf.partitioning.hash))")
         .message("spec.partitioning cannot change between range (also: not given) and hash: it says where every key lives; make another ShardLayout with another keyspace and copy the data"),
-    validation = Rule::new("!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || self.keyspace != 'default'")
+    validation = Rule::new("!has(self.deletionPolicy) || self.deletionPolicy == 'Retain' || (has(self.keyspace) && self.keyspace != 'default')")
         .message("spec.deletionPolicy: the keyspace default lives as long as its RaftCluster and cannot be deleted alone; write Retain or leave it out"),
-    validation = Rule::new("!has(self.restoreFrom) || self.keyspace != 'default'")
+    validation = Rule::new("!has(self.restoreFrom) || (has(self.keyspace) && self.keyspace != 'default')")
         .message("spec.restoreFrom: the keyspace default is created with its RaftCluster; write restoreFrom there"),
     validation = Rule::new("!has(self.limits) || !has(self.limits.connections) || has(self.port) || has(self.service)")
         .message("spec.limits.connections counts those to spec.port; give the keyspace a port"),
     validation = Rule::new("!has(self.tls) || !has(self.tls.clientCA) || has(self.port) || has(self.service)")
         .message("spec.tls.clientCA is for the clients of spec.port; give the keyspace a port"),
-    validation = Rule::new("!has(self.service) || self.keyspace != 'default'")
+    validation = Rule::new("!has(self.service) || (has(self.keyspace) && self.keyspace != 'default')")
         .message("spec.service: the keyspace default has the Service of its RaftCluster; name another keyspace"),
-    validation = Rule::new("has(self.service) || !(has(self.deliverTo) || has(self.auth) || (has(self.tls) && has(self.tls.revokedAt)))")
-        .message("spec.deliverTo, spec.auth and spec.tls.revokedAt need a Service; add `service: {}`")
+    validation = Rule::new("has(self.service) || !(has(self.deliverTo) || has(self.auth))")
+        .message("spec.deliverTo and spec.auth need a Service; add `service: {}`"),
+    validation = Rule::new("!has(self.tls) || !has(self.tls.revokedAt) || has(self.service) || (has(self.port) && has(self.keyspace) && self.keyspace != 'default')")
+        .message("spec.tls.revokedAt: only a keyspace other than default, with a port or a Service, has certificates of its own"),
+    validation = Rule::new("!has(self.admitClusterClients) || (has(self.keyspace) && self.keyspace != 'default')")
+        .message("spec.admitClusterClients: the keyspace default always admits them; name another keyspace, or leave it out"),
+    validation = Rule::new("has(self.keyspace) || !has(self.port)").message(PORT_NEEDS_KEYSPACE),
+    validation = Rule::new("(has(self.keyspace) ? self.keyspace : 'default') == (has(oldSelf.keyspace) ? oldSelf.keyspace : 'default')")
+        .message("spec.keyspace cannot change; make another ShardLayout for another keyspace")
 )]
 pub struct ShardLayoutSpec {
     /// The cluster, in the same namespace.
     pub cluster_ref: ClusterRef,
     /// The keyspace: an etcd revision domain of its own. Every cluster has `default`; any other name makes another one. A
-    /// keyspace has one ShardLayout.
+    /// keyspace has one ShardLayout. Not given: default, but a layout with a port or a Service must name it.
     #[serde(default = "default_keyspace")]
-    #[schemars(length(min = 1, max = 40))]
+    #[schemars(length(min = 1, max = 40), transform = without_default)]
     #[x_kube(
-        validation = Rule::new("self == oldSelf").message("spec.keyspace cannot change; make another ShardLayout for another keyspace"),
         validation = Rule::new("size(self) <= 40 && self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')")
             .message("spec.keyspace must be a DNS label of at most 40 characters such as default or audit-eu: small letters, digits and '-', beginning and ending with a letter or digit")
     )]
@@ -113,8 +123,9 @@ pub struct ShardLayoutSpec {
     /// How keys are assigned to shards; by range if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitioning: Option<Partitioning>,
-    /// A port where the members serve this keyspace only; the cluster's Service has it too. Without one, the keyspace is
-    /// reached at the cluster's own port by a host whose first label is the keyspace's name.
+    /// A port where the members serve this keyspace only; the cluster's Service has it too, and the Secret LAYOUT-keyspace has a
+    /// certificate for it. Without one, the keyspace is reached at the cluster's own port by a host whose first label is the
+    /// keyspace's name; see admitClusterClients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1024, max = 65535))]
     #[x_kube(
@@ -127,10 +138,14 @@ pub struct ShardLayoutSpec {
     /// for its clients. It needs no spec.port; `service: {}` is enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<crate::ServiceTemplate>,
-    /// Secrets, also of other namespaces, that get a copy of the endpoint and the client certificate.
+    /// Secrets, also of other namespaces, that get the endpoint and a client certificate each. That of a removed one is revoked.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub deliver_to: Vec<crate::SecretDelivery>,
+    /// Lets the certificates of the cluster's clients, such as that of the Secret CLUSTER-client, open this keyspace too. Not given:
+    /// they are refused, unless the keyspace is older than 0.2 and had no CA of its own; see status.admitsClusterClients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admit_cluster_clients: Option<bool>,
     /// Enables authentication, with exactly these users and roles. It needs TLS. If it is removed, these users are
     /// deleted, and authentication stays on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -155,7 +170,7 @@ pub struct ShardLayoutSpec {
     /// Rate limits and other limits for the keyspace's clients; none if not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<KeyspaceLimits>,
-    /// Client authentication (mTLS) on spec.port; by the cluster's CA if not given.
+    /// Client authentication (mTLS) on the keyspace's port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<KeyspaceTls>,
     /// What becomes of the keyspace when this ShardLayout is deleted.
@@ -180,6 +195,11 @@ fn default_keyspace() -> String {
     crate::names::DEFAULT_KEYSPACE.to_owned()
 }
 
+/// The API server fills in defaults before it checks the rules, which could then not tell an omitted field.
+fn without_default(schema: &mut schemars::Schema) {
+    schema.remove("default");
+}
+
 fn one() -> i32 {
     1
 }
@@ -187,7 +207,7 @@ fn one() -> i32 {
 /// What becomes of a keyspace whose ShardLayout is deleted.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeletionPolicy {
-    /// It stays as it is, with its data, Service and Secret. A ShardLayout of the same keyspace takes it over.
+    /// It stays as it is, with its data, Service and Secret. A ShardLayout of the same keyspace and Secrets takes it over.
     #[default]
     Retain,
     /// It is dropped, with its data, after deletionGraceSeconds.
@@ -298,11 +318,10 @@ pub struct KeyspaceLimits {
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KeyspaceTls {
-    /// The CA of the keyspace's own clients. Its certificates are accepted on spec.port only. Of the cluster's
-    /// certificates, that port then accepts only those for this keyspace.
+    /// The CA of the keyspace's own clients. Its certificates are accepted on spec.port only.
     #[serde(default, rename = "clientCA", skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<ClientCa>,
-    /// Any change revokes the certificates that the operator has issued for spec.service, and issues a new one. Use the current
+    /// Any change revokes the certificates that the operator has issued for this layout, and issues new ones. Use the current
     /// time, such as 2026-01-31T12:00:00Z.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]

@@ -588,6 +588,39 @@ fn authorities_of_a_keyspaces_clients_are_for_its_port() {
 }
 
 #[test]
+fn a_port_needs_a_keyspace_which_the_api_server_does_not_fill_in() {
+    use kube::CustomResourceExt;
+    use kube::core::cel::{Validator, compile_schema};
+    let definition = json!(althing_crds::latest::ShardLayout::crd());
+    let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    assert!(schema["properties"]["spec"]["properties"]["keyspace"]["default"].is_null());
+    let rules = compile_schema(schema);
+    let written = |keyspace: Option<&str>, more: &Value| {
+        let mut raw = json!(layout(|_| {}));
+        let spec = raw["spec"].as_object_mut().expect("fields");
+        spec.remove("keyspace");
+        spec.extend(keyspace.map(|name| ("keyspace".to_owned(), json!(name))));
+        spec.extend(more.as_object().expect("fields").clone());
+        raw
+    };
+    let check = |new: &Value, old| Validator::new().validate_compiled(&rules, new, old);
+    for (more, says) in [
+        (json!({"port": 2479}), "spec.port needs spec.keyspace"),
+        (json!({"service": {}}), "name another keyspace"),
+        (json!({"admitClusterClients": false}), "always admits them"),
+        (json!({"deletionPolicy": "Delete"}), "cannot be deleted alone"),
+    ] {
+        refused(check(&written(None, &more), None), says);
+        check(&written(Some("red"), &more), None).expect("a tenant may");
+    }
+    check(&written(Some("default"), &json!({"port": 2479})), None).expect("as earlier releases have stored it");
+    let [omitted, default, red] = [None, Some("default"), Some("red")].map(|name| written(name, &json!({})));
+    check(&omitted, Some(&default)).expect("the same keyspace");
+    refused(check(&omitted, Some(&red)), "spec.keyspace cannot change");
+    refused(check(&red, Some(&omitted)), "spec.keyspace cannot change");
+}
+
+#[test]
 fn only_keyspaces_beside_the_default_one_can_be_deleted() {
     let policy = |valid: ValidatedLayout| valid.deletion_policy;
     assert_eq!(

@@ -1,7 +1,7 @@
 # A keyspace that is partitioned by a hash. Keys with the same first two segments (/locks/<name>/...) stay in one shard, so
 # no lock spans two shards, and the load is even whatever the names are. Slots and segments cannot change later.
 #
-# It has no port of its own, so clients choose it by name: by a host whose first label is `locks`.
+# In Kubernetes, the Secret locks-keyspace has its address and certificate. With `althing up`, it is at locks.localhost.
 apiVersion: althing.dev/v1alpha1
 kind: RaftCluster
 metadata:
@@ -20,6 +20,7 @@ spec:
   clusterRef:
     name: coordination
   keyspace: locks
+  service: {}
   shards: 4
   partitioning:
     hash:

@@ -33,6 +33,6 @@ spec:
   keyspace: events
   shards: 1
   port: 2479
+  admitClusterClients: true # kube-apiserver has one certificate for both keyspaces
   quota: 1Gi
-  deletionPolicy: Delete # deleting this ShardLayout drops the events
-  deletionGraceSeconds: 86400 # for a day, spec.tenantUID undoes the deletion
+  deletionPolicy: Delete # deleting this ShardLayout drops the events; for seven days, spec.tenantUID undoes that

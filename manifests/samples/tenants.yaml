@@ -33,8 +33,7 @@ spec:
     bytesPerSecond: 50Mi
     watches: 5000
     leases: 5000
-  deletionPolicy: Delete
-  deletionGraceSeconds: 86400 # for a day, spec.tenantUID undoes the deletion
+  deletionPolicy: Delete # for seven days, spec.tenantUID undoes a deletion
 ---
 # A larger one: where the two want the same thing at the same time, it gets twice as many turns.
 apiVersion: althing.dev/v1alpha1
@@ -51,5 +50,4 @@ spec:
     requestsPerSecond: 2000
     bytesPerSecond: 200Mi
     weight: 200
-  deletionPolicy: Delete
-  deletionGraceSeconds: 86400 # for a day, spec.tenantUID undoes the deletion
+  deletionPolicy: Delete # for seven days, spec.tenantUID undoes a deletion

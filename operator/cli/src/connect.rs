@@ -160,13 +160,20 @@ pub(crate) fn secret(cluster: &RaftCluster, layout: Option<&ShardLayout>) -> Res
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     // Members still show certificates of the operator's authority, or accept them.
     let are_clients_moving = conditions.any(|condition| condition.reason == names::REASON_CLIENTS_MOVE);
+    // The operator signs such a certificate in every mode.
+    let has_own_ca = |layout: &ShardLayout| {
+        let is_upgraded = layout
+            .status
+            .iter()
+            .any(|status| status.admits_cluster_clients.is_some());
+        layout.spec.service.is_some() || is_upgraded
+    };
     match (cluster.spec.tls.mode, layout) {
         (TlsMode::Disabled, _) => Ok(None),
-        // The operator signs that of a layout with a Service in every mode.
-        (_, Some(layout)) if layout.spec.service.is_some() => Ok(Some(names::keyspace_secret(&layout.name_any()))),
+        (_, Some(layout)) if has_own_ca(layout) => Ok(Some(names::keyspace_secret(&layout.name_any()))),
         (TlsMode::Auto, Some(layout)) => Ok(Some(names::keyspace_secret(&layout.name_any()))),
         (TlsMode::Auto, None) => Ok(Some(names::client_secret(&name))),
-        // It is for all keyspaces.
+        // Among members of 0.1, it is for all keyspaces.
         (TlsMode::CertManager, _) if are_clients_moving => Ok(Some(names::client_secret(&name))),
         (TlsMode::CertManager, _) => Ok(Some(names::issued_client_secret(&name))),
         (TlsMode::Provided, _) => Err(Error::ProvidedCertificates(name)),

@@ -140,8 +140,13 @@ fn object(document: Value, namespace: &str) -> Result<Object, Vec<String>> {
         ValidatedCluster::try_from(&cluster).map_err(|invalid| said(&invalid))?;
         Ok(Object::Cluster(Box::new(cluster)))
     } else {
+        // The rules see the typed object, whose keyspace is filled in.
+        let lacks_keyspace = document["spec"]["keyspace"].is_null();
         let layout = typed::<ShardLayout>(document, &LAYOUT_SCHEMA, namespace)?;
         ValidatedLayout::try_from(&layout).map_err(|invalid| said(&invalid))?;
+        if lacks_keyspace && layout.spec.port.is_some() {
+            return Err(vec![althing_crds::PORT_NEEDS_KEYSPACE.to_owned()]);
+        }
         Ok(Object::Layout(Box::new(layout)))
     }
 }
@@ -347,6 +352,20 @@ mod tests {
             orders.yaml, document 1 (RaftCluster orders): apiVersion: is "althing.dev/v1"; write `apiVersion: althing.dev/v1alpha1`
         "#]],
         );
+    }
+
+    #[test]
+    fn a_layout_with_a_port_serves_default_only_if_it_names_it() {
+        let layout = |more: &str| {
+            let head = "apiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {name: red}";
+            parse(
+                "f",
+                &format!("{head}\nspec: {{clusterRef: {{name: c}}, port: 2479{more}}}"),
+                "default",
+            )
+        };
+        assert!(layout("").unwrap_err()[0].contains("spec.port needs spec.keyspace"));
+        assert!(layout(", keyspace: default").is_ok());
     }
 
     #[test]

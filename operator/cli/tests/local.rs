@@ -526,7 +526,9 @@ fn keyspaces_of_several_shards_come_grow_and_go_while_members_do() {
             "---\napiVersion: althing.dev/v1alpha1\nkind: ShardLayout\nmetadata: {{name: {keyspace}}}\nspec: {{clusterRef: {{name: t}}, keyspace: {keyspace}, shards: {shards}{more}}}\n"
         )
     };
-    let split = |keys: &str| format!(", deletionPolicy: Delete, partitioning: {{range: {{splitKeys: [{keys}]}}}}");
+    let split = |keys: &str| {
+        format!(", deletionPolicy: Delete, deletionGraceSeconds: 0, partitioning: {{range: {{splitKeys: [{keys}]}}}}")
+    };
     let mut harness = Harness::new();
     let audit = split("/m") + &format!(", port: {AUDIT_PORT}");
     let text = [yaml(1), layout("default", 1, ""), layout("audit", 2, &audit)].concat();

@@ -110,6 +110,7 @@ fn seen(mut keyspaces: Vec<KeyspaceStatus>, operations: Vec<OperationStatus>) ->
             port: None,
         }],
         finalizer: false,
+        access: None,
         client_authorities: Ok(None),
         told_hours: None,
         layout: Seen::Layout(LayoutStatus {

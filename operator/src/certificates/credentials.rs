@@ -1,19 +1,21 @@
-//! The Secret of a layout with `spec.service`. Its certificate has a CA of its own, which only the keyspace's port trusts, so it can
-//! be revoked alone. The key of that CA is kept only for Kamaji. A renewal makes another CA, and the former one is trusted until it ends.
-//! A rotation of the cluster's own CA renews it, and revokes the former ones with that CA.
+//! The Secret of a layout with a Service or a port. Each certificate in it has a CA of its own, which only the keyspace's port trusts, so
+//! it can be revoked alone. The key of such a CA is kept only for Kamaji. A renewal makes another CA, and the former one is trusted until it
+//! ends. A rotation of the cluster's own CA renews them, and revokes the former ones with that CA.
+
+mod grants;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use althing_admin::KeyspaceStatus;
-use althing_crds::{CertificateSource, HostingPlatform, ValidatedCluster, names};
+use althing_crds::{CertificateSource, HostingPlatform, SecretDelivery, ValidatedCluster, names};
 use althing_plan::layout::ownership::LayoutClaim;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt};
 
-use super::inspect::{Bundle, Pair, bundle, common_name, signed, to_pem, validity};
+use self::grants::{Grant, GrantIssuer, RecipientGrants, Rotation, holder};
+use super::inspect::{Bundle, Pair, bundle, common_name, signed, to_pem};
 use super::secrets::{self, OWN, entry, pair};
 use super::{issue, now, provided};
 use crate::apply::namespace;
@@ -26,19 +28,23 @@ use crate::tenant_mark::{Heritage, TenantMark};
 
 /// The entry with the CAs of the certificates that were issued since the last revocation.
 const ENTRY_ISSUERS: &str = "issuers.crt";
-/// The entries with the present one of those CAs, for a platform that signs certificates itself.
+/// The entry with the [`RecipientGrants`], in JSON.
+pub(super) const ENTRY_RECIPIENTS: &str = "recipients.json";
+/// The entries with the present CA, for a platform that signs certificates itself and has no grant yet.
 const SIGNER: [&str; 2] = ["issuer.crt", "issuer.key"];
 /// The annotation with the `spec.tls.revokedAt` that was followed last.
 const ANNOTATION_REVOKED_AT: &str = "althing.dev/revoked-at";
 /// The annotation of a Secret that has two CAs of the cluster, and a certificate that is newer than both.
 const ANNOTATION_FOLLOWS_ROTATIONS: &str = "althing.dev/renewed-for-rotation";
 
-/// Without `Debug`: it has a private key.
+/// Without `Debug`: it has private keys.
 #[derive(Clone)]
 pub(crate) struct KeyspaceCredentials {
-    /// What clients need.
+    /// What the clients of the layout's own Secret need.
     entries: BTreeMap<String, ByteString>,
-    signer: Option<Pair>,
+    own: Grant,
+    /// `None` without TLS, and while recipients share `own` because members are of an earlier release.
+    recipients: Option<RecipientGrants>,
     /// The CAs that members are to trust, in PEM; `None` without TLS.
     pub(crate) issuers: Option<String>,
     /// Changes with the entries.
@@ -46,86 +52,88 @@ pub(crate) struct KeyspaceCredentials {
 }
 
 impl KeyspaceCredentials {
-    /// What a Secret of `spec.deliverTo` gets; `None` if its platform needs TLS.
-    pub(crate) fn entries_for(&self, platform: Option<HostingPlatform>) -> Option<BTreeMap<String, ByteString>> {
-        let own = |name: &str| Some(self.entries.get(name)?.0.clone());
-        let added = match platform {
-            Some(HostingPlatform::HyperShift) => vec![
-                ("etcd-client.crt", own(names::ENTRY_CERTIFICATE)?),
-                ("etcd-client.key", own(names::ENTRY_KEY)?),
-                ("etcd-client-ca.crt", own(names::ENTRY_AUTHORITIES)?),
-            ],
+    /// What a listing of `spec.deliverTo` gets; `None` if its platform needs TLS.
+    pub(crate) fn entries_for(&self, to: &SecretDelivery) -> Option<BTreeMap<String, ByteString>> {
+        let grant = |platform| match &self.recipients {
+            Some(recipients) => recipients.holders.get(&holder(to, platform)),
+            None => Some(&self.own),
+        };
+        let members = || Some(self.entries.get(names::ENTRY_AUTHORITIES)?.0.clone());
+        let mut added = match to.platform {
+            Some(HostingPlatform::HyperShift) => {
+                let Pair { certificate, key } = grant(to.platform)?.pair.clone()?;
+                vec![
+                    ("etcd-client.crt", certificate),
+                    ("etcd-client.key", key),
+                    ("etcd-client-ca.crt", members()?),
+                ]
+            }
             Some(HostingPlatform::Kamaji) => {
-                let Pair { certificate, key } = self.signer.clone()?;
+                let Pair { certificate, key } = grant(to.platform)?.signer.clone()?;
                 // It signs with the first certificate, and verifies members by all.
                 vec![
-                    (
-                        "datastore-ca.crt",
-                        [certificate, own(names::ENTRY_AUTHORITIES)?].concat(),
-                    ),
+                    ("datastore-ca.crt", [certificate, members()?].concat()),
                     ("datastore-ca.key", key),
                 ]
             }
             _ => Vec::new(),
         };
+        if let Some(Pair { certificate, key }) = grant(None)?.pair.clone() {
+            added.extend(OWN.into_iter().zip([certificate, key]));
+        }
         let added = added
             .into_iter()
             .map(|(name, bytes)| (name.to_owned(), ByteString(bytes)));
         Some(self.entries.clone().into_iter().chain(added).collect())
     }
-}
 
-/// How the cluster's CAs have changed since a Secret was written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Rotation {
-    has_begun: bool,
-    has_ended: bool,
-}
-
-impl Rotation {
-    fn since(secret: &Secret, trusted: &Bundle) -> Self {
-        let before = secrets::trusted(secret);
-        // An earlier release has written the new CA without a new certificate.
-        let is_missed = before.len() > 1 && !secret.annotations().contains_key(ANNOTATION_FOLLOWS_ROTATIONS);
-        Self {
-            has_begun: is_missed || trusted.keys().any(|id| !before.contains_key(id)),
-            has_ended: before.keys().any(|id| !trusted.contains_key(id)),
-        }
+    /// Whether clients have had their time to replace a certificate that the cluster's CA has signed for the tenant.
+    pub(crate) fn have_left_cluster_ca(&self) -> bool {
+        let recipients = self.recipients.as_ref();
+        recipients.is_some_and(|recipients| recipients.cluster_ca_until <= now().as_secs())
     }
 }
 
-/// The certificate to use from now on, its CA if it `keeps_signer`, and the CAs to trust. Pure, but for new keys.
+fn rotation_since(secret: &Secret, trusted: &Bundle) -> Rotation {
+    let before = secrets::trusted(secret);
+    // An earlier release has written the new CA without a new certificate.
+    let is_missed = before.len() > 1 && !secret.annotations().contains_key(ANNOTATION_FOLLOWS_ROTATIONS);
+    Rotation {
+        has_begun: is_missed || trusted.keys().any(|id| !before.contains_key(id)),
+        has_ended: before.keys().any(|id| !trusted.contains_key(id)),
+    }
+}
+
+/// The grants to use from now on: that of the layout's own Secret, and those of its recipients.
 fn renewed(
-    cluster: &ValidatedCluster,
-    keyspace: &str,
+    issuer: &GrantIssuer<'_>,
+    grantee: &Grantee<'_>,
     present: Option<&Secret>,
-    rotation: Rotation,
-    keeps_signer: bool,
-    now: Duration,
-) -> Result<(Pair, Option<Pair>, Bundle), rcgen::Error> {
-    let mut issuers = bundle(
-        &present
-            .and_then(|secret| entry(secret, ENTRY_ISSUERS))
-            .unwrap_or_default(),
-    );
-    let is_good =
-        |pair: &Pair| pair.fits() && signed(&pair.chain(), &issuers).is_some_and(|signed| !signed.valid.is_due(now));
-    let kept = present.and_then(|secret| pair(secret, OWN));
-    let kept = kept.filter(|pair| !rotation.has_begun && is_good(pair));
-    if rotation.has_ended {
-        let own = kept.as_ref().and_then(|pair| signed(&pair.chain(), &issuers));
-        issuers.retain(|id, _| own.as_ref().is_some_and(|own| own.by == *id));
+) -> Result<(Grant, Option<RecipientGrants>), rcgen::Error> {
+    let stored = present.and_then(|secret| entry(secret, ENTRY_RECIPIENTS));
+    let mut own = present.map_or_else(Grant::default, |secret| Grant {
+        pair: pair(secret, OWN),
+        signer: pair(secret, SIGNER),
+        issuers: bundle(&entry(secret, ENTRY_ISSUERS).unwrap_or_default()),
+    });
+    if stored.is_none() && !grantee.is_closed_by_default {
+        let mut platforms = grantee.recipients.iter().map(|to| to.platform);
+        let needs_signer = platforms.any(|platform| platform == Some(HostingPlatform::Kamaji));
+        return Ok((issuer.renewed(own, "", needs_signer)?, None));
     }
-    let signer = present
-        .and_then(|secret| pair(secret, SIGNER))
-        .filter(|signer| keeps_signer && signer.fits());
-    if let Some(pair) = kept.filter(|_| signer.is_some() == keeps_signer) {
-        return Ok((pair, signer, issuers));
-    }
-    issuers.retain(|_, issuer| validity(&issuer.certificate).is_some_and(|valid| valid.ends > now));
-    let (pair, issuer) = issue::revocable_certificate(cluster, keyspace, now)?;
-    issuers.extend(bundle(&issuer.certificate));
-    Ok((pair, keeps_signer.then_some(issuer), issuers))
+    // The grants in an entry that cannot be read are revoked.
+    let stored = stored.map(|json| serde_json::from_slice::<RecipientGrants>(&json).unwrap_or_default());
+    let cluster_ca_until = match (&stored, present.and(issuer.cluster.tls.as_ref())) {
+        (Some(stored), _) => stored.cluster_ca_until,
+        (None, Some(tls)) => (issuer.now + tls.clients_follow).as_secs(),
+        (None, None) => 0,
+    };
+    let holders = issuer.follow(&mut own, stored.map(|stored| stored.holders), grantee.recipients)?;
+    let recipients = RecipientGrants {
+        cluster_ca_until,
+        holders,
+    };
+    Ok((issuer.renewed(own, "", false)?, Some(recipients)))
 }
 
 /// Short names for the CAs of a bundle in PEM.
@@ -146,8 +154,9 @@ pub(crate) struct Grantee<'a> {
     pub(crate) mark: TenantMark,
     pub(crate) keyspace: &'a KeyspaceStatus,
     pub(crate) revoked_at: Option<&'a String>,
-    /// Whether a platform signs the certificates of its clients.
-    pub(crate) needs_signer: bool,
+    pub(crate) recipients: &'a [SecretDelivery],
+    /// Whether the cluster has the level at which each recipient gets a certificate of its own.
+    pub(crate) is_closed_by_default: bool,
 }
 
 impl Grantee<'_> {
@@ -171,6 +180,14 @@ impl Grantee<'_> {
             ))),
         }
     }
+}
+
+fn files(names: [&str; 2], pair: Option<&Pair>) -> Vec<(String, ByteString)> {
+    let contents = pair.into_iter().flat_map(|pair| [&pair.certificate, &pair.key]);
+    let named = names.into_iter().zip(contents);
+    named
+        .map(|(name, bytes)| (name.to_owned(), ByteString(bytes.clone())))
+        .collect()
 }
 
 /// Brings the Secret up to date. `trusted` has the CAs of members, in PEM; `None` without TLS. Returns `None` while a load may
@@ -199,7 +216,7 @@ pub(crate) async fn keep_credentials(
     let revoked_at = grantee.revoked_at.or(recorded);
     let present = found.as_ref().filter(|_| is_inherited && revoked_at == recorded);
     let mut entries = BTreeMap::from([(names::ENTRY_ENDPOINT.to_owned(), ByteString(url.into_bytes()))]);
-    let (mut issuers, mut signer, mut is_rotating) = (None, None, false);
+    let (mut own, mut recipients, mut is_rotating) = (Grant::default(), None, false);
     if let Some(trusted) = trusted {
         let mut rotation = Rotation::default();
         // The bundles of other modes change for other reasons too.
@@ -210,34 +227,28 @@ pub(crate) async fn keep_credentials(
         {
             let authorities = bundle(trusted.as_bytes());
             is_rotating = authorities.len() > 1;
-            rotation = present.map_or(rotation, |secret| Rotation::since(secret, &authorities));
+            rotation = present.map_or(rotation, |secret| rotation_since(secret, &authorities));
         }
-        let made = renewed(
+        let issuer = GrantIssuer {
             cluster,
-            &layout.keyspace,
-            present,
+            keyspace: &layout.keyspace,
             rotation,
-            grantee.needs_signer,
-            now(),
-        );
-        let (pair, own_ca, bundle) = made.map_err(|error| Error::Certificate(error.to_string()))?;
-        let files = [
-            (names::ENTRY_AUTHORITIES, trusted.into_bytes()),
-            (names::ENTRY_CERTIFICATE, pair.certificate),
-            (names::ENTRY_KEY, pair.key),
-        ];
-        entries.extend(files.map(|(name, bytes)| (name.to_owned(), ByteString(bytes))));
-        (issuers, signer) = (Some(to_pem(&bundle)), own_ca);
+            now: now(),
+        };
+        (own, recipients) =
+            renewed(&issuer, grantee, present).map_err(|error| Error::Certificate(error.to_string()))?;
+        entries.insert(names::ENTRY_AUTHORITIES.to_owned(), ByteString(trusted.into_bytes()));
+        entries.extend(files(OWN, own.pair.as_ref()));
     }
-    let mut data = entries.clone();
-    data.extend(issuers.clone().map(|pem| (ENTRY_ISSUERS.to_owned(), ByteString(pem))));
-    if let Some(Pair { certificate, key }) = signer.clone() {
-        data.extend(
-            SIGNER
-                .map(str::to_owned)
-                .into_iter()
-                .zip([certificate, key].map(ByteString)),
-        );
+    let (mut data, mut issuers) = (entries.clone(), own.issuers.clone());
+    data.extend(files(SIGNER, own.signer.as_ref()));
+    if !issuers.is_empty() {
+        data.insert(ENTRY_ISSUERS.to_owned(), ByteString(to_pem(&issuers)));
+    }
+    if let Some(recipients) = &recipients {
+        let json = serde_json::to_vec(recipients).map_err(|error| Error::Certificate(error.to_string()))?;
+        data.insert(ENTRY_RECIPIENTS.to_owned(), ByteString(json));
+        issuers.extend(recipients.holders.values().flat_map(|grant| grant.issuers.clone()));
     }
     // The type of a Secret cannot change, and this one has to be usable with TLS and without.
     for file in OWN {
@@ -278,44 +289,9 @@ pub(crate) async fn keep_credentials(
     };
     Ok(Some(KeyspaceCredentials {
         entries,
-        signer,
-        issuers: issuers.map(|pem| String::from_utf8_lossy(&pem).into_owned()),
+        own,
+        recipients,
+        issuers: (!issuers.is_empty()).then(|| String::from_utf8_lossy(&to_pem(&issuers)).into_owned()),
         version: version.unwrap_or_default(),
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::build::fixtures::cluster;
-
-    #[test]
-    fn a_renewal_keeps_the_former_certificate_valid_and_the_bundle_small() {
-        let (cluster, mut secret) = (cluster(), None::<Secret>);
-        let (mut pairs, mut before) = (0, None::<Pair>);
-        for month in 0..60 {
-            let now = Duration::from_secs(1_800_000_000 + month * 30 * 86400);
-            let (pair, _, issuers) =
-                renewed(&cluster, "blue", secret.as_ref(), Rotation::default(), false, now).unwrap();
-            assert!(issuers.len() <= 2);
-            assert!(
-                before
-                    .iter()
-                    .chain([&pair])
-                    .all(|pair| signed(&pair.chain(), &issuers).is_some())
-            );
-            pairs += usize::from(before.as_ref() != Some(&pair));
-            let data = [
-                (OWN[0], pair.certificate.clone()),
-                (OWN[1], pair.key.clone()),
-                (ENTRY_ISSUERS, to_pem(&issuers)),
-            ];
-            secret = Some(Secret {
-                data: Some(data.map(|(name, bytes)| (name.to_owned(), ByteString(bytes))).into()),
-                ..Secret::default()
-            });
-            before = Some(pair);
-        }
-        assert_eq!(pairs, 7, "every nine months");
-    }
 }

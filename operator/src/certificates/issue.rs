@@ -92,15 +92,18 @@ pub(super) fn issuer_name(keyspace: &str) -> String {
     format!("{keyspace} clients")
 }
 
-/// A certificate for the clients of a keyspace, and a CA which has signed nothing else.
+/// A certificate for the clients of a keyspace, and a CA which has signed nothing else. `holder` tells that from the CAs of the
+/// keyspace's other holders, whose keys a member would otherwise try one by one.
 pub(super) fn revocable_certificate(
     cluster: &ValidatedCluster,
     keyspace: &str,
+    holder: &str,
     now: Duration,
 ) -> Result<(Pair, Pair), rcgen::Error> {
     let (issuer_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
     let mut issuer = authority_params(cluster);
     issuer.distinguished_name = name(cluster, &issuer_name(keyspace));
+    issuer.distinguished_name.push(DnType::OrganizationalUnitName, holder);
     set_validity(&mut issuer, now.saturating_sub(AUTHORITY_CLOCK_ERROR), now + LIFE);
     let authority = pair(&issuer.self_signed(&issuer_key)?, &issuer_key);
     let mut params = CertificateParams::default();

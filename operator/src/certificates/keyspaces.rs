@@ -1,6 +1,6 @@
-//! The Secrets for the clients of single keyspaces. They follow that of the cluster's clients: whenever those get other
-//! authorities or a certificate of another one, the clients of keyspaces do so in the same turn. So the planner need not
-//! know them.
+//! The Secrets of layouts with only a port, while members are of 0.1: their ports would refuse the cluster's clients beside a CA of the
+//! tenant. These Secrets follow that of the cluster's clients: whenever those get other authorities or a certificate of another one, the
+//! clients of keyspaces do so in the same turn. So the planner need not know them.
 //!
 //! A keyspace may also have authorities of its own for its clients. Those are in a Secret that a person writes, and members get
 //! them with the layout.
@@ -33,7 +33,7 @@ const STEP: &str = "SignForKeyspace";
 
 impl Files<'_> {
     /// Brings the Secrets of all keyspaces up to date that have a port. A refusal keeps no other keyspace from its own.
-    /// The clients of `default` have the Secret of the cluster, and layouts with a Service keep theirs (`credentials.rs`).
+    /// The clients of `default` have the Secret of the cluster, and other layouts keep theirs (`credentials.rs`).
     pub(super) async fn keep_keyspaces(&mut self, layouts: &BTreeMap<String, DeclaredLayout>, outcome: &mut Outcome) {
         let has_files = match &self.source {
             Source::Operator(_) => true,
@@ -48,7 +48,7 @@ impl Files<'_> {
         let is_kept = |claim: &&LayoutClaim| {
             let layout = &layouts[&claim.layout];
             claim.keyspace != names::DEFAULT_KEYSPACE
-                && !layout.has_service
+                && !layout.keeps_secret
                 && !layout.is_unbound()
                 && !layout.is_refused
         };
@@ -156,6 +156,10 @@ impl Files<'_> {
         if let Some(owner) = &owner {
             let object = format!("Secret {}", names::keyspace_secret(&claim.layout));
             owner.check(object, &cluster.name)?;
+        }
+        // The watch of layouts may be behind.
+        if found.is_some_and(|secret| entry(secret, super::credentials::ENTRY_RECIPIENTS).is_some()) {
+            return Ok(None);
         }
         let mark = TenantMark {
             keyspace: claim.keyspace.clone(),

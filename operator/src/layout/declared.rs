@@ -14,6 +14,8 @@ use crate::watch_store::Summary;
 pub(crate) struct DeclaredLayout {
     pub(crate) claim: LayoutClaim,
     pub(crate) has_service: bool,
+    /// Whether its own reconciliation writes its Secret, and not that of its cluster.
+    pub(crate) keeps_secret: bool,
     /// Its keyspace is, or was, another layout's.
     pub(crate) is_refused: bool,
     /// From its status.
@@ -66,6 +68,7 @@ impl Summary for DeclaredLayout {
             claim,
             is_refused,
             has_service: spec["service"].is_object(),
+            keeps_secret: spec["service"].is_object() || status["admitsClusterClients"].is_boolean(),
             tenant_uid: status["tenantUID"].as_str().map(str::to_owned),
             obstacle: ready.and_then(|ready| {
                 UNBOUND

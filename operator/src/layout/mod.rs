@@ -29,7 +29,7 @@ use althing_crds::{InvalidResource, TlsMode, ValidatedLayout, names};
 use althing_plan::layout::ownership::{LayoutClaim, rivals, taken};
 use althing_plan::layout::tenant::{Binding, TenantStep};
 use althing_plan::layout::{
-    LayoutAssessment, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, assess, keyspaces, plan,
+    LayoutAssessment, LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, access, assess, keyspaces, plan,
 };
 use althing_plan::{ConditionKind, ConditionStatus, Reason};
 use k8s_openapi::jiff::Timestamp;
@@ -281,6 +281,7 @@ impl<'a> LayoutTurn<'a> {
             claims: rivals(own, layouts.values().map(|other| &other.claim), &snapshot.tenants),
             finalizer: raw.finalizers().iter().any(|name| name == names::FINALIZER_KEYSPACE),
             client_authorities: Ok(None),
+            access: None,
             told_hours: status.full_within_hours.map(i64::unsigned_abs),
             layout: snapshot.map_for(&layout.keyspace),
         };
@@ -325,10 +326,37 @@ impl<'a> LayoutTurn<'a> {
         }
     }
 
-    /// Whether the shard map has the CAs that the keyspace shall have.
+    /// Whether the shard map has the CAs and the access that the keyspace shall have.
     fn has_authorities(&self) -> bool {
-        self.keyspace()
-            .is_some_and(|keyspace| self.observed.client_authorities.as_ref() == Ok(&keyspace.client_authorities))
+        self.keyspace().is_some_and(|keyspace| {
+            self.observed.client_authorities.as_ref() == Ok(&keyspace.client_authorities)
+                && (self.observed.access.is_none() || self.observed.access == keyspace.access)
+        })
+    }
+
+    fn tls_mode(&self) -> Option<TlsMode> {
+        Some(self.snapshot.cluster.as_ref()?.spec.tls.mode)
+    }
+
+    /// Whether it has only a port, and gets a certificate with a CA of its own for that.
+    fn has_port_credentials(&self) -> bool {
+        self.snapshot.tenants.is_closed_by_default()
+            && self.raw.spec.port.is_some()
+            && self.layout.keyspace != names::DEFAULT_KEYSPACE
+            && self.tls_mode() != Some(TlsMode::Disabled)
+    }
+
+    /// Gives the planner the access of the keyspace. In other modes than `Auto`, people may sign for it with the cluster's CA.
+    fn choose_access(&mut self, credentials: Option<&KeyspaceCredentials>) {
+        if !self.snapshot.tenants.is_closed_by_default() {
+            return;
+        }
+        let has_left_cluster_ca = match self.keyspace() {
+            Some(_) => credentials.is_some_and(KeyspaceCredentials::have_left_cluster_ca),
+            None => self.layout.port.is_some(),
+        };
+        let has_left_cluster_ca = has_left_cluster_ca && self.tls_mode() == Some(TlsMode::Auto);
+        self.observed.access = access::wanted(&self.raw, self.keyspace(), has_left_cluster_ca);
     }
 
     fn holders(&self) -> Option<MemberSet> {
@@ -369,11 +397,15 @@ impl<'a> LayoutTurn<'a> {
             trespass = self.trespass();
         }
         if is_in_charge && trespass.is_none() {
-            if has_service {
-                credentials = self.keep_credentials(record).await?;
-            } else if self.own_keyspace().is_some() {
+            if !has_service && self.own_keyspace().is_some() {
                 self.delete_service().await?;
             }
+            // The Secret names the port.
+            let has_port = self.keyspace().is_some_and(|keyspace| keyspace.port.is_some());
+            if has_service || (has_port && self.has_port_credentials()) {
+                credentials = self.keep_credentials(record).await?;
+            }
+            self.choose_access(credentials.as_ref());
             unreadable_ca = self.choose_authorities(credentials.as_ref()).await?;
         }
         let (planned, tenant_step) = match trespass {
@@ -424,14 +456,14 @@ impl<'a> LayoutTurn<'a> {
                 NextTurn::After(RARELY)
             });
         }
-        let mut missing = match &credentials {
+        let mut missing = match credentials.as_ref().filter(|_| has_service) {
             Some(credentials) => self.publish(record, credentials).await,
             None => None,
         };
         if is_in_charge {
             let pending = (!self.has_authorities()).then(|| Obstacle {
                 reason: Reason::CertificatePending.word(),
-                message: "the members do not have the keyspace's new client CAs yet".to_owned(),
+                message: "the members do not have the keyspace's new client CAs and access yet".to_owned(),
                 stuck: false,
             });
             missing = missing
@@ -511,8 +543,7 @@ impl<'a> LayoutTurn<'a> {
         let Some(declared) = self.raw.spec.tls.as_ref().and_then(|tls| tls.client_ca.as_ref()) else {
             return Ok(Ok(issuers));
         };
-        let cluster = self.snapshot.cluster.as_ref();
-        if cluster.is_some_and(|cluster| cluster.spec.tls.mode == TlsMode::Disabled) {
+        if self.tls_mode() == Some(TlsMode::Disabled) {
             return Ok(Err(format!(
                 "spec.tls.clientCA needs TLS, and spec.tls.mode of RaftCluster {} is Disabled",
                 self.layout.cluster

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use althing_admin::KeyspaceState;
-use althing_crds::{CertificateSource, HostingPlatform, KeyspaceAuth, names};
+use althing_crds::{CertificateSource, KeyspaceAuth, names};
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
 
@@ -49,12 +49,8 @@ impl LayoutTurn<'_> {
             mark: self.mark(),
             keyspace,
             revoked_at: self.raw.spec.tls.as_ref().and_then(|tls| tls.revoked_at.as_ref()),
-            needs_signer: self
-                .raw
-                .spec
-                .deliver_to
-                .iter()
-                .any(|target| target.platform == Some(HostingPlatform::Kamaji)),
+            recipients: &self.raw.spec.deliver_to,
+            is_closed_by_default: self.snapshot.tenants.is_closed_by_default(),
         };
         let pending = || Error::Stale("the cluster has no valid spec or no certificates yet".to_owned());
         let cluster = self.snapshot.valid.as_ref().ok_or_else(pending)?;
@@ -70,12 +66,13 @@ impl LayoutTurn<'_> {
         let scheme = if trusted.is_some() { "https" } else { "http" };
         let url = format!("{scheme}://{}", endpoint(&self.raw, keyspace).unwrap_or_default());
         let inputs = digest(&format!(
-            "{:?} {trusted:?} {:?} {:?}",
+            "{:?} {url} {trusted:?} {:?} {:?}",
             (
                 &self.raw.metadata.uid,
                 &cluster.uid,
                 &grantee.mark,
-                grantee.needs_signer
+                grantee.recipients,
+                grantee.is_closed_by_default
             ),
             self.raw.spec.tls,
             cluster.inherited_metadata
@@ -126,10 +123,23 @@ impl LayoutTurn<'_> {
         users.or(service).or(delivery)
     }
 
-    /// Without a Service, the cluster's turn signs the certificate, once the status has the tenant's UID. The layout becomes ready
-    /// only then.
+    /// Without a Service and among members of 0.1, the cluster's turn signs the certificate, once the status has the tenant's UID.
+    /// The layout becomes ready only then.
     pub(super) fn awaited_secret(&self) -> Option<Obstacle> {
         let tls = self.snapshot.valid.as_ref()?.tls.as_ref()?;
+        if self.snapshot.tenants.is_closed_by_default() {
+            return None;
+        }
+        if self.raw.spec.service.is_none() && self.raw.spec.tls.as_ref().is_some_and(|tls| tls.revoked_at.is_some()) {
+            return Some(Obstacle {
+                reason: Reason::UpgradePending.word(),
+                message: format!(
+                    "without a Service, spec.tls.revokedAt takes effect when all members run 0.2; raise spec.version of RaftCluster {}",
+                    self.layout.cluster
+                ),
+                stuck: true,
+            });
+        }
         let gets_one = tls.source == CertificateSource::Operator
             && self.raw.spec.service.is_none()
             && self.layout.port.is_some()
@@ -241,7 +251,7 @@ impl LayoutTurn<'_> {
             let listings = targets
                 .iter()
                 .filter(|other| (&other.namespace, &other.secret_name) == (&target.namespace, &target.secret_name));
-            let entries: Option<Vec<_>> = listings.map(|one| credentials.entries_for(one.platform)).collect();
+            let entries: Option<Vec<_>> = listings.map(|one| credentials.entries_for(one)).collect();
             let outcome = match entries {
                 Some(entries) => {
                     let entries = entries.into_iter().flatten().collect();

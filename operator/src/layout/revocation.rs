@@ -1,7 +1,8 @@
-//! Carries the removal of a client CA to members that are cut off from the meta group. They forget it at a restart, so the status
+//! Carries the removal of a client CA, or of the cluster's clients, to members that are cut off from the meta group. They forget it at a restart, so the status
 //! keeps it, and each reconciliation tells those that still lag. The tenant's shard commits it too, because that serves without the
 //! meta group.
 
+use althing_admin::ClusterClients;
 use althing_crds::latest::Revocation;
 use althing_plan::Reason;
 use althing_plan::layout::Obstacle;
@@ -16,13 +17,18 @@ use crate::error::Error;
 use crate::observe::{meta_index, recorded_id};
 
 impl LayoutTurn<'_> {
-    /// Notes a revocation if the shard map lacks a CA of the status.
+    /// Notes a revocation if the shard map lacks a CA of the status, or no longer admits the cluster's clients.
     pub(super) async fn notice_revocation(&mut self) -> Result<(), Error> {
         let (Some(keyspace), Some(leader)) = (self.own_keyspace(), &self.snapshot.listeners.leader) else {
             return Ok(());
         };
         let present = authority_digests(keyspace.client_authorities.as_deref().unwrap_or_default());
-        if self.status.client_cas.iter().any(|before| !present.contains(before)) {
+        let access = keyspace
+            .effective_access()
+            .filter(|_| self.snapshot.tenants.is_closed_by_default());
+        let admits = access.map(|access| access.cluster_clients != ClusterClients::Refused);
+        let has_closed = (self.status.admits_cluster_clients, admits) == (Some(true), Some(false));
+        if has_closed || self.status.client_cas.iter().any(|before| !present.contains(before)) {
             // Read after the map, so its index includes that.
             let status = self.snapshot.admin.status(leader).await.map_err(|source| Error::Node {
                 doing: format!("revoke a CA of keyspace {}", self.layout.keyspace),
@@ -34,7 +40,7 @@ impl LayoutTurn<'_> {
             revocation.meta_index = meta_index(&status).cast_signed();
             self.status.revocation = Some(revocation);
         }
-        self.status.client_cas = present;
+        (self.status.client_cas, self.status.admits_cluster_clients) = (present, admits);
         Ok(())
     }
 

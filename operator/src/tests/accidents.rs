@@ -30,6 +30,8 @@ async fn a_cluster_that_is_declared_anew_has_tls_although_pods_of_the_earlier_on
 #[tokio::test]
 async fn tenants_are_not_refused_when_another_source_of_certificates_is_declared() {
     let mut harness = cluster(91, json!({})).await;
+    // Their certificates are of the cluster's CA then.
+    harness.group().rows.are_open = true;
     harness.settle().await;
     harness.declare("blue", 0, json!({"keyspace": "tenant", "port": 2479}));
     harness.settle_layout("blue").await;

@@ -113,8 +113,9 @@ async fn a_new_cluster_gets_certificates_and_an_authority_follows_another_while_
 }
 
 #[tokio::test]
-async fn the_clients_of_a_keyspace_have_its_address_and_a_certificate_that_names_it() {
+async fn among_members_of_0_1_the_clients_of_a_keyspace_have_its_address_and_a_certificate_that_names_it() {
     let mut harness = cluster(89, json!({})).await;
+    harness.group().rows.are_open = true;
     harness.settle().await;
     harness.declare("blue", 0, json!({"keyspace": "tenant", "port": 2479}));
     harness.declare("without-port", 0, json!({"keyspace": "events"}));
@@ -198,9 +199,13 @@ async fn the_authorities_of_a_keyspaces_own_clients_follow_their_secret_and_thei
         let secret = json!({"metadata": {"name": "blue-ca"}, "data": {"ca.crt": with_key}});
         harness.foreign("secrets", secret);
         harness.settle_layout("blue").await;
+        let issuers = entries(&harness.object("secrets", "blue-keyspace"))["issuers.crt"].clone();
         let members = harness.members.0.lock().expect("not poisoned");
         let given = members.layout.keyspaces["blue"].request.client_authorities.clone();
-        assert_eq!(given.map(String::into_bytes).as_ref(), Some(&files["ca.crt"]));
+        assert_eq!(
+            given.map(String::into_bytes),
+            Some([&files["ca.crt"][..], &issuers].concat())
+        );
     }
 }
 

@@ -1,5 +1,7 @@
 //! A tenant's keys, address and credentials belong to its UID, whatever becomes of its layout.
 
+pub(super) mod access;
+
 use serde_json::{Value, json};
 
 use super::backups::keyspaces;
@@ -134,7 +136,7 @@ async fn a_deleted_tenant_comes_back_only_by_its_uid_and_takes_its_objects_along
         "TenantDeleted"
     );
     assert_eq!(available(&harness), Some(0));
-    // It has no grace period, and no tenant either.
+    // It has no tenant to delete.
     delete(&mut harness, "blue").await;
     assert_eq!(apply(&mut harness, "blue", spec.clone()).await, "AsDeclared");
     assert_eq!((way_in(&harness, "blue"), available(&harness)), (before, Some(1)));
@@ -304,9 +306,14 @@ async fn a_certificate_that_a_layout_of_another_name_has_replaced_does_not_come_
     let mut harness = cluster(251, 1).await;
     apply(&mut harness, "blue", json!({})).await;
     let first = authorities(&harness, "blue").unwrap();
+    let adopting = json!({"keyspace": "blue", "tenantUID": uid(&harness, "blue")});
     for (from, to) in [("blue", "renamed"), ("renamed", "blue")] {
         delete(&mut harness, from).await;
-        assert_eq!(apply(&mut harness, to, json!({"keyspace": "blue"})).await, "AsDeclared");
+        assert_eq!(
+            apply(&mut harness, to, json!({"keyspace": "blue"})).await,
+            "TenantDiffers"
+        );
+        assert_eq!(apply(&mut harness, to, adopting.clone()).await, "AsDeclared");
         assert!(!authorities(&harness, "blue").unwrap().contains(&first));
     }
 }
@@ -330,7 +337,12 @@ async fn the_consent_of_a_namespace_does_not_pass_to_the_next_tenant_of_a_name()
 #[tokio::test]
 async fn an_older_leader_is_not_asked_to_drop_what_may_be_a_tenant_in_its_grace_period() {
     let mut harness = cluster(253, 1).await;
-    apply(&mut harness, "blue", json!({"deletionPolicy": "Delete"})).await;
+    apply(
+        &mut harness,
+        "blue",
+        json!({"deletionPolicy": "Delete", "deletionGraceSeconds": 0}),
+    )
+    .await;
     harness.group().rows.are_old = true;
     harness.group().rows.message = "it is frozen for a rollback, and refuses writes".into();
     delete(&mut harness, "blue").await;

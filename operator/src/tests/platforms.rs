@@ -5,9 +5,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 
 use super::harness::{Harness, spec};
+use super::identities::access::opens;
 use super::tenants::{assert_ready, authorities, rounds, with_tls};
 
-fn entry(harness: &Harness, secret: &str, name: &str) -> String {
+pub(super) fn entry(harness: &Harness, secret: &str, name: &str) -> String {
     let encoded = harness.object("secrets", secret)["data"][name]
         .as_str()
         .unwrap_or_default()
@@ -40,16 +41,13 @@ async fn delivered(net: u8, cluster: Value) -> Harness {
 async fn kamaji_gets_the_key_of_a_ca_that_one_keyspace_trusts_and_hypershift_its_names() {
     let mut harness = delivered(198, with_tls(1)).await;
     assert_ready(&harness, "blue");
-    for (theirs, ours) in [
-        ("etcd-client.crt", "tls.crt"),
-        ("etcd-client.key", "tls.key"),
-        ("etcd-client-ca.crt", "ca.crt"),
-    ] {
-        assert_eq!(
-            entry(&harness, "hypershift", theirs),
-            entry(&harness, "blue-keyspace", ours)
-        );
-    }
+    let [certificate, key, members] =
+        ["etcd-client.crt", "etcd-client.key", "etcd-client-ca.crt"].map(|name| entry(&harness, "hypershift", name));
+    assert!(opens(&harness, "blue", &certificate) && !opens(&harness, "green", &certificate));
+    let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).expect("a certificate")];
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).expect("a key");
+    assert!(althing_tls::certified_key(chain, &key).is_ok());
+    assert_eq!(members, entry(&harness, "blue-keyspace", "ca.crt"));
     assert_eq!(
         entry(&harness, "hypershift", "datastore-ca.key") + &entry(&harness, "green-keyspace", "issuer.key"),
         ""
@@ -85,6 +83,7 @@ async fn a_secret_loses_the_entries_of_a_platform_that_is_no_longer_named_and_ke
     let mut harness = delivered(227, with_tls(1)).await;
     harness.edit("secrets", "kamaji", |raw| raw["data"]["own"] = json!("b3du"));
     let target = |platform| json!({"namespace": "shop", "secretName": "kamaji", "platform": platform});
+    let mut given: Vec<[String; 3]> = Vec::new();
     for (platforms, present) in [
         (&[Some("Kamaji"), Some("HyperShift")][..], [true, true]),
         (&[Some("HyperShift")], [false, true]),
@@ -96,6 +95,14 @@ async fn a_secret_loses_the_entries_of_a_platform_that_is_no_longer_named_and_ke
         let has = |name| !entry(&harness, "kamaji", name).is_empty();
         assert_eq!(["datastore-ca.key", "etcd-client.key"].map(has), present);
         assert!(has("own") && has("tls.key"));
+        given.push(["datastore-ca.crt", "etcd-client.crt", "tls.crt"].map(|name| entry(&harness, "kamaji", name)));
+        let [signer, hypershift, own] = &given[0];
+        let signer = signer
+            .strip_suffix(&entry(&harness, "kamaji", "ca.crt"))
+            .expect("the members' CA follows");
+        let is_trusted = authorities(&harness, "blue").expect("a CA").contains(signer);
+        assert_eq!([is_trusted, opens(&harness, "blue", hypershift)], present);
+        assert!(opens(&harness, "blue", own));
     }
 }
 

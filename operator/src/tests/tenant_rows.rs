@@ -17,9 +17,13 @@ use super::shards::Keyspace;
 pub(super) struct TenantRows {
     /// The members have none of these routes.
     pub(super) are_old: bool,
+    /// The members are of 0.1.1, which keeps no access of keyspaces.
+    pub(super) are_open: bool,
     /// What they say of every keyspace.
     pub(super) message: String,
     pub(super) deleted: BTreeMap<String, Keyspace>,
+    /// The grace periods that deletions have asked for.
+    pub(super) graces: Vec<u64>,
     pub(super) orders: Vec<Order>,
     /// A member that applies nothing of the meta group.
     pub(super) cut_off: Option<u32>,
@@ -44,6 +48,7 @@ impl Group {
             }
         }
         (list.is_upgraded, list.version, list.orders) = (true, self.layout.version, self.rows.orders.clone());
+        list.level = if self.rows.are_open { 0 } else { tenants::CLOSED_LEVEL };
         list
     }
 
@@ -85,6 +90,7 @@ async fn list(State(here): State<Here>, Query(query): Query<BTreeMap<String, Str
 async fn delete(State(here): State<Here>, Path(uid): Path<String>, Json(request): Json<DeletionRequest>) -> Answer {
     serve(&here, |group| {
         let name = group.name_of(&uid);
+        group.rows.graces.push(request.grace_seconds);
         let found = group
             .layout
             .keyspaces

@@ -149,7 +149,7 @@ async fn credentials_go_only_where_both_sides_consent_and_are_revoked_for_one_te
         state(&harness, "etcd", "blue"),
         state(&harness, "green-keyspace", "green"),
     );
-    assert_eq!(blue, state(&harness, "blue-keyspace", "blue"));
+    assert_ne!(blue.0, state(&harness, "blue-keyspace", "blue").0);
 
     harness.edit("shardlayouts", "blue", |raw| {
         raw["spec"]["tls"] = json!({"revokedAt": "today"})

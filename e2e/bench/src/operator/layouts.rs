@@ -126,7 +126,7 @@ fn path(cluster: u32, resource: &str) -> String {
 }
 
 async fn create(client: &Client, cluster: u32, name: String) -> Answer<()> {
-    let spec = json!({"clusterRef": {"name": cluster_name(cluster)}, "keyspace": name, "service": {}, "deletionPolicy": "Delete"});
+    let spec = json!({"clusterRef": {"name": cluster_name(cluster)}, "keyspace": name, "service": {}, "deletionPolicy": "Delete", "deletionGraceSeconds": 0});
     let body =
         json!({"apiVersion": "althing.dev/v1alpha1", "kind": "ShardLayout", "metadata": {"name": name}, "spec": spec});
     client

@@ -50,7 +50,7 @@ impl Sequence<'_> {
 
     pub(super) fn delete(&mut self, name: &str, grace_seconds: Option<u64>, life: Life) {
         let layout = self.site().api.get(LAYOUT, name).unwrap();
-        let policy = json!({"spec": {"deletionPolicy": "Delete", "deletionGraceSeconds": grace_seconds}});
+        let policy = json!({"spec": {"deletionPolicy": "Delete", "deletionGraceSeconds": grace_seconds.unwrap_or(0)}});
         self.site().api.patch(&layout, policy);
         self.await_object(LAYOUT, name, "has its policy", |layout| {
             layout["spec"]["deletionPolicy"] == "Delete"

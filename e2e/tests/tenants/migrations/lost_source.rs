@@ -182,7 +182,10 @@ fn a_new_layout_does_not_get_a_tenant_that_was_purged_at_the_target(mut switch: 
     switch.signal_source(Signal::STOP);
     switch.force_swap();
     let layout = site.api.get(LAYOUT, NAME).unwrap();
-    site.api.patch(&layout, json!({"spec": {"deletionPolicy": "Delete"}}));
+    site.api.patch(
+        &layout,
+        json!({"spec": {"deletionPolicy": "Delete", "deletionGraceSeconds": 0}}),
+    );
     await_object(site, LAYOUT, NAME, |layout| layout["metadata"]["finalizers"].is_array());
     remove(site, LAYOUT, NAME);
     switch.return_alone();

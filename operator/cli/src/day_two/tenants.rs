@@ -4,6 +4,7 @@ use althing_admin::migration::DeparturePhase;
 use althing_admin::tenants::{TenantList, TenantPhase, state_id};
 use althing_crds::RaftCluster;
 use althing_crds::latest::ShardLayout;
+use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_plan::view::leader;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
@@ -50,7 +51,14 @@ pub(super) async fn list(args: &Tenants, place: Where<'_>, cluster: &RaftCluster
             let purge_at = tenant
                 .purge_at
                 .and_then(|at| Timestamp::from_second(at.cast_signed()).ok());
-            let note = if tenant.closing { ", may still serve" } else { "" };
+            let mut undeclared = cluster.status.iter().flat_map(|status| &status.undeclared_keyspaces);
+            let note = if tenant.closing {
+                ", may still serve"
+            } else if tenant.name != DEFAULT_KEYSPACE && undeclared.any(|keyspace| keyspace.name == tenant.name) {
+                ", no layout"
+            } else {
+                ""
+            };
             vec![
                 plain(&tenant.name),
                 plain(&tenant.uid),

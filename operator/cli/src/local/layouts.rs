@@ -190,6 +190,7 @@ impl Round<'_> {
             finalizer: layout.deletion_policy == DeletionPolicy::Delete,
             // Members speak plain text here.
             client_authorities: Ok(None),
+            access: None,
             told_hours: before.full_within_hours.map(i64::unsigned_abs),
             layout: self.layout.clone(),
         };

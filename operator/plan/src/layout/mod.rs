@@ -5,6 +5,7 @@
 //! moved and placed, and [`assess()`] shows its progress. If several layouts claim a keyspace or port, [`ownership`]
 //! decides which of them owns it.
 
+pub mod access;
 mod assess;
 mod events;
 pub mod ownership;
@@ -12,7 +13,7 @@ mod request;
 pub mod tenant;
 
 use crate::Reason;
-use althing_admin::{KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
+use althing_admin::{KeyspaceAccess, KeyspaceRequest, KeyspaceState, KeyspaceStatus, LayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use althing_crds::{DeletionPolicy, ValidatedLayout};
 
@@ -36,6 +37,8 @@ pub struct LayoutObserved {
     /// The authorities that the keyspace shall have for its own clients, in PEM; `None`: it shall have none. The error says
     /// why those that the layout names cannot be had.
     pub client_authorities: Result<Option<String>, String>,
+    /// Which other credentials shall open it; `None`: that stays as it is.
+    pub access: Option<KeyspaceAccess>,
     /// The hours within which the quota is used up, as the status tells them; `None`: it does not.
     pub told_hours: Option<u64>,
     /// The answer of the meta group's leader.
@@ -221,7 +224,14 @@ pub fn plan(desired: &ValidatedLayout, observed: &LayoutObserved) -> LayoutPlan 
             )
         }
         Seen::Layout(layout) => match &observed.client_authorities {
-            Ok(authorities) => wanted(desired, authorities.clone(), keyspace(desired, layout)),
+            Ok(authorities) => {
+                let request = KeyspaceRequest {
+                    client_authorities: authorities.clone(),
+                    access: observed.access.clone(),
+                    ..request(desired)
+                };
+                wanted(desired, request, keyspace(desired, layout))
+            }
             // Without them, other clients would get into a new keyspace.
             Err(message) => LayoutPlan::obstacle(Reason::ClientCARefused, message.clone(), true),
         },
@@ -272,15 +282,7 @@ fn no_leader(desired: &ValidatedLayout) -> LayoutPlan {
     )
 }
 
-fn wanted(
-    desired: &ValidatedLayout,
-    client_authorities: Option<String>,
-    present: Option<&KeyspaceStatus>,
-) -> LayoutPlan {
-    let request = KeyspaceRequest {
-        client_authorities,
-        ..request(desired)
-    };
+fn wanted(desired: &ValidatedLayout, request: KeyspaceRequest, present: Option<&KeyspaceStatus>) -> LayoutPlan {
     let name = &desired.keyspace;
     let Some(present) = present else {
         return LayoutPlan::step(

@@ -6,7 +6,7 @@ use althing_crds::{Partitioned, ReadResponders, ReadRevisions, Reads, ValidatedL
 /// The default length of a lease, as in `ReadsRequest`.
 const LEASE_MILLIS: u64 = 1000;
 
-/// The request for the declared keyspace, but for the authorities of its clients, which are in a Secret.
+/// The request for the declared keyspace, but for the authorities and the access of its clients, which depend on Secrets.
 #[must_use]
 pub fn request(desired: &ValidatedLayout) -> KeyspaceRequest {
     KeyspaceRequest {
@@ -144,6 +144,9 @@ pub(super) fn difference(request: &KeyspaceRequest, present: &KeyspaceStatus) ->
     }
     if request.client_authorities != present.client_authorities {
         found.push("the authorities of spec.tls.clientCA have changed".to_owned());
+    }
+    if request.access.is_some() && request.access != present.access {
+        found.push("who may use it has changed".to_owned());
     }
     if request
         .reads

@@ -8,9 +8,12 @@ use althing_crds::latest::{ShardLayout, ShardLayoutStatus};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use k8s_openapi::jiff::Timestamp;
 
-use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, ownership};
+use super::{LayoutObserved, LayoutPlan, LayoutStep, Obstacle, Seen, access, ownership};
 use crate::Reason;
 use crate::space::within_hours;
+
+/// Long enough for a mistake to be noticed after a weekend or a short holiday.
+const DELETION_GRACE_SECONDS: u32 = 7 * 86_400;
 
 /// A request about a tenant, by its UID. Each is safe to repeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -128,9 +131,15 @@ impl<'a> Binding<'a> {
         self.layout.spec.tenant_uid.is_none() && self.named.is_some_and(|named| Some(&named.uid) == refused)
     }
 
+    /// To whom the named tenant was given, if this layout is new and has other recipients.
+    fn other_recipients(&self) -> Option<String> {
+        let keyspace = self.keyspace().filter(|_| self.tenants.is_closed_by_default())?;
+        access::other_recipients(self.layout, keyspace)
+    }
+
     fn own(&self) -> Option<&'a TenantInfo> {
-        self.named
-            .filter(|_| self.other_uid().is_none() && self.taken().is_none() && !self.is_refused())
+        let is_anothers = self.other_uid().is_some() || self.taken().is_some() || self.is_refused();
+        self.named.filter(|_| !is_anothers && self.other_recipients().is_none())
     }
 
     /// The layout's tenant, unless that is deleted or does not exist yet.
@@ -228,7 +237,13 @@ impl<'a> Binding<'a> {
                     "keyspace {name} is tenant {uid} of another layout, which is gone now; only if this layout's clients may have that tenant's keys, set spec.tenantUID: {uid}"
                 ),
             ),
-            None => None,
+            None => {
+                let others = self.other_recipients()?;
+                let message = format!(
+                    "keyspace {name} is tenant {uid}, which was given to {others}; only if this layout's clients may have that tenant's keys, set spec.tenantUID: {uid}; for a new tenant, choose another spec.keyspace"
+                );
+                stuck(Reason::TenantDiffers, message)
+            }
         }
     }
 
@@ -242,7 +257,9 @@ impl<'a> Binding<'a> {
 
     fn deletion(&self, planned: LayoutPlan) -> (LayoutPlan, Option<TenantStep>) {
         let spec = &self.layout.spec;
-        let grace = spec.deletion_grace_seconds.map_or(0, i32::unsigned_abs);
+        let grace = spec
+            .deletion_grace_seconds
+            .map_or(DELETION_GRACE_SECONDS, i32::unsigned_abs);
         let release = |why| LayoutPlan::step(LayoutStep::RemoveFinalizer, why);
         let delete = |tenant: &TenantInfo| {
             let step = TenantStep {
@@ -275,7 +292,7 @@ impl<'a> Binding<'a> {
             return (planned, None);
         }
         let message = format!(
-            "keyspace {} serves until all members of RaftCluster {} know grace periods; raise its spec.version, or remove spec.deletionGraceSeconds to destroy the keys now",
+            "keyspace {} serves until all members of RaftCluster {} know grace periods; raise its spec.version, or set spec.deletionGraceSeconds: 0 to destroy the keys now",
             spec.keyspace, spec.cluster_ref.name
         );
         (LayoutPlan::obstacle(Reason::UpgradePending, message, true), None)
