@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "a failing step is the test's failure")]
 #![allow(clippy::disallowed_methods, reason = "waits for real processes")]
 
+mod access;
 mod actions;
 mod bed;
 mod migrations;

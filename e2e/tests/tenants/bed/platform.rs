@@ -21,6 +21,7 @@ use super::network;
 
 /// The latest release.
 const EARLIER_RELEASE: &str = "90313641";
+const DEFINITIONS: &str = "charts/althing/definitions";
 const ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 6443);
 const FLAGS: [&str; 2] = [
     // Each needs a controller.
@@ -61,6 +62,33 @@ pub(crate) struct Platform {
 }
 
 impl Platform {
+    /// Installs a release's CRDs for all sequences.
+    pub(crate) fn install_definitions(&self, release: &Release) {
+        let crds = if release.version == self.current.version {
+            paths::checkout().join(env::var_os("ALTHING_MODEL_CRDS").unwrap_or(DEFINITIONS.into()))
+        } else {
+            let (file, mut git) = (self.folder.join("earlier-crds.yaml"), Command::new("git"));
+            git.current_dir(paths::checkout());
+            let manifest = run(git.args(["show", &format!("{EARLIER_RELEASE}:manifests/install.yaml")])).unwrap();
+            let is_definition = |document: &&str| document.contains("\nkind: CustomResourceDefinition\n");
+            let definitions = Vec::from_iter(manifest.split("\n---\n").filter(is_definition));
+            fs::write(&file, definitions.join("\n---\n")).unwrap();
+            file
+        };
+        let verbs: [&[&str]; 2] = [
+            &["apply", "--server-side", "--validate=false"],
+            &["wait", "--for=condition=Established"],
+        ];
+        for verb in verbs {
+            let mut kubectl = Command::new(Binaries::installed("kubernetes").unwrap().path("kubectl"));
+            kubectl
+                .env_clear()
+                .env("HOME", &self.folder)
+                .env("KUBECONFIG", &self.kubeconfig);
+            run(kubectl.args(verb).arg("--filename").arg(&crds)).unwrap();
+        }
+    }
+
     pub(super) fn release_of(&self, image: &str) -> &Release {
         let mut all = std::iter::once(&self.current).chain(&self.earlier);
         all.find(|release| image.ends_with(&format!(":{}", release.version)))
@@ -101,12 +129,6 @@ impl ApiServer {
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
         });
         fs::write(&kubeconfig, settings.to_string()).unwrap();
-        let crds = env::var_os("ALTHING_MODEL_CRDS").unwrap_or("charts/althing/definitions".into());
-        for verb in [["create", "--validate=false"], ["wait", "--for=condition=Established"]] {
-            let mut kubectl = Command::new(kubernetes.path("kubectl"));
-            kubectl.env_clear().env("HOME", folder).env("KUBECONFIG", &kubeconfig);
-            run(kubectl.args(verb).arg("--filename").arg(paths::checkout().join(&crds))).unwrap();
-        }
         let platform = Arc::new(Platform {
             current,
             earlier,
@@ -117,6 +139,7 @@ impl ApiServer {
             is_kill_due: AtomicBool::new(false),
             api_restarts: AtomicUsize::new(0),
         });
+        platform.install_definitions(&platform.current);
         Self {
             platform,
             server: Some(server),

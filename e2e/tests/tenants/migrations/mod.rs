@@ -74,10 +74,16 @@ pub(crate) fn cluster(site: &Site, plan: &Plan, name: &str) -> Value {
 
 /// Runs a story in a site whose first cluster is declared.
 pub(crate) fn in_site(platform: &Arc<Platform>, plan: &Plan, story: impl FnOnce(&Site)) -> Result<(), String> {
+    in_empty_site(platform, plan, |site| {
+        site.install(Some(&platform.current));
+        site.api.create(&cluster(site, plan, PAIR[0]));
+        story(site);
+    })
+}
+
+pub(crate) fn in_empty_site(platform: &Arc<Platform>, plan: &Plan, story: impl FnOnce(&Site)) -> Result<(), String> {
     let folder = platform.folder.join(&plan.name);
     let mut bed = Bed::start(platform, &folder, plan.name.clone(), PAIR_HOSTS);
-    bed.site.install(Some(&platform.current));
-    bed.site.api.create(&cluster(&bed.site, plan, PAIR[0]));
     let told = catch_unwind(AssertUnwindSafe(|| {
         story(&bed.site);
         bed.check();
