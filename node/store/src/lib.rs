@@ -38,7 +38,7 @@ pub use mem::MemStore;
 pub use mvcc::{
     ApplyItem, CHILD_BIRTH, CLOSE_FROZEN_BIT, ChangeQuery, Changes, ChangesEnd, Claim, CommandResult, FREEZE_BIT,
     HistoryHold, IndexEstimate, IndexSaving, LOAD_GOES_ON, LeaseView, Locks, Mvcc, Need, PREPARED_MAX, RangeAnswer,
-    StateDigest, StoreSize, Sweep, Weighed, Weighing, compare_holds, finish_range, groups, tidy,
+    StateDigest, StoreSize, Sweep, Weighed, Weighing, compare_holds, finish_range, groups, separator, tidy,
 };
 pub use sled_store::{
     BATCH_BYTES, Defragmented, INLINE_BYTES_MAX, Opened, PADDING_PERCENT_MAX, QUARANTINES_MAX, STORE_FORMAT,

@@ -137,6 +137,15 @@ impl LoadWindow {
         Some(key)
     }
 
+    /// The shortest beginning of a sampled key that divides the samples as that key does. It tells less of a tenant's keys.
+    pub(crate) fn separator(&self, keyspace: KeyspaceId, key: &Bytes) -> Bytes {
+        let before = self.keys[..self.place(keyspace, Some(key))].last();
+        match before.filter(|((id, _), _)| *id == keyspace) {
+            Some(((_, previous), _)) => Bytes::copy_from_slice(althing_store::separator(previous, key)),
+            None => key.clone(),
+        }
+    }
+
     /// Whether a key inside a span leaves a good part of its load on each side, and few requests need both.
     pub(crate) fn divides(&self, keyspace: KeyspaceId, span: &Span, at: &Bytes) -> bool {
         let ((first, end), cut) = (self.places(keyspace, span), self.place(keyspace, Some(at)));
@@ -152,5 +161,27 @@ impl LoadWindow {
             .flat_map(|((_, first), requests)| requests.iter().filter(|(extent, _)| extent.crosses(first, span, at)))
             .map(|(_, load)| load)
             .sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hot_shard_is_split_between_sampled_keys_and_not_at_one() {
+        let keys = ["anna", "bert", "carl", "dora"]
+            .into_iter()
+            .zip(1..)
+            .map(|(name, reads)| {
+                let key = Bytes::from(format!("/sessions/{name}-token-4711"));
+                ((KeyspaceId::DEFAULT, key), RequestRate { reads, writes: 0 })
+            });
+        let window = LoadWindow {
+            keys: keys.collect(),
+            ..LoadWindow::default()
+        };
+        let median = window.median(KeyspaceId::DEFAULT, &Span::default()).unwrap();
+        assert_eq!(window.separator(KeyspaceId::DEFAULT, median), "/sessions/c");
     }
 }

@@ -4,7 +4,7 @@ use crate::load::{LOAD_UNIT, RequestRate};
 use crate::map::{KeyspaceId, KeyspaceRecord, KeyspaceState, MergePhase, ShardBounds, ShardRecord, Work};
 use crate::scheduler::plan_builder::PlanBuilder;
 use althing_raft::ids::{GroupId, MemberId};
-use althing_store::partition::RevisionSource;
+use althing_store::partition::{Partitioning, RevisionSource};
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -135,6 +135,10 @@ impl PlanBuilder<'_> {
         let at = last
             .median(id, span)
             .filter(|at| keyspace.partitioning.may_cut_at(at))?;
+        let at = &match keyspace.partitioning {
+            Partitioning::Range => last.separator(id, at),
+            Partitioning::Hash { .. } => at.clone(),
+        };
         let rate = last.rate(id, span);
         windows
             .iter()

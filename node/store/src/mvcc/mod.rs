@@ -73,6 +73,7 @@ use shard::Shard;
 pub use shard::{CLOSE_FROZEN_BIT, FREEZE_BIT};
 pub use slot_refs::{groups, tidy};
 pub use split::CHILD_BIRTH;
+pub use split_key::separator;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};

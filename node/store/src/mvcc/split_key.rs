@@ -11,8 +11,9 @@ const KEYS_MAX: usize = 4096;
 /// A split may miss the middle by one in so many of the shard's bytes, if its key is shorter for that.
 const SLACK: u64 = 16;
 
-/// The shortest beginning of `key` that sorts after `previous`.
-fn separator<'a>(previous: &[u8], key: &'a [u8]) -> &'a [u8] {
+/// The shortest beginning of `key` that sorts after `previous`, which is the lesser one.
+#[must_use]
+pub fn separator<'a>(previous: &[u8], key: &'a [u8]) -> &'a [u8] {
     let common = previous.iter().zip(key).take_while(|(a, b)| a == b).count();
     &key[..=common]
 }
