@@ -27,6 +27,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
+use super::credentials::{Credential, Credentials, has_tls};
 use crate::error::Error;
 use crate::kubernetes::Kubernetes;
 use crate::kv::cause;
@@ -68,7 +69,7 @@ impl Where<'_> {
 /// What the members are called for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Purpose {
-    /// To read. Members answer every caller.
+    /// To read. With TLS, a reader's certificate will do.
     Read,
     /// To change something. With TLS, this needs a certificate, which the members' Secret has.
     Change,
@@ -102,8 +103,8 @@ struct Forward {
 struct Tls<'a> {
     /// A host name that the certificates of all members have.
     host: &'a str,
-    /// The Secret of members. Without it, a member's certificate is not checked: kubectl leads to no other pod.
-    files: Option<&'a Secret>,
+    /// Only the Secret of members has their CA. Without it, a member's certificate is not checked: kubectl leads to no other pod.
+    credential: Credential<'a>,
 }
 
 impl Members {
@@ -132,20 +133,10 @@ impl Members {
         purpose: Purpose,
     ) -> Result<Members, Error> {
         let pods = kubernetes.members(cluster).await?;
-        let files = match purpose {
-            Purpose::Change if pods.iter().any(has_tls) => {
-                Some(kubernetes.secret(&names::members_secret(cluster)).await?)
-            }
-            Purpose::Change | Purpose::Read => None,
-        };
-        let host = names::client_host(cluster, kubernetes.namespace());
-        let tls = &Tls {
-            host: &host,
-            files: files.as_ref(),
-        };
+        let credentials = &Credentials::read(kubernetes, cluster, &pods, purpose).await?;
         let all = pods
             .iter()
-            .map(|pod| async move { (pod.name_any(), reach(kubernetes, pod, tls).await) });
+            .map(|pod| async move { (pod.name_any(), reach(kubernetes, cluster, pod, credentials).await) });
         let mut members = Members::default();
         for (name, reached) in join_all(all).await {
             match reached {
@@ -191,21 +182,18 @@ pub(super) async fn promptly<T>(call: impl Future<Output = Result<T, String>>) -
     answer.unwrap_or_else(|_| Err(format!("no answer within {} s", PROMPT_TIMEOUT.as_secs())))
 }
 
-/// Whether a member has certificates, and so speaks TLS.
-fn has_tls(pod: &Pod) -> bool {
-    let mut volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    volumes.any(|volume| volume.name == names::VOLUME_CERTIFICATES)
-}
-
-async fn reach(kubernetes: &Kubernetes, pod: &Pod, tls: &Tls<'_>) -> Result<Member, String> {
+async fn reach(kubernetes: &Kubernetes, cluster: &str, pod: &Pod, credentials: &Credentials) -> Result<Member, String> {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     if phase != Some("Running") {
         return Err(format!("its pod is {}", phase.unwrap_or("new")));
     }
     let name = pod.name_any();
+    let host = &names::client_host(cluster, kubernetes.namespace());
+    let credential = has_tls(pod).then(|| credentials.for_pod(pod)).transpose()?;
+    let tls = credential.map(|credential| Tls { host, credential });
     let (forward, port) = forward(kubernetes, &name).await?;
     Ok(Member {
-        client: client(port, has_tls(pod).then_some(tls))?,
+        client: client(port, tls.as_ref())?,
         name,
         _forward: Some(forward),
     })
@@ -262,9 +250,14 @@ fn client(port: u16, tls: Option<&Tls<'_>>) -> Result<Client, String> {
     let mut user = json!({});
     if let Some(tls) = tls {
         cluster["tls-server-name"] = json!(tls.host);
-        match tls.files {
-            None => cluster["insecure-skip-tls-verify"] = json!(true),
-            Some(files) => {
+        match tls.credential {
+            Credential::Nothing => cluster["insecure-skip-tls-verify"] = json!(true),
+            Credential::Reader(files) => {
+                cluster["insecure-skip-tls-verify"] = json!(true);
+                user["client-certificate-data"] = entry(files, names::ENTRY_CERTIFICATE)?;
+                user["client-key-data"] = entry(files, names::ENTRY_KEY)?;
+            }
+            Credential::Operator(files) => {
                 cluster["certificate-authority-data"] = entry(files, names::ENTRY_AUTHORITIES)?;
                 user["client-certificate-data"] = entry(files, CERTIFICATE[0])?;
                 user["client-key-data"] = entry(files, CERTIFICATE[1])?;
@@ -297,14 +290,12 @@ fn entry(secret: &Secret, name: &str) -> Result<Value, String> {
 impl Member {
     /// Reaches the member in a pod, to read.
     pub(super) async fn in_pod(kubernetes: &Kubernetes, cluster: &str, pod: &Pod) -> Result<Member, String> {
-        let host = names::client_host(cluster, kubernetes.namespace());
+        let credentials = Credentials::read(kubernetes, cluster, std::slice::from_ref(pod), Purpose::Read).await;
         reach(
             kubernetes,
+            cluster,
             pod,
-            &Tls {
-                host: &host,
-                files: None,
-            },
+            &credentials.map_err(|error| error.to_string())?,
         )
         .await
     }
@@ -430,11 +421,14 @@ mod tests {
         .unwrap();
         let tls = Tls {
             host: "orders.shop.svc",
-            files: Some(&secret),
+            credential: Credential::Operator(&secret),
         };
         let refused = client(1, Some(&tls)).map(drop).unwrap_err();
         assert_eq!(refused, "Secret orders-members has no operator.crt");
-        let unchecked = Tls { files: None, ..tls };
+        let unchecked = Tls {
+            credential: Credential::Nothing,
+            ..tls
+        };
         assert!(client(1, Some(&unchecked)).is_ok() && client(1, None).is_ok());
     }
 }

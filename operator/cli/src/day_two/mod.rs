@@ -5,6 +5,7 @@
 
 pub(crate) mod args;
 mod bundle;
+mod credentials;
 mod drain;
 mod drain_notes;
 mod members;

@@ -9,7 +9,6 @@ use althing_admin::http::{describe, read_body};
 use althing_admin::retention::{RevisionAnswer, RevisionQuery};
 use althing_admin::text::read_key;
 use althing_admin::{KeyspaceList, Partitioning, Problem, RevisionSource, ShardInfo, paths};
-use althing_backup::tls::Tls;
 use bytes::Bytes;
 use futures::StreamExt;
 use std::time::Duration;
@@ -29,11 +28,7 @@ pub(super) struct Admins {
 impl Admins {
     /// Those that the command line names.
     pub(super) fn of(members: &Members) -> Result<Self, Error> {
-        // Admin ports refuse the certificate of a client, and reading needs none by default.
-        let tls = Tls {
-            identity: None,
-            ..members.tls()?
-        };
+        let tls = members.admin_tls()?;
         let client = althing_admin::http::direct()
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(ANSWER_TIMEOUT)

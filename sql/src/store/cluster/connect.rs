@@ -46,6 +46,12 @@ pub(crate) struct Members {
     /// Admin ports of members, which know the shards and the revisions of times. They also need --keyspace, unless it is `default`
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub(crate) admin: Vec<String>,
+    /// A reader's certificate, for admin ports with TLS
+    #[arg(long, value_name = "FILE", requires = "admin_key")]
+    admin_cert: Option<PathBuf>,
+    /// Private key of that certificate
+    #[arg(long, value_name = "FILE", requires = "admin_cert")]
+    admin_key: Option<PathBuf>,
     /// CA bundle that verifies the members, for addresses with https://
     #[arg(long, value_name = "FILE", env = "ETCDCTL_CACERT")]
     cacert: Option<PathBuf>,
@@ -141,6 +147,15 @@ impl Members {
             authorities: read(&self.cacert)?.unwrap_or_default(),
             identity: read(&self.cert)?.zip(read(&self.key)?),
             host: self.server_name.clone(),
+        })
+    }
+
+    /// The same for admin ports, which refuse the certificate of a client.
+    pub(super) fn admin_tls(&self) -> Result<Tls, Error> {
+        let read = |file: &Option<PathBuf>| file.as_deref().map(read_file).transpose();
+        Ok(Tls {
+            identity: read(&self.admin_cert)?.zip(read(&self.admin_key)?),
+            ..self.tls()?
         })
     }
 
