@@ -138,6 +138,13 @@ pub(crate) const LEASE_RULE: Rule = Rule {
     verbs: &["create", "get", "update"],
 };
 
+/// The same for the Secret with the readers' certificate. The chart limits it to that name.
+pub(crate) const READER_RULE: Rule = Rule {
+    group: "",
+    resources: &["secrets"],
+    verbs: &["create", "get", "patch"],
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -204,7 +211,10 @@ mod tests {
     }
 
     #[test]
-    fn the_chart_grants_exactly_what_the_lease_needs() {
-        assert_eq!(chart("-lease\n", "kind: RoleBinding"), rights(&[LEASE_RULE]));
+    fn the_chart_grants_exactly_what_the_lease_and_the_readers_secret_need() {
+        assert_eq!(
+            chart("-lease\n", "kind: RoleBinding"),
+            rights(&[LEASE_RULE, READER_RULE])
+        );
     }
 }

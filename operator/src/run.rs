@@ -29,6 +29,7 @@ use tokio::sync::watch;
 use crate::admin::AdminClient;
 use crate::apply::namespace_of;
 use crate::backup::{self, Run, schedule};
+use crate::certificates::readers;
 use crate::context::Context;
 use crate::error::Error;
 use crate::fair_queue::FairQueue;
@@ -174,7 +175,12 @@ async fn act(
 ) {
     settings.member_user = platform::member_user(&client, settings.member_user).await;
     let context = context.get_or_init(|| Arc::new(Context::new(client, admin, metrics, settings)));
-    controllers(Arc::clone(context), health, stopped).await;
+    // Before the first pod: a member would get the CA only when the kubelet next updates its files.
+    let reader_secret = readers::keep(context, None).await;
+    tokio::select! {
+        () = controllers(Arc::clone(context), health, stopped) => {}
+        () = readers::follow(context, reader_secret) => {}
+    }
 }
 
 async fn controllers(context: Arc<Context>, health: Health, stopped: watch::Receiver<bool>) {

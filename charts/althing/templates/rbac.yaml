@@ -111,7 +111,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $wide
 subjects: [{{ toJson $subject }}]
 {{- end }}
 ---
-# The lease for the operators' leader election is in the operator's own namespace.
+# The lease for the operators' leader election, and the Secret with the readers' certificate, are in the operator's own namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -122,6 +122,10 @@ rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [create, get, update]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames: [{{ $name }}-reader]
+    verbs: [create, get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

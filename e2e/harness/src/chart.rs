@@ -148,9 +148,31 @@ pub struct Endpoint {
 pub struct TlsConfig {
     /// Whether it accepts all of them.
     pub insecure_skip_verify: bool,
+    /// The certificate that it shows.
+    pub cert: Option<CertificateSource>,
+    /// The key of that certificate.
+    pub key_secret: Option<SecretKey>,
 }
 
-/// Copies a label of discovery to the target.
+/// Where a certificate is.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CertificateSource {
+    /// In a Secret.
+    pub secret: SecretKey,
+}
+
+/// An entry of a Secret in the monitor's namespace.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SecretKey {
+    /// Name of the Secret.
+    pub name: String,
+    /// Name of the entry.
+    pub key: String,
+}
+
+/// Copies a label of discovery to the target, or selects targets by it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Relabeling {
@@ -159,7 +181,9 @@ pub struct Relabeling {
     /// Copies only values that this expression matches; with one group around them.
     pub regex: Option<String>,
     /// Label to copy to.
-    pub target_label: String,
+    pub target_label: Option<String>,
+    /// Such as `keep` or `drop`; default `replace`.
+    pub action: Option<String>,
 }
 
 /// An alert of the rules.

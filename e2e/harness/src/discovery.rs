@@ -5,7 +5,7 @@
 //! labels that discovery with the role `endpointslice` would give them. Prometheus itself selects and relabels them.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::slice::from_ref;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread::JoinHandle;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::chart::{Endpoint, Monitor};
+use crate::chart::{Endpoint, Monitor, SecretKey};
 use crate::error::{Error, Result};
 use crate::testbed::Testbed;
 
@@ -22,6 +22,7 @@ const OBJECTS: &str = "services,pods,endpointslices.discovery.k8s.io";
 /// Time between two queries of the apiserver; one takes a tenth of a second of a core.
 const INTERVAL: Duration = Duration::from_secs(3);
 const SERVICE_LABEL: &str = "__meta_kubernetes_service_label_";
+const POD_LABEL: &str = "__meta_kubernetes_pod_label_";
 const NAMESPACE: &str = "__meta_kubernetes_namespace";
 const SERVICE: &str = "__meta_kubernetes_service_name";
 const PORT: &str = "__meta_kubernetes_endpointslice_port_name";
@@ -112,6 +113,9 @@ pub fn targets(list: &Value) -> Value {
                 if let Some(pod) = pod {
                     labels.insert(POD.to_owned(), target["name"].clone());
                     labels.insert(PHASE.to_owned(), pod["status"]["phase"].clone());
+                    for (label, value) in pod["metadata"]["labels"].as_object().into_iter().flatten() {
+                        labels.insert(format!("{POD_LABEL}{}", sanitized(label)), value.clone());
+                    }
                     if let Some(container) = container_of(pod, &port["port"]) {
                         labels.insert(CONTAINER.to_owned(), container.clone());
                     }
@@ -140,6 +144,36 @@ fn container_of<'a>(pod: &'a Value, port: &Value) -> Option<&'a Value> {
             .any(|listed| listed["containerPort"] == *port)
     };
     Some(&containers.iter().find(listens)?["name"])
+}
+
+/// The entries of Secrets that an endpoint names, each with its setting of `tls_config`.
+fn secret_keys(endpoint: &Endpoint) -> impl Iterator<Item = (&'static str, &SecretKey)> {
+    endpoint.tls_config.iter().flat_map(|tls| {
+        let certificate = tls.cert.iter().map(|source| ("cert_file", &source.secret));
+        certificate.chain(tls.key_secret.iter().map(|key| ("key_file", key)))
+    })
+}
+
+fn secret_file(file: &Path, entry: &SecretKey) -> PathBuf {
+    file.with_file_name(format!("{}_{}", entry.name, entry.key))
+}
+
+/// Writes the entries of Secrets that monitors name beside `file`, before Prometheus starts. `read` gets the monitor's namespace.
+///
+/// # Errors
+/// An entry cannot be read or written.
+pub fn write_secrets(
+    monitors: &[Monitor],
+    file: &Path,
+    read: impl Fn(&str, &SecretKey) -> Result<Vec<u8>>,
+) -> Result<()> {
+    for monitor in monitors {
+        for (_, entry) in monitor.spec.endpoints.iter().flat_map(secret_keys) {
+            let path = secret_file(file, entry);
+            fs::write(&path, read(&monitor.namespace, entry)?).map_err(Error::io("write", &path))?;
+        }
+    }
+    Ok(())
 }
 
 /// `scrape_configs` for a `ServiceMonitor`, with the targets in `file`. They use Prometheus' default interval, not the
@@ -183,7 +217,12 @@ fn scrape(monitor: &Monitor, number: usize, endpoint: &Endpoint, file: &Path) ->
     let labels = labels.map(|(from, to)| json!({"source_labels": [from], "target_label": to}));
     let more = endpoint.relabelings.iter().map(|copy| {
         let regex = copy.regex.as_deref().unwrap_or("(.*)");
-        json!({"source_labels": copy.source_labels, "regex": regex, "target_label": copy.target_label})
+        let action = copy.action.as_deref().unwrap_or("replace");
+        let mut rule = json!({"source_labels": copy.source_labels, "regex": regex, "action": action});
+        if let Some(label) = &copy.target_label {
+            rule["target_label"] = json!(label);
+        }
+        rule
     });
     let relabelings: Vec<Value> = namespaces
         .into_iter()
@@ -193,9 +232,13 @@ fn scrape(monitor: &Monitor, number: usize, endpoint: &Endpoint, file: &Path) ->
         .chain(more)
         .collect();
     let accepts_all = endpoint.tls_config.as_ref().is_some_and(|tls| tls.insecure_skip_verify);
+    let mut tls = json!({"insecure_skip_verify": accepts_all});
+    for (setting, entry) in secret_keys(endpoint) {
+        tls[setting] = json!(secret_file(file, entry));
+    }
     json!({
         "job_name": format!("serviceMonitor/{}/{}/{number}", monitor.namespace, monitor.name),
-        "tls_config": {"insecure_skip_verify": accepts_all},
+        "tls_config": tls,
         "metrics_path": endpoint.path.as_deref().unwrap_or("/metrics"),
         "honor_labels": endpoint.honor_labels,
         "file_sd_configs": [{"files": [file], "refresh_interval": "5s"}],

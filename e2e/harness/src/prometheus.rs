@@ -16,7 +16,7 @@ use crate::background::{Background, bound};
 use crate::binaries::Binaries;
 use crate::chart::Monitor;
 use crate::command::{run, wait_until};
-use crate::discovery::{Watch, scrapes};
+use crate::discovery::{Watch, scrapes, write_secrets};
 use crate::error::{Error, Result};
 use crate::http::call;
 use crate::machine::check_alive;
@@ -94,6 +94,13 @@ impl Prometheus {
         let targets = folder.join("targets.json");
         let scrapes: Vec<Value> = monitors.iter().flat_map(|monitor| scrapes(monitor, &targets)).collect();
         let (address, args) = prepare(&folder, &scrapes, rules)?;
+        write_secrets(monitors, &targets, |namespace, entry| {
+            let template = format!("-o=go-template={{{{index .data \"{}\" | base64decode}}}}", entry.key);
+            wait_until("the operator has created the monitor's Secret", READY_LIMIT, || {
+                let read = testbed.kubectl_in(namespace, &["get", "secret", &entry.name, &template]);
+                read.map(String::into_bytes).map_err(|error| error.to_string())
+            })
+        })?;
         let watch = Watch::start(testbed, &targets)?;
         let process = testbed.control()?.clone().start(
             "prometheus",

@@ -247,6 +247,22 @@ impl<'a> Cluster<'a> {
         folder
     }
 
+    /// Reads a URL of an admin port as Prometheus does, with the readers' certificate.
+    pub(crate) fn read_admin(&self, url: &str) -> String {
+        let secret = format!("{RELEASE}-operator-reader");
+        let files = tempfile::tempdir().unwrap();
+        let mut curl = self.testbed.command("curl").unwrap();
+        for (flag, entry) in [("--cert", "tls.crt"), ("--key", "tls.key")] {
+            let template = format!("-o=go-template={{{{index .data \"{entry}\" | base64decode}}}}");
+            let pem = self
+                .testbed
+                .kubectl_in(OPERATOR_NAMESPACE, &["get", "secret", &secret, &template]);
+            fs::write(files.path().join(entry), pem.unwrap()).unwrap();
+            curl.arg(flag).arg(files.path().join(entry));
+        }
+        run(curl.args(["-fsSk", "--noproxy", "*", url])).unwrap()
+    }
+
     pub(crate) fn kubectl(&self, args: &[&str]) -> String {
         self.testbed.kubectl_in(&self.namespace, args).unwrap()
     }

@@ -301,8 +301,7 @@ fn long_of_two_hundred_tenants_one_is_rolled_back_while_its_neighbour_serves() {
     let holders = ["blue", "green"].map(|name| (name, wait_endpoints(&cluster, name, 3)));
     for member in (0..9).map(|ordinal| format!("hosting-{ordinal}")) {
         let ip = cluster.kubectl(&["get", "pod", &member, "-o=jsonpath={.status.podIP}"]);
-        let page = run(Command::new("curl").args(["-fsSk", "--noproxy", "*", &format!("https://{ip}:2381/metrics")]));
-        let page = Scrape::parse(&page.unwrap());
+        let page = Scrape::parse(&cluster.read_admin(&format!("https://{ip}:2381/metrics")));
         for (name, voters) in &holders {
             let requests = page.get(&format!(r#"althing_keyspace_requests_total{{keyspace="{name}"}}"#));
             all += requests;

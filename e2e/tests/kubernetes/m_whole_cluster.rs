@@ -355,8 +355,7 @@ fn wait_saved(cluster: &Cluster<'_>, s3: &S3Server, keyspace: &str, revision: i6
 }
 
 fn admin_get(cluster: &Cluster<'_>, url: &str) -> Value {
-    let mut curl = cluster.testbed.command("curl").unwrap();
-    serde_json::from_str(&run(curl.args(["-fsSk", "--noproxy", "*", url])).unwrap()).unwrap()
+    serde_json::from_str(&cluster.read_admin(url)).unwrap()
 }
 
 /// Members of five that share the sequencer and a data shard. The sequencer's three have more replicas than there are shards.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use althing_harness::certificates::Authority;
 use althing_harness::chart::{MONITORING, Monitoring};
 use althing_harness::command::wait_until;
 use althing_harness::discovery;
@@ -59,7 +60,15 @@ fn prometheus_scrapes_members_and_operator_and_nothing_else_by_what_the_service_
         pod
     };
     let metrics = json!([{"name": "metrics", "port": 8080}]);
+    let mut encrypted = peers.clone();
+    encrypted["althing.dev/scheme"] = json!("https");
+    let mut upgraded = pod("shop", "tls-1", "Running");
+    upgraded["metadata"]["labels"] = json!({"althing.dev/reader-ca": "true"});
     let list = json!({"items": [
+        // In the middle of an upgrade from release 0.1, each member is scraped once.
+        object("Service", "shop", "tls-peers", &encrypted),
+        slice("shop", "tls-peers", "tls-0", &ports), pod("shop", "tls-0", "Running"),
+        slice("shop", "tls-peers", "tls-1", &ports), upgraded,
         object("Service", "shop", "orders-peers", &peers), slice("shop", "orders-peers", "orders-0", &ports),
         pod("shop", "orders-0", "Running"),
         // The same members behind the clients' service, a pod that has ended, another program, another release.
@@ -74,15 +83,22 @@ fn prometheus_scrapes_members_and_operator_and_nothing_else_by_what_the_service_
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("targets.json");
     fs::write(&file, discovery::targets(&list).to_string()).unwrap();
+    // Any certificate with its key will do.
+    Authority::create(folder.path(), "reader").unwrap();
+    discovery::write_secrets(&monitoring.monitors, &file, |namespace, entry| {
+        assert_eq!((namespace, entry.name.as_str()), ("sys", "demo-operator-reader"));
+        Ok(fs::read(folder.path().join(entry.key.replace("tls", "ca"))).unwrap())
+    })
+    .unwrap();
     let scrapes: Vec<Value> = monitoring
         .monitors
         .iter()
         .flat_map(|monitor| discovery::scrapes(monitor, &file))
         .collect();
     let prometheus = Prometheus::on_host(folder.path(), &scrapes, &monitoring.rules).unwrap();
-    let found = wait_until("both are discovered", LIMIT, || {
+    let found = wait_until("all are discovered", LIMIT, || {
         let targets = prometheus.targets().unwrap();
-        if targets.len() >= 2 {
+        if targets.len() >= 4 {
             Ok(targets)
         } else {
             Err(format!("{targets:?}"))
@@ -96,9 +112,23 @@ fn prometheus_scrapes_members_and_operator_and_nothing_else_by_what_the_service_
     lines.sort();
     expect![[r#"
         {"althing_cluster": "orders", "container": "node", "endpoint": "admin", "instance": "127.0.0.1:2381", "job": "althing", "namespace": "shop", "pod": "orders-0", "service": "orders-peers"}
+        {"althing_cluster": "orders", "container": "node", "endpoint": "admin", "instance": "127.0.0.1:2381", "job": "althing", "namespace": "shop", "pod": "tls-0", "service": "tls-peers"}
+        {"althing_cluster": "orders", "container": "node", "endpoint": "admin", "instance": "127.0.0.1:2381", "job": "althing", "namespace": "shop", "pod": "tls-1", "service": "tls-peers"}
         {"endpoint": "metrics", "instance": "127.0.0.1:8080", "job": "althing-operator", "namespace": "sys", "pod": "demo-7", "service": "demo-operator"}
     "#]]
     .assert_eq(&lines.concat());
+    // Only the upgraded member sees the readers' certificate.
+    let with_certificate = scrapes
+        .iter()
+        .filter(|scrape| scrape["tls_config"]["cert_file"].is_string());
+    let with_certificate: Vec<Value> = with_certificate.cloned().collect();
+    let prometheus = Prometheus::on_host(&folder.path().join("reader"), &with_certificate, &monitoring.rules).unwrap();
+    let pods = wait_until("it is discovered", LIMIT, || {
+        let targets = prometheus.targets().unwrap().into_iter();
+        let pods: Vec<String> = targets.map(|(labels, _)| labels["pod"].clone()).collect();
+        (!pods.is_empty()).then_some(pods).ok_or_else(String::new)
+    });
+    assert_eq!(pods.unwrap(), ["tls-1"]);
 }
 
 /// Runs all queries on a real Prometheus that scrapes programs with exactly the listed metrics.

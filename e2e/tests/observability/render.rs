@@ -82,6 +82,7 @@ fn the_chart_renders_monitoring_where_it_is_wanted() {
         PrometheusRule sys/demo-operator
         ServiceMonitor sys/demo-operator
         ServiceMonitor sys/demo-operator-members
+        ServiceMonitor sys/demo-operator-members-tls
     "#]]
     .assert_eq(&added);
 }
@@ -426,6 +427,7 @@ fn the_manuals_commands_give_monitors_and_rules_the_label_that_kube_prometheus_s
         PrometheusRule sys/demo-operator
         ServiceMonitor sys/demo-operator
         ServiceMonitor sys/demo-operator-members
+        ServiceMonitor sys/demo-operator-members-tls
 
         PrometheusRule sys/demo-operator
     "#]]

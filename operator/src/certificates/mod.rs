@@ -14,6 +14,7 @@ mod inspect;
 mod issue;
 mod keyspaces;
 mod provided;
+pub(crate) mod readers;
 mod secrets;
 mod shared_authority;
 mod standing;
@@ -205,6 +206,10 @@ impl<'a> Files<'a> {
             if secrets::entry(&secret, names::ENTRY_READER_CA).is_none() {
                 files.stale.insert(name.clone());
             }
+        }
+        if let Some(readers) = readers::cas(context).await.filter(|cas| *cas != files.members.readers) {
+            files.members.readers = readers;
+            files.stale.insert(name.clone());
         }
         // Clients have their time again if its beginning is lost.
         let now = now();

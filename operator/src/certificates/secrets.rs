@@ -3,7 +3,7 @@
 //! | Secret | holds | read by |
 //! |---|---|---|
 //! | `<cluster>-ca` | the keys of the cluster's own authority, and of the authority that follows it | the operator |
-//! | `<cluster>-members` | a certificate for each member and for the operator, and the authorities to trust | the operator; each pod mounts its own part |
+//! | `<cluster>-members` | a certificate for each member and for the operator, the authorities to trust, and those of readers | the operator; each pod mounts its own part |
 //! | `<cluster>-client` | a certificate for clients, and the authorities to trust | clients |
 //! | `<layout>-keyspace` | the same for the clients of one keyspace, and its endpoint | these clients |
 

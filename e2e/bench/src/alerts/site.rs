@@ -13,12 +13,14 @@ use althing_harness::apiserver::server::{Files, Server};
 use althing_harness::background::{Background, bound};
 use althing_harness::binaries::Binaries;
 use althing_harness::chart::{self, Alert, MONITORING, Monitoring};
+use althing_harness::command::wait_until;
 use althing_harness::discovery;
 use althing_harness::error::Result;
 use althing_harness::process::ProcessId;
 use althing_harness::progress::Step;
 use althing_harness::prometheus::Prometheus;
 use althing_harness::single::Member;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -31,6 +33,8 @@ use super::kubelet::{Kubelet, Machines, Storage};
 use super::plan::{self, INTERVAL};
 use super::{Programs, pod};
 
+/// The operator creates the readers' Secret as soon as it leads.
+const SECRET_LIMIT: Duration = Duration::from_secs(60);
 /// The name and the namespace of the chart's release.
 const RELEASE: &str = "althing";
 pub(super) const OPERATOR_NAMESPACE: &str = "althing-system";
@@ -89,12 +93,23 @@ pub(super) fn with_site<T>(
         .args([CONTROLLERS, "--leader-elect=false", "--secure-port=0"]);
     let _controllers = Background::start(&mut controllers, &folder.join("controllers.log"))?;
     let targets = folder.join("targets.json");
+    let api = Api {
+        client: server.client.clone(),
+        runtime: runtime.handle().clone(),
+    };
+    let operator = Operator::start(&programs.operator, &kubeconfig, &folder)?;
+    // Outside of a pod, the operator's own namespace is `default`.
+    discovery::write_secrets(&monitoring.monitors, &targets, |_, entry| {
+        wait_until("the operator has created the monitor's Secret", SECRET_LIMIT, || {
+            let secret = api.get(&format!("/api/v1/namespaces/default/secrets/{}", entry.name));
+            let secret = secret.map_err(|error| error.to_string())?;
+            let encoded = secret["data"][&entry.key].as_str().ok_or("it lacks the entry")?;
+            BASE64_STANDARD.decode(encoded).map_err(|error| error.to_string())
+        })
+    })?;
     let site = Site {
-        api: Api {
-            client: server.client.clone(),
-            runtime: runtime.handle().clone(),
-        },
-        operator: Mutex::new(Operator::start(&programs.operator, &kubeconfig, &folder)?),
+        api,
+        operator: Mutex::new(operator),
         prometheus: start_prometheus(&monitoring, waits, &targets, &folder.join("prometheus"))?,
         alerts: monitoring.alerts,
         folder: &folder,

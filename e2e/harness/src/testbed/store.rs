@@ -107,6 +107,7 @@ impl StoreMember {
         let args = [
             // Its flags are etcd's, so its own settings are variables.
             format!("ALTHING_ADMIN_ADDR={}", self.admin()),
+            "ALTHING_TRUSTED_NETWORK=true".to_owned(),
             // A start fills the first segments with zeros, which takes most of its time with the default of 64 MiB.
             "ALTHING_WAL_SEGMENT_BYTES=8388608".to_owned(),
             folder.path(PROGRAM).to_string_lossy().into_owned(),
