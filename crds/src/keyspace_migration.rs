@@ -56,7 +56,8 @@ pub struct KeyspaceMigrationSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40), regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$"))]
     pub to_cluster: Option<String>,
-    /// The etcd whose keys and leases fill the layout's keyspace, which must never have had a key. A change begins the copy anew.
+    /// The etcd whose keys and leases fill the layout's keyspace, which must never have had a key. A change begins the copy anew,
+    /// but for one of clientsStopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_etcd: Option<EtcdMigrationSource>,
     /// With Manual, it follows the source until this is changed to Automatic.
@@ -79,9 +80,8 @@ pub enum MigrationSwitch {
 }
 
 /// An etcd of release 3.5 to 3.7.
-#[derive(JsonSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct EtcdMigrationSource {
     /// URLs of its members, such as `https://etcd-0.etcd:2379`.
     #[schemars(
@@ -105,10 +105,36 @@ pub struct EtcdMigrationSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub user_secret_name: Option<String>,
-    /// The consent to make these keys read-only in the etcd at the switch, for good. It needs the role root there. Without it, the
-    /// switch waits until nobody writes them.
-    #[serde(default)]
-    pub fence: bool,
+    /// The consent to make these keys read-only in the etcd at the switch, for good. It needs the role root there. The switch
+    /// needs this or clientsStopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    // The API server accepts a stored `false` for as long as it does not change.
+    #[x_kube(validation = Rule::new("self")
+        .message("leave spec.fromEtcd.fence out, and set spec.fromEtcd.clientsStopped once the etcd's clients are stopped"))]
+    pub fence: Option<bool>,
+    /// States that the etcd's clients are stopped. The switch still waits until nobody writes the keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub clients_stopped: bool,
+    /// States that all keys with the prefix are this tenant's, although it ends inside a name, as /shop does in /shop-config.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub owns_prefix: bool,
+    /// States that the keys need no login here, although they did in the etcd.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_login_needed: bool,
+}
+
+impl EtcdMigrationSource {
+    /// Whether the switch fences the etcd.
+    #[must_use]
+    pub fn is_fenced(&self) -> bool {
+        self.fence == Some(true)
+    }
+
+    /// Whether the etcd takes no writes after the switch. Only objects from before 0.2.0 have `fence: false`, which said so.
+    #[must_use]
+    pub fn stops_writes(&self) -> bool {
+        self.fence.is_some() || self.clients_stopped
+    }
 }
 
 /// Status of a `KeyspaceMigration`.

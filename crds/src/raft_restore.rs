@@ -97,10 +97,13 @@ pub struct RaftRestoreSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub prefix: Option<String>,
+    /// States that the keys need no login here, although they may have needed one and the backup lacks its users.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_login_needed: bool,
     /// Makes this a restore test: the keyspace is deleted afterwards.
     #[serde(default)]
     pub test: bool,
-    /// Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address and certificates stay.
+    /// Rolls back a keyspace that serves: its keys are backed up, and then replaced. Its address, certificates and users stay.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replace: Option<KeyspaceReplacement>,
 }

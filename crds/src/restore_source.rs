@@ -29,6 +29,9 @@ pub struct RestoreSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = r"^[0-9a-f]{16}$"))]
     pub history: Option<String>,
+    /// States that the keys need no login here, although they may have needed one and the backup lacks its users.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_login_needed: bool,
     /// Changes to the pod of the Job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<JobPodTemplate>,

@@ -1,6 +1,6 @@
 //! The rules of `RaftBackup`, `RaftBackupSchedule` and `RaftRestore`, as the API server runs them.
 
-use althing_crds::{RaftBackup, RaftBackupSchedule, RaftRestore};
+use althing_crds::{KeyspaceMigration, RaftBackup, RaftBackupSchedule, RaftRestore};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -20,6 +20,18 @@ fn object<T: DeserializeOwned>(kind: &str, more: &Value) -> T {
 fn refused(outcome: Result<(), impl std::fmt::Display>, says: &str) {
     let message = outcome.expect_err("the rule refuses").to_string();
     assert!(message.contains(says), "expected `{says}` in: {message}");
+}
+
+#[test]
+fn fence_false_is_refused_in_a_new_migration_and_keeps_its_meaning_in_a_stored_one() {
+    let migration = |fence: Value| {
+        let etcd = json!({"endpoints": ["http://etcd:2379"], "fence": fence});
+        object::<KeyspaceMigration>("KeyspaceMigration", &json!({"layout": "blue", "fromEtcd": etcd}))
+    };
+    let (stored, unsaid) = (migration(json!(false)), migration(Value::Null));
+    assert!(unsaid.validate_cel().is_ok() && migration(json!(true)).validate_cel().is_ok());
+    refused(stored.validate_cel(), "clientsStopped");
+    assert!(stored.spec.from_etcd.is_some_and(|etcd| etcd.stops_writes()));
 }
 
 #[test]

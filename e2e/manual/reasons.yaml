@@ -119,7 +119,7 @@ sections:
       AnotherMigration: It waits for an earlier migration of its layout, or for one of eight into its target.
       LayoutNotFound: The ShardLayout is missing, or being deleted.
       NoCommonCA: The tenant's clients would not accept the target's certificates.
-      AwaitingSwitch: "The copy follows its source, and waits for `spec.switch: Automatic`."
+      AwaitingSwitch: "The copy follows its source, and waits for `spec.switch: Automatic`. An etcd also needs `fence` or `clientsStopped`."
       SourceInUse: The switch waits, because an etcd without a fence is still written to.
       LaterWrites: Keys have changed in the etcd after the switch, or the source of a move has served beside its target.
       SourceUnreachable: The target serves, but the source does not answer, and may still have the tenant.

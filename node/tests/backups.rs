@@ -35,6 +35,7 @@ fn target(node: &Node) -> AdminTarget {
         keyspace: "default".to_owned(),
         request: KeyspaceRequest::default(),
         goes_on: false,
+        needs_login: false,
     }
 }
 
@@ -187,6 +188,22 @@ async fn a_restored_keyspace_lets_no_client_in_without_the_password_that_it_had(
     let new_source = source_as_root(&new, "secret").await.unwrap();
     let rows = new_source.page(restored.revision, None).await.unwrap().rows;
     assert_eq!(rows, old_source.page(restored.through, None).await.unwrap().rows);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_does_not_open_a_keyspace_in_place_to_everybody_if_its_keys_needed_a_login() {
+    let (old, new) = (written().await, start("new-0").await);
+    let target = AdminTarget {
+        needs_login: true,
+        ..target(&new)
+    };
+    let source = source(&old);
+    let mut import = Import::begin(&source, &target, None, &quietly, &|_| {}).await.unwrap();
+    import.keys().await.unwrap();
+    assert!(import.catch_up().await.unwrap());
+    let refusal = import.finish().await.unwrap_err().to_string();
+    assert!(refusal.contains("needs neither a login"), "{refusal}");
+    assert!(target.status().await.unwrap().unwrap().loading);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -146,10 +146,12 @@ async fn a_copied_keyspace_keeps_revisions_and_leases_and_serves_once_it_is_comp
     let older = LoadedRequest {
         revision: 94,
         compacted: 90,
+        needs_login: false,
     };
     let end = LoadedRequest {
         revision: 1_000,
         compacted: 90,
+        needs_login: false,
     };
     // The split may still be under way.
     eventually("an end before the last revision is refused", || async {
@@ -228,6 +230,7 @@ async fn the_default_keyspace_is_loaded_only_while_it_has_no_keys() {
     let end = LoadedRequest {
         revision: 50,
         compacted: 50,
+        needs_login: false,
     };
     let batch = LoadBatch {
         leases: Vec::new(),
@@ -276,6 +279,7 @@ async fn a_keyspace_can_be_loaded_after_clients_have_asked_for_their_leases() {
     let end = LoadedRequest {
         revision: 50,
         compacted: 50,
+        needs_login: false,
     };
     node.admin().load_rows("default", batch.encode()).await.unwrap();
     node.admin().end_load("default", &end).await.unwrap();

@@ -10,7 +10,8 @@ use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::lease_client::LeaseClient;
 use althing_api::pb::etcdserverpb::{
-    AuthRoleAddRequest, AuthRoleListRequest, LeaseLeasesRequest, RangeRequest, ResponseHeader, TxnRequest,
+    AuthEnableRequest, AuthRoleAddRequest, AuthRoleListRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
+    LeaseLeasesRequest, RangeRequest, ResponseHeader, TxnRequest,
 };
 use althing_api::pb::metadata::PLATFORM_TOKEN;
 use althing_store::load::{Change, LeaseRow, LoadBatch};
@@ -309,6 +310,55 @@ async fn an_import_fits_its_quota_by_a_compaction_and_keeps_users_and_no_ended_l
         .await
         .unwrap();
     assert_eq!(roles.get_ref().roles, ["kept"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_swap_ends_authentication_although_its_loader_keeps_no_users() {
+    let (nodes, blue) = start(1, layout(1)).await;
+    header(&blue).await;
+    let (name, mut auth) = ("root".to_owned(), AuthClient::new(blue.clone()));
+    let root = AuthUserAddRequest {
+        name: name.clone(),
+        password: name.clone(),
+        ..AuthUserAddRequest::default()
+    };
+    auth.user_add(root).await.unwrap();
+    let (user, role) = (name.clone(), name);
+    auth.user_grant_role(AuthUserGrantRoleRequest { user, role })
+        .await
+        .unwrap();
+    auth.auth_enable(AuthEnableRequest {}).await.unwrap();
+    for (order, force) in [(None, false), (Some("before"), false), (Some("forced"), true)] {
+        let load = Load::ended(&nodes, order).await;
+        load.step(&nodes, "freeze", json!({"force": force})).await;
+        let saved = json!({"savedRevision": 1_000_000_000_000_000_i64});
+        assert_eq!(load.step(&nodes, "swap", saved).await, "Swapped");
+        let (status, users) = send(&nodes, "POST keyspaces/blue/users", Bytes::new()).await;
+        let users: Value = serde_json::from_slice(&users).unwrap();
+        assert_eq!((status, &users["enabled"]), (200, &json!(true)), "{order:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_needed_a_login_are_not_swapped_into_an_open_keyspace_also_by_hand() {
+    let (nodes, _) = start(1, layout(1)).await;
+    let blue = call(&nodes, "GET tenants", json!({}), 200).await["tenants"][0]["keyspaceId"].take();
+    for (keyspace, replaces) in [("blue", blue), ("moved", Value::Null)] {
+        let is_move = replaces.is_null();
+        let request =
+            json!({"keyspace": keyspace, "replaces": replaces, "key": "k", "isMove": is_move, "needsLogin": true});
+        let load = Load(call(&nodes, "POST loads", request, 200).await);
+        load.fill(&nodes, vec![row("loaded", [3, 3, 1], 0)], &[]).await;
+        load.step(&nodes, "end", json!({"revision": 3, "compacted": 3})).await;
+        if is_move {
+            let prepare = json!({"prepare": {"id": load.0["id"], "note": ""}});
+            call(&nodes, "POST keyspaces/moved/preparation", prepare, 200).await;
+        } else {
+            load.step(&nodes, "freeze", json!({})).await;
+        }
+        let refusal = call(&nodes, &load.line("swap"), json!({}), 400).await;
+        assert!(refusal.to_string().contains("needs neither a login"), "{refusal}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,6 +9,9 @@ use std::process::{Child, Command, Stdio};
 use althing_harness::command::{run, wait_until};
 use althing_harness::http;
 use althing_harness::ports::free_addresses;
+use althing_proto::authpb::{Permission, permission};
+use althing_proto::etcdserverpb as pb;
+use althing_proto::etcdserverpb::auth_client::AuthClient;
 use serde_json::{Value, json};
 
 use crate::backups::wait_for_backup;
@@ -335,7 +338,7 @@ async fn an_interrupted_restore_resumes_only_its_own_stage_and_one_tenant_fails_
 async fn an_import_needs_room_for_neither_history_nor_ended_leases_and_refuses_what_does_not_fit() {
     let cluster = Cluster::bootstrap(&Build::Current);
     let (cli, source) = (Cli::of(&cluster), cluster.client(0, DEFAULT));
-    let import = format!("import {}", cli.endpoint);
+    let import = format!("import {} --clients-stopped", cli.endpoint);
     for (keyspace, port) in [("blue", 4_001), ("small", 4_002)] {
         cluster.put_keyspace(keyspace, &json!({"shards": 1, "quotaBytes": 1 << 20, "port": port}));
     }
@@ -379,7 +382,12 @@ async fn an_import_does_not_resume_from_another_source_with_the_same_cluster_id(
     other.client(0, DEFAULT).put("other", "").await.unwrap();
     let cli = Cli::of(&cluster);
     for keyspace in [DEFAULT, "blue"] {
-        let import = |source: &Cluster| format!("import {} --keyspace={keyspace}", source.client_address(0));
+        let import = |source: &Cluster| {
+            format!(
+                "import {} --clients-stopped --keyspace={keyspace}",
+                source.client_address(0)
+            )
+        };
         drop(cli.follow(&import(&one)));
         cli.fails(&import(&other), "another etcd");
         cli.succeeds(&import(&one));
@@ -408,7 +416,7 @@ async fn a_tenant_of_two_shards_is_rolled_back_outside_its_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_keeps_the_users_of_its_target_and_a_rollback_takes_those_of_its_backup() {
+async fn a_restore_and_a_rollback_keep_the_users_of_their_target() {
     let cluster = Cluster::bootstrap(&Build::Current);
     let cli = Cli::of(&cluster);
     cluster.client(0, DEFAULT).put("good", "").await.unwrap();
@@ -424,11 +432,66 @@ async fn a_restore_keeps_the_users_of_its_target_and_a_rollback_takes_those_of_i
     let users = client.login(ROOT).await.users().await;
     cli.succeeds("restore all --name=default --keyspace=blue");
     client.put("anonymous", "").await.unwrap_err();
-    let said = cli.succeeds(&format!("{ROLL_BACK} --name=default --user={ROOT}:{ROOT}"));
-    assert!(said.contains("authentication was off in this backup"), "{said}");
-    assert_eq!(names(&client).await, "good");
+    cli.succeeds(&format!("{ROLL_BACK} --name=default --user={ROOT}:{ROOT}"));
+    client.put("anonymous", "").await.unwrap_err();
+    assert_eq!(names(&client.login(ROOT).await).await, "good");
     cli.succeeds("restore all --name=before --keyspace=copy");
     assert_eq!(cluster.client(0, "copy").login(ROOT).await.users().await, users);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_revives_no_user_and_takes_saved_ones_only_to_close_an_open_keyspace() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "good").await);
+    let as_root = |line: &str| cli.succeeds(&format!("{line} --keyspace=blue --user={ROOT}:{ROOT}"));
+    client.write_users().await;
+    client.enable_auth().await;
+    as_root("backup all");
+    let root = client.login(ROOT).await;
+    let (saved, mut auth) = (root.users().await, AuthClient::new(root.channel.clone()));
+    let leaver = pb::AuthUserDeleteRequest { name: "app".into() };
+    auth.user_delete(root.request(leaver)).await.unwrap();
+    let present = root.users().await;
+    as_root("restore all --replace=first");
+    assert_eq!(client.login(ROOT).await.users().await, present);
+
+    let (root, mut auth) = (client.login(ROOT).await, AuthClient::new(client.channel.clone()));
+    auth.auth_disable(root.request(pb::AuthDisableRequest {}))
+        .await
+        .unwrap();
+    as_root("restore all --replace=second");
+    client.put("anonymous", "").await.unwrap_err();
+    assert_eq!(client.login(ROOT).await.users().await, saved);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_of_a_user_who_may_only_read_is_not_restored_for_everybody() {
+    let cluster = Cluster::bootstrap(&Build::Current);
+    let (cli, client) = (Cli::of(&cluster), create_blue(&cluster, "secret").await);
+    client.write_users().await;
+    let perm = Some(Permission {
+        perm_type: permission::Type::Read.into(),
+        key: "\0".into(),
+        range_end: "\0".into(),
+    });
+    let grant = pb::AuthRoleGrantPermissionRequest {
+        name: "app".into(),
+        perm,
+    };
+    AuthClient::new(client.channel.clone())
+        .role_grant_permission(grant)
+        .await
+        .unwrap();
+    client.enable_auth().await;
+    cli.succeeds("backup all --keyspace=blue --user=app:app");
+    for keyspace in [DEFAULT, "copy"] {
+        let line = format!("restore all --name=blue --keyspace={keyspace}");
+        cli.is_refused(&line, "needs neither a login");
+        cli.succeeds(&format!("{line} --no-login-needed"));
+        assert_eq!(names(&cluster.client(0, keyspace)).await, "secret");
+    }
+    cli.succeeds(&format!("{ROLL_BACK} --user={ROOT}:{ROOT}"));
+    client.put("anonymous", "").await.unwrap_err();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -96,6 +96,15 @@ impl Import {
         std::iter::from_fn(|| self.lines.recv_timeout(LIMIT).ok()).collect()
     }
 
+    /// Presses Enter, after which it fails. Returns what it has said, and its result if it has one.
+    pub(super) fn refused_switch(&mut self) -> String {
+        self.keyboard.write_all(b"\n").unwrap();
+        let mut said = String::from_iter(std::iter::from_fn(|| self.lines.recv_timeout(LIMIT).ok()));
+        self.result.read_to_string(&mut said).unwrap();
+        assert!(!self.process.0.wait().unwrap().success(), "{said}");
+        said
+    }
+
     /// Switches, once nothing writes to the etcd any more. Returns the result.
     pub(super) fn switch(mut self) -> Value {
         // The etcd may still have been busy with a write when its clients had ended.

@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use crate::control_plane::Import;
 
+mod examination;
 mod migrate;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -136,10 +137,13 @@ impl Bed {
         self.load("import", user, flags)
     }
 
-    /// `verb` is the command line before the etcd's address.
+    /// `verb` is the command line before the etcd's address. The keys go to keyspaces without users.
     fn load(&self, verb: &str, user: &str, flags: &str) -> Command {
+        let is_fenced = verb.contains("--fence") || flags.contains("--fence");
+        let stopped = if is_fenced { "" } else { " --clients-stopped" };
         let line = format!(
-            "{verb} {} --from-cacert=ca.crt --from-cert={user}.crt --from-key={user}.key --endpoint={} --admin={} --output=json {flags}",
+            "{verb} {} --from-cacert=ca.crt --from-cert={user}.crt --from-key={user}.key --endpoint={} --admin={} --output=json \
+             --no-login-needed{stopped} {flags}",
             self.url(),
             self.althing.endpoint(),
             self.althing.admin_url()
@@ -223,7 +227,11 @@ fn a_prefix_moves(family: &str) {
     bed.old("b", "put /b/last v").unwrap();
     bed.old("root", "compact 9").unwrap();
     bed.old("root", &format!("lease revoke {early}")).unwrap();
-    assert_eq!(import.switch()["laterWrites"], 1);
+    let said = import.refused_switch();
+    assert!(
+        said.contains(r#""laterWrites": 1"#) && said.contains("the key /a/behind"),
+        "{said}"
+    );
 }
 
 fn a_fence_holds_or_is_lifted(family: &str) {

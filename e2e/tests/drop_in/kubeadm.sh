@@ -125,7 +125,7 @@ external() {
   retry grep 'ready to serve client requests' external.log
   mv $manifests/kube-apiserver.yaml .
   retry is_closed 6443
-  althing import https://127.0.0.1:2379 --from-cacert $ca --from-cert $client.crt --from-key $client.key \
+  althing import https://127.0.0.1:2379 --clients-stopped --from-cacert $ca --from-cert $client.crt --from-key $client.key \
     --endpoint $url --cacert $ca --cert $client.crt --key $client.key --admin http://127.0.0.1:3381 >import.log 2>&1
   sed -i "s|--etcd-servers=.*|--etcd-servers=$url|" kube-apiserver.yaml
   mv kube-apiserver.yaml $manifests

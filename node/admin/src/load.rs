@@ -9,6 +9,7 @@
 //!    body is a database file of etcd with the buckets `auth`, `authUsers` and `authRoles`, of at most [`USERS_BYTES_MAX`]
 //!    bytes, or nothing if there are no users. The file has the hashes of passwords, which no call of this API shows. Make this
 //!    call before the next one, so that no client gets in without a login. Sending the same users again changes nothing.
+//!    An empty body only asks, also about a keyspace that serves or does not exist yet.
 //! 4. `POST /v1/keyspaces/{name}/loaded` sets the keyspace's revision and lets it serve. Repeating it changes nothing.
 //!
 //! To give up, drop the keyspace.
@@ -20,6 +21,10 @@ use utoipa::ToSchema;
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of the users' body. Those of a keyspace take ten million, if their names are as long as they may be.
 pub const USERS_BYTES_MAX: usize = 16 << 20;
+/// Why keys that needed a login are refused, with the ways on.
+pub const OPEN_KEYSPACE: &str = "the keys needed a login, their users do not come along, and this keyspace needs neither a login nor a \
+    certificate of its own\n  first add its users and run `etcdctl auth enable` there, or load a snapshot file or a backup that has them. \
+    If the keys need no login here, say that: --no-login-needed, or the field noLoginNeeded";
 
 /// What was loaded, and is on a majority's disks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -39,6 +44,9 @@ pub struct UsersAnswer {
     pub users: u64,
     /// Whether its clients will have to log in. Otherwise each may read and change all keys.
     pub enabled: bool,
+    /// Whether they need a login, or a certificate that was issued for this tenant.
+    #[serde(default)]
+    pub is_protected: bool,
 }
 
 /// Ends a load.
@@ -50,6 +58,9 @@ pub struct LoadedRequest {
     /// Older revisions than this one count as compacted. An import names the revision at which it read all keys, so that
     /// watches can go on from a later one. A restore names `revision`, so that every watch and cache notices.
     pub compacted: i64,
+    /// Whether the keys needed a login at their source. Then only a keyspace that [is protected](UsersAnswer::is_protected) opens.
+    #[serde(default)]
+    pub needs_login: bool,
 }
 
 /// `POST`: as [`crate::paths::BOOTSTRAP`], but the keyspace `default` refuses clients until it is loaded. It is a path and

@@ -5,7 +5,8 @@
 //! 2. [`crate::paths::ROWS`] and [`crate::paths::USERS`] fill it, under [`StagedLoad::name`].
 //! 3. `POST` [`END_PATH`] ends the keys. [`PAGE_PATH`] reads them, also before, for a comparison. Leases do not expire before the swap.
 //! 4. `POST` [`FREEZE_PATH`] stops the writes of the keyspace that serves, so that its last changes can be saved.
-//! 5. `POST` [`SWAP_PATH`] closes that keyspace, and puts the hidden one in its place, with its present settings.
+//! 5. `POST` [`SWAP_PATH`] closes that keyspace, and puts the hidden one in its place, with its present settings. It keeps
+//!    that keyspace's users in a rollback, and wherever authentication would otherwise end.
 //!
 //! These paths are served by the leader of the meta group. Each call may be repeated, and all but a page respond with the
 //! [`StagedLoad`]. `NotFound` means that the load was cancelled or has expired. `Invalid` is final, as for keys that do not fit.
@@ -63,6 +64,9 @@ pub struct StageRequest {
     /// Whether the tenant [moves](crate::migration) here. Only then may it have left this cluster before.
     #[serde(default)]
     pub is_move: bool,
+    /// As [`crate::load::LoadedRequest::needs_login`], for the swap.
+    #[serde(default)]
+    pub needs_login: bool,
 }
 
 /// A load.

@@ -13,6 +13,14 @@ pub enum BackupError {
         /// The cause, and what to do.
         why: String,
     },
+    /// The source can be read, but may have the wrong keys.
+    #[error("{from} is refused: {why}")]
+    Unfit {
+        /// Its address, or the name of its file.
+        from: String,
+        /// The cause, and what to do.
+        why: String,
+    },
     /// The changes after a revision are compacted: only a new full backup or import helps.
     #[error("the changes after revision {after} are compacted; begin again with all keys")]
     Compacted {

@@ -60,7 +60,7 @@ pub use althing_kv::ops::{KeyValue as Row, LeaseId, Revision};
 pub use error::BackupError;
 pub use source::Source;
 pub use target::Target;
-pub use users::Users;
+pub use users::{LoginNeed, Users};
 
 /// Bytes of an object before it is encrypted, but for a single change that is larger: a request to S3 takes some ten
 /// milliseconds whatever its size, and a few objects must fit into a small pod.

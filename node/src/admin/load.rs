@@ -1,5 +1,7 @@
 //! Loads a keyspace from elsewhere: `althing_admin::load` has the contract.
 
+pub(super) mod protection;
+
 use super::Context;
 use super::error::{ApiError, conducted, refuse};
 use super::layout::{check_leads, keyspace_status};
@@ -70,6 +72,11 @@ pub(super) fn check_revisions(revision: i64, compacted: i64) -> Result<(), ApiEr
         ProblemReason::Invalid,
         format!("compacted: {compacted} must be from 0 to revision, and revision: {revision} from 1 to {REVISION_MAX}"),
     ))
+}
+
+fn is_load_name(name: &str) -> bool {
+    let id = name.rsplit('-').next().and_then(|id| id.parse().ok());
+    id.is_some_and(|id| load_name(KeyspaceId(id)) == name)
 }
 
 /// A keyspace that is being loaded.
@@ -199,7 +206,7 @@ pub(super) async fn rows(
     }))
 }
 
-/// Takes over users and roles, with the hashes of passwords; if clients log in already, the present users stay
+/// Takes over users and roles, with the hashes of passwords; if clients log in already, the present users stay. An empty body only asks
 #[utoipa::path(post, path = paths::USERS,
     request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "a database file of etcd with users, or nothing"),
     params(("name" = String, Path, description = "name of the keyspace")), responses(
@@ -215,8 +222,16 @@ pub(super) async fn users(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Json<UsersAnswer>, ApiError> {
     let body = body.map_err(|error| refuse(ProblemReason::Invalid, error.body_text()))?;
-    let id = find_loading(&context, &name).await?;
-    let router = router(&context, id);
+    let id = if body.is_empty() && !is_load_name(&name) {
+        let map = context.shard_maps.fresh().await;
+        context.tenants(&map).check_visible(&name)?;
+        match map.state.keyspace(&name) {
+            Some((id, _)) => id,
+            None => return Ok(Json(UsersAnswer::default())),
+        }
+    } else {
+        find_loading(&context, &name).await?
+    };
     if !body.is_empty() {
         let invalid = |status: Status| refuse(ProblemReason::Invalid, status.message());
         let command = restored_users(&body).map_err(invalid)?;
@@ -225,22 +240,21 @@ pub(super) async fn users(
             user: ROOT.to_owned(),
             since: None,
         };
-        let changed = router.change_users(Some(&by), &command).await;
+        let changed = router(&context, id).change_users(Some(&by), &command).await;
         let changed = changed.map_err(|error| refused(&error))?;
         changed.map_err(|refusal| refuse(ProblemReason::Invalid, refusal.to_string()))?;
     }
-    let present = router.users().await.map_err(|error| refused(&error))?;
-    Ok(Json(UsersAnswer {
-        users: present.users().len() as u64,
-        enabled: present.enabled(),
-    }))
+    let map = context.shard_maps.current();
+    protection::of_keyspace(&context, context.tenants(&map), id)
+        .await
+        .map(Json)
 }
 
 /// Ends the load of a keyspace: it has this revision, and serves; repeating it changes nothing
 #[utoipa::path(post, path = paths::LOADED, request_body = LoadedRequest,
     params(("name" = String, Path, description = "name of the keyspace")), responses(
     (status = 200, description = "it serves; the keyspace as it is now", body = KeyspaceStatus),
-    (status = 400, description = "a key has a newer revision, or the compacted one is newer", body = Problem),
+    (status = 400, description = "a key has a newer revision, the compacted one is newer, or keys that needed a login would be open", body = Problem),
     (status = 404, description = "no such keyspace", body = Problem),
     (status = 421, description = "ask the leader", body = Problem),
     (status = 503, description = "no quorum in time", body = Problem),
@@ -250,7 +264,11 @@ pub(super) async fn loaded(
     Path(name): Path<String>,
     Json(request): Json<LoadedRequest>,
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
-    let LoadedRequest { revision, compacted } = request;
+    let LoadedRequest {
+        revision,
+        compacted,
+        needs_login,
+    } = request;
     check_revisions(revision, compacted)?;
     check_leads(&context)?;
     let present = context.present_map().await?;
@@ -258,6 +276,9 @@ pub(super) async fn loaded(
     if let Some((id, record)) = present.state.keyspace(&name)
         && record.loading
     {
+        if needs_login {
+            protection::check(&context, context.tenants(&present), id).await?;
+        }
         let router = router(&context, id);
         let ended = router.end_load(&context.scheduler, Revision(revision), Revision(compacted));
         ended.await.map_err(|error| refused_end(&error, revision))?;

@@ -15,7 +15,7 @@ use althing_admin::staging::{
 use althing_admin::{KeyspaceRequest, Problem, ProblemReason};
 use althing_routing::keyspace::KeyspaceRouter;
 use althing_routing::shard_map::ShardMap;
-use althing_shard::map::KeyspaceId;
+use althing_shard::map::{FeatureLevel, KeyspaceId};
 use althing_shard::meta::MetaState;
 use althing_shard::meta::tenants::{LoadSpec, TenantError, TenantMap, TenantState, load_name};
 use althing_shard::route::ReadConsistency;
@@ -97,6 +97,7 @@ pub(super) async fn stage_load(
     (wanted.keyspace, wanted.key, wanted.uid) = (request.keyspace, request.key, request.uid);
     wanted.replaces = request.replaces.map(KeyspaceId);
     wanted.is_move = request.is_move;
+    wanted.needs_login = request.needs_login && context.shard_maps.current().tenants.level() >= FeatureLevel::CLOSED;
     wanted.order = request.order.map(|order| (order.id, order.holder));
     let stage = |map: TenantMap<'_>| {
         let change = map.stage(&wanted, |id| context.renewals.is_idle(id, context.clock.now()))?;

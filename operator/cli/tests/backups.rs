@@ -63,7 +63,7 @@ fn a_keyspace_is_backed_up_restored_exported_and_imported() {
     let said = run("import etcd.db --keyspace moved").unwrap();
     assert!(said.contains("goes on from its revision 7"), "{said}");
 
-    let said = run(&format!("import 127.0.0.1:{PORT} --keyspace live")).unwrap();
+    let said = run(&format!("import 127.0.0.1:{PORT} --keyspace live --clients-stopped")).unwrap();
     assert!(said.contains("2 keys are the same in both"), "{said}");
 
     // The storage cannot list a file of this name, and so cannot delete its backup.

@@ -45,6 +45,8 @@ pub struct MigrationObserved {
     pub later_writes: Option<i64>,
     /// Whether its source is an etcd that gets a fence.
     pub is_fenced: bool,
+    /// Whether its source is an etcd without a fence, and nobody has said that its clients are stopped.
+    pub may_lose_writes: bool,
     /// Whether the tenant was at the target when it began.
     pub is_in_place: bool,
     /// Why its present Job has failed last. A restarted pod looks healthy until it fails again.
@@ -116,7 +118,7 @@ impl MigrationPlan {
         let (is_complete, Obstacle { reason, message, stuck }) =
             (self.phase == Some(MigrationPhase::Complete), &self.state);
         let kinds = [
-            (ConditionKind::Ready, is_complete),
+            (ConditionKind::Ready, is_complete && !stuck),
             (ConditionKind::Progressing, !is_complete && !stuck),
             (ConditionKind::Degraded, *stuck),
         ];
@@ -359,6 +361,15 @@ impl MigrationObserved {
                 MigrationPhase::Comparing,
                 running("the keys are compared"),
             ),
+            Some(MoverPhase::Following | MoverPhase::AwaitingQuiet) if self.may_lose_writes => (
+                MigrationStep::Copy,
+                MigrationPhase::Following,
+                state(
+                    Reason::AwaitingSwitch,
+                    "all keys are the same, and changes follow; to switch, stop the etcd's clients, and set spec.fromEtcd.clientsStopped with spec.switch: Automatic. Or set spec.fromEtcd.fence",
+                    false,
+                ),
+            ),
             Some(MoverPhase::Following | MoverPhase::AwaitingQuiet) if !self.may_switch => (
                 MigrationStep::Copy,
                 MigrationPhase::Following,
@@ -445,7 +456,33 @@ mod tests {
                 is_fenced,
                 ..MigrationObserved::default()
             };
-            assert_eq!(observed.completed().state.reason, reason.word(), "{observed:?}");
+            let plan = observed.completed();
+            assert_eq!(plan.state.reason, reason.word(), "{observed:?}");
+            let is_ready = plan.conditions()[0].status == ConditionStatus::True;
+            assert_eq!(is_ready, reason != Reason::LaterWrites, "{observed:?}");
+        }
+    }
+
+    #[test]
+    fn an_etcd_is_left_only_once_its_writes_are_stopped() {
+        let load = json!({"id": 5, "order": "", "progress": {"load": 5, "phase": "Following"}});
+        for (source, step) in [
+            (json!({}), Copy),
+            (json!({"clientsStopped": true}), Switch),
+            (json!({"fence": true}), Switch),
+            (json!({"fence": false}), Switch),
+        ] {
+            let mut etcd = source.clone();
+            etcd["endpoints"] = json!([]);
+            let observed = MigrationObserved {
+                target: from_value(json!({"load": load})).unwrap(),
+                may_switch: true,
+                may_lose_writes: !from_value::<althing_crds::EtcdMigrationSource>(etcd)
+                    .unwrap()
+                    .stops_writes(),
+                ..MigrationObserved::default()
+            };
+            assert_eq!(observed.plan().step, Some(step), "{source}");
         }
     }
 

@@ -64,6 +64,7 @@ fn spec(source: &RestoreSource, cluster: &RaftCluster, keyspace: &str) -> RaftRe
         history: source.history.clone(),
         prefix: None,
         test: false,
+        no_login_needed: source.no_login_needed,
         replace: None,
         pod_template: source.pod_template.clone(),
     }
@@ -272,6 +273,7 @@ pub(crate) async fn restore_layout(
                 saved_keyspace: None,
                 time: spec.time,
                 history: status.and_then(|status| status.history),
+                no_login_needed: spec.no_login_needed,
                 pod_template: spec.pod_template,
             };
             (source, NOT_RESTORED)

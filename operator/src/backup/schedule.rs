@@ -474,6 +474,7 @@ fn test(raw: &RaftBackupSchedule, keyspace: &str, now: Duration) -> RaftRestore 
             history: None,
             prefix: None,
             test: true,
+            no_login_needed: false,
             replace: None,
             all_keyspaces: false,
             pod_template: spec.pod_template.clone(),

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::{Bed, LIMIT, etcdctl, keys};
 
-fn await_line(mover: &Background, line: &str) {
+pub(super) fn await_line(mover: &Background, line: &str) {
     wait_until(line, LIMIT, || {
         mover.log().contains(line).then_some(()).ok_or_else(|| mover.log())
     })

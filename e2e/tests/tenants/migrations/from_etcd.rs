@@ -61,7 +61,19 @@ pub(super) fn story(site: &Site, plan: &Plan) {
         println!("{}", condition(&migration, "Degraded")["message"]);
         site.api.patch(&migration, json!({"spec": {"fromEtcd": correction}}));
     }
+    await_reason(site, MIGRATION, "in", "AwaitingSwitch");
+    let (job, migration) = (
+        site.api.get_uncached("Job", "in-migrate").unwrap(),
+        site.api.get(MIGRATION, "in").unwrap(),
+    );
+    site.api
+        .patch(&migration, json!({"spec": {"fromEtcd": {"clientsStopped": true}}}));
     await_reason(site, MIGRATION, "in", "Complete");
+    let same = site.api.get_uncached("Job", "in-migrate").unwrap();
+    assert_eq!(
+        same["metadata"]["uid"], job["metadata"]["uid"],
+        "the copy does not begin anew"
+    );
     await_object(site, LAYOUT, NAME, is_ready);
     tenant.access = Some(eventually("the tenant is published", || Access::published(site, NAME)));
     eventually("the tenant serves", || tenant.read(0));

@@ -33,7 +33,7 @@ pub(super) const CHECKS: &[Check] = &[
         Suite::Ignored(
             "(PRODUCT | package(xtask) | package(althing-manual) | package(althing-compat) \
              | binary_id(althing-e2e::observability) \
-             | (binary_id(althing-e2e::clients) & test(/^(differential|shared_etcd|shared_etcd::migrate)::kept_/)) \
+             | (binary_id(althing-e2e::clients) & test(/^(differential|shared_etcd(::examination|::migrate)?)::kept_/)) \
              | (binary_id(althing-e2e::drop_in) & test(/^(image::|takeover_search::kept_)/))) - LONG",
         ),
     ),

@@ -6,7 +6,7 @@ use super::watch::Watching;
 use super::{ChangeStream, Head, Page, Source};
 use crate::target::members::Members;
 use crate::work::{Progress, Report};
-use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LeaseRow, Revision, Row, Users};
+use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LeaseRow, LoginNeed, Revision, Row, Users};
 use althing_admin::load::USERS_BYTES_MAX;
 use althing_admin::tenants::{parse_state_id, state_id};
 use althing_proto::etcdserverpb::auth_client::AuthClient;
@@ -14,7 +14,8 @@ use althing_proto::etcdserverpb::kv_client::KvClient;
 use althing_proto::etcdserverpb::lease_client::LeaseClient;
 use althing_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use althing_proto::etcdserverpb::{
-    AuthUserListRequest, LeaseLeasesRequest, RangeRequest, RangeResponse, SnapshotRequest, StatusRequest,
+    AuthStatusRequest, AuthUserListRequest, LeaseLeasesRequest, RangeRequest, RangeResponse, SnapshotRequest,
+    StatusRequest,
 };
 use althing_proto::metadata::{KEYSPACE_ID, LOST_KEY, MOVED_IN, PART, TENANT, USERS};
 use althing_proto::mvccpb::KeyValue;
@@ -47,6 +48,8 @@ pub struct EtcdSource {
     lacks_parts: Arc<AtomicBool>,
     /// Whether the server has shown that watches without events report their progress.
     pub(super) reports_progress: Arc<AtomicBool>,
+    /// Whether keys that look like a neighbour's are its own.
+    pub(super) owns_prefix: bool,
     /// The keys that were left out; `None`: a lost value fails the read.
     lost_keys: Option<Arc<Mutex<BTreeSet<Bytes>>>>,
     /// The only tenant that may answer.
@@ -71,6 +74,7 @@ impl EtcdSource {
             lacks_streams: Arc::default(),
             lacks_parts: Arc::default(),
             reports_progress: Arc::default(),
+            owns_prefix: false,
             lost_keys: None,
             tenant: None,
             keyspace_id: None,
@@ -87,10 +91,23 @@ impl EtcdSource {
     }
 
     /// Reads only the keys with this prefix and their leases, and no users. The login needs no other permission.
+    /// `is_owned`: all of them are meant, even if the prefix ends inside a name.
     #[must_use]
-    pub fn with_prefix(mut self, prefix: Bytes) -> Self {
-        self.calls.prefix = KeyPrefix(prefix);
+    pub fn with_prefix(mut self, prefix: Bytes, is_owned: bool) -> Self {
+        (self.calls.prefix, self.owns_prefix) = (KeyPrefix(prefix), is_owned);
         self
+    }
+
+    /// Reads the same keys as another source.
+    #[must_use]
+    pub fn with_prefix_of(self, other: &Self) -> Self {
+        self.with_prefix(other.calls.prefix.0.clone(), other.owns_prefix)
+    }
+
+    /// The server's address.
+    #[must_use]
+    pub fn address(&self) -> &str {
+        &self.calls.address
     }
 
     /// Reads this keyspace of Althing or none: without it, an address that means no keyspace by name means the default one.
@@ -203,7 +220,7 @@ impl EtcdSource {
         KvClient::new(self.calls.channel.clone()).max_decoding_message_size(usize::MAX)
     }
 
-    async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
+    pub(super) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
         let call = || async {
             let answer = self.kv().range(self.calls.request(request.clone())).await?;
             Ok::<_, Status>(answer.into_inner())
@@ -357,6 +374,25 @@ impl EtcdSource {
                 return Ok(leases);
             }
             last = page.rows.pop().map(|row| row.key).or(last);
+        }
+    }
+
+    /// Whether its authentication is on.
+    async fn needs_login(&self) -> Result<bool, Status> {
+        let call = || async {
+            let mut client = AuthClient::new(self.calls.channel.clone());
+            let answer = client.auth_status(self.calls.request(AuthStatusRequest {})).await?;
+            Ok::<_, Status>(answer.into_inner().enabled)
+        };
+        let asked = match self.calls.patiently(call).await {
+            // etcd 3.4 does not tell, so any user counts.
+            Err(status) if status.code() == Code::Unimplemented => self.has_users().await,
+            asked => asked,
+        };
+        match asked {
+            // etcd 3.5 tells only root.
+            Err(status) if status.message().contains("permission denied") => Ok(true),
+            asked => asked,
         }
     }
 
@@ -520,5 +556,12 @@ impl Source for EtcdSource {
             Err(status) if status.code() == Code::PermissionDenied => Ok(None),
             read => read.map_err(|status| self.calls.failed(&status)),
         }
+    }
+
+    async fn login_need(&self) -> Result<LoginNeed, BackupError> {
+        if !self.needs_login().await.map_err(|status| self.calls.failed(&status))? {
+            return Ok(LoginNeed::Open);
+        }
+        Ok(LoginNeed::of(self.users().await?.as_ref()))
     }
 }

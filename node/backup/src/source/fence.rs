@@ -113,6 +113,11 @@ impl FenceRecord {
     }
 }
 
+/// Whether the alarm of this member is a fence.
+pub(super) fn is_fence_alarm(member: u64) -> bool {
+    member | CLAIM_MASK == ALARM_MEMBER | CLAIM_MASK
+}
+
 /// etcd refuses a change of roles that an earlier try has made.
 fn repeatable<T>(response: Result<T, Status>) -> Result<(), Status> {
     match response {
@@ -181,6 +186,12 @@ impl EtcdFence {
                 .into_iter()
                 .partition(|(role, _)| role.starts_with(CLAIM_ROLE_PREFIX) || role.starts_with(LIFTING_ROLE_PREFIX));
             let writers = writers(&fence.calls.prefix, others).map_err(FenceError::Unfit)?;
+            // A neighbour may have its role before its first key.
+            let prefix = &fence.calls.prefix;
+            let neighbour = writers.iter().find(|(_, writer)| prefix.is_neighbours(&writer.key));
+            if let Some((role, _)) = neighbour.filter(|_| !source.owns_prefix) {
+                return Err(unfit(&prefix.takes_neighbour(&format!("keys of the role {role}"))));
+            }
             // Such a claim would keep this fence from being lifted. Its command may be about to rely on it.
             claims.retain(|claim| writers.iter().any(|writer| covers(claim, writer)));
             let what = "the prefix takes writes, but another command has begun to raise or lift a fence there; if none runs any more";
@@ -408,7 +419,7 @@ impl EtcdFence {
     /// The members in the alarms of fences.
     async fn alarms(&self) -> Result<Vec<u64>, FenceError> {
         let mut members = self.call(|| self.alarm(AlarmAction::Get, ALARM_MEMBER)).await?;
-        members.retain(|member| member | CLAIM_MASK == ALARM_MEMBER | CLAIM_MASK);
+        members.retain(|member| is_fence_alarm(*member));
         Ok(members)
     }
 

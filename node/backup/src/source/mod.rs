@@ -2,6 +2,7 @@
 
 mod calls;
 pub mod etcd;
+mod examination;
 pub mod fence;
 pub mod lease_keeper;
 mod prefix;
@@ -9,7 +10,7 @@ mod preflight;
 pub mod snapshot;
 mod watch;
 
-use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, Revision, Row, Users};
+use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Row, Users};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -56,6 +57,11 @@ pub trait Source: Send + Sync {
     /// Its users and roles as they are now; `None` if it has some and does not give them. A running etcd shows no hashes of
     /// passwords but in a snapshot of everything, and Althing only to a user with the role root.
     async fn users(&self) -> Result<Option<Users>, BackupError>;
+
+    /// Whether its clients have to log in now.
+    async fn login_need(&self) -> Result<LoginNeed, BackupError> {
+        Ok(LoginNeed::of(self.users().await?.as_ref()))
+    }
 }
 
 /// What a keyspace is.

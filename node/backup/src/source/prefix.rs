@@ -25,6 +25,34 @@ impl KeyPrefix {
         althing_admin::text::prefix_end(&self.0).into()
     }
 
+    /// Whether it ends inside a name, as `/shop` does, and not with a separator.
+    fn ends_in_name(&self) -> bool {
+        let last = self.0.last();
+        last.is_some_and(|last| last.is_ascii_alphanumeric() || !last.is_ascii())
+    }
+
+    /// The ranges of keys in which that name goes on, as in `/shop-staging/`: all but the prefix itself, and what is below it.
+    pub(super) fn neighbours(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        let with = |next: u8| Bytes::from([&self.0[..], &[next]].concat());
+        let ranges = [(with(0), with(b'/')), (with(b'/' + 1), self.end())];
+        self.ends_in_name().then_some(ranges).into_iter().flatten()
+    }
+
+    /// Whether a key is in those ranges.
+    pub(super) fn is_neighbours(&self, key: &[u8]) -> bool {
+        let next = key.strip_prefix(&self.0[..]).and_then(<[u8]>::first);
+        self.ends_in_name() && next.is_some_and(|next| *next != b'/')
+    }
+
+    /// The refusal for `what` is in those ranges, with the way on.
+    pub(super) fn takes_neighbour(&self, what: &str) -> String {
+        format!(
+            "the prefix \"{0}\" also takes {what}, which may be a neighbour's\n  \
+             end it with its separator, as \"{0}/\". If all that begins so is this tenant's, say that: --owns-prefix, or the field ownsPrefix",
+            self.0.escape_ascii()
+        )
+    }
+
     pub(super) fn overlap(&self, key: &[u8], range_end: &[u8]) -> RangeOverlap {
         let (end, is_open) = (self.end(), range_end == ZERO);
         if key.starts_with(&self.0) {
@@ -46,6 +74,32 @@ impl KeyPrefix {
 mod tests {
     use super::RangeOverlap::{Across, Inside, Outside};
     use super::*;
+
+    #[test]
+    fn a_key_is_a_neighbours_if_it_goes_on_with_the_name_that_the_prefix_ends_in() {
+        for (prefix, key, expected) in [
+            ("/shop", "/shop-staging/key", true),
+            ("/shop", "/shop2/key", true),
+            ("/shop", "/shop\0", true),
+            ("/café", "/cafés/key", true),
+            ("/shop", "/shop/key", false),
+            ("/shop", "/shop", false),
+            ("/shop", "/shoq", false),
+            ("/shop/", "/shop/key", false),
+            ("shop:", "shop:key", false),
+            ("", "key", false),
+        ] {
+            let prefix = KeyPrefix(prefix.into());
+            let is_in_range = prefix
+                .neighbours()
+                .any(|(start, end)| (start..end).contains(&Bytes::from(key)));
+            assert_eq!(
+                [is_in_range, prefix.is_neighbours(key.as_bytes())],
+                [expected; 2],
+                "{prefix:?} {key}"
+            );
+        }
+    }
 
     #[test]
     fn a_range_is_inside_a_prefix_only_with_all_its_keys() {

@@ -10,7 +10,7 @@ use althing_proto::etcdserverpb::lease_client::LeaseClient;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::Code;
+use tonic::{Code, Status};
 
 /// Longer than an election.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -44,7 +44,7 @@ impl EtcdSource {
     /// As [`Source::head`], for the start of an import.
     ///
     /// # Errors
-    /// Also if the server has no leases, its watches do not say how far they are, or no key has the prefix.
+    /// Also if the server is a learner or has no leases, its watches do not say how far they are, or no key has the prefix.
     pub async fn preflight(&self) -> Result<Head, BackupError> {
         let refusal = |why: &str| {
             Err(BackupError::Read {
@@ -52,7 +52,18 @@ impl EtcdSource {
                 why: why.to_owned(),
             })
         };
-        if self.lacks_leases().await {
+        let of_leases = self.refusal_of_leases().await;
+        let says = |words: &str| {
+            of_leases
+                .as_ref()
+                .is_some_and(|status| status.message().contains(words))
+        };
+        if says("not supported for learner") {
+            return refusal(
+                "it is a learner, which serves no copy; name a voting member, as `etcdctl member list` shows them",
+            );
+        }
+        if says("not supported") || of_leases.is_some_and(|status| status.code() == Code::Unimplemented) {
             return refusal(
                 "it cannot tell its leases, so it is no etcd but an emulation, such as kine; copy its objects through the Kubernetes API instead",
             );
@@ -84,11 +95,10 @@ impl EtcdSource {
         Ok(())
     }
 
-    /// Other failures are left to the calls that follow, which are repeated.
-    async fn lacks_leases(&self) -> bool {
+    /// Asks once: passing failures are left to the calls that follow, which are repeated.
+    async fn refusal_of_leases(&self) -> Option<Status> {
         let mut client = LeaseClient::new(self.calls.channel.clone());
         let asked = client.lease_time_to_live(self.calls.request(LeaseTimeToLiveRequest { id: 1, keys: false }));
-        let refusal = timeout(PROBE_TIMEOUT, asked).await.ok().and_then(Result::err);
-        refusal.is_some_and(|status| status.code() == Code::Unimplemented || status.message().contains("not supported"))
+        timeout(PROBE_TIMEOUT, asked).await.ok().and_then(Result::err)
     }
 }

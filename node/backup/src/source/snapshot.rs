@@ -5,8 +5,10 @@
 
 use super::ENDED_TTL;
 use super::etcd::row;
+use super::examination::corrupt_member;
 use crate::{BATCH_BYTES, BackupError, Change, LeaseId, LeaseRow, LoadBatch, Revision, Users};
 use althing_bolt::database::{Database, Rows};
+use althing_proto::etcdserverpb::AlarmMember;
 use althing_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
@@ -22,6 +24,8 @@ const PAGES_BYTES: u64 = 512;
 const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 /// The buckets with users, roles, and whether clients have to log in.
 const USERS: [&str; 3] = ["auth", "authUsers", "authRoles"];
+/// What the stub begins with that a member of Althing keeps at `member/snap/db`.
+const STUB: &[u8] = b"This is no database, and a copy of it is no backup";
 /// Bytes that are read at once for the checksum.
 const READ_BYTES: usize = 1 << 20;
 
@@ -77,6 +81,12 @@ fn users(database: &mut Database<impl Read + Seek>) -> io::Result<Users> {
     Ok(Users(althing_bolt::file(buckets).into()))
 }
 
+fn is_stub(file: &mut impl Read) -> io::Result<bool> {
+    let mut start = Vec::new();
+    file.take(STUB.len() as u64).read_to_end(&mut start)?;
+    Ok(start == STUB)
+}
+
 /// Checks the checksum behind the pages, and returns whether there is one.
 fn check(file: &mut (impl Read + Seek)) -> io::Result<bool> {
     let bytes = file.seek(SeekFrom::End(0))?;
@@ -118,6 +128,15 @@ impl<F: Read + Seek> Snapshot<F> {
     /// If it is damaged, or no database of etcd.
     pub fn open(name: &str, mut file: F) -> Result<Self, BackupError> {
         let failed = |error: io::Error| damaged(name, error);
+        if is_stub(&mut file).map_err(failed)? {
+            return Err(BackupError::Unfit {
+                from: name.to_owned(),
+                why:
+                    "it is no backup, but a copy of the stub that Althing keeps at member/snap/db, and has no keys\n  \
+                      have the script that copies this file run `etcdctl snapshot save` or `althing backup` instead"
+                        .to_owned(),
+            });
+        }
         let has_checksum = check(&mut file).map_err(failed)?;
         let mut database = Database::open(file).map_err(failed)?;
         let mut leases = Vec::new();
@@ -152,6 +171,31 @@ impl<F: Read + Seek> Snapshot<F> {
             users,
             has_checksum,
         })
+    }
+
+    /// Checks the alarms that its etcd had.
+    ///
+    /// # Errors
+    /// `Unfit` if a member was corrupt: the file does not say which one it is from.
+    pub fn examine(&mut self) -> Result<(), BackupError> {
+        let failed = |error: io::Error| damaged(&self.name, error);
+        let Some(mut rows) = self.database.bucket("alarm").map_err(failed)? else {
+            return Ok(());
+        };
+        while let Some((alarm, _)) = self.database.next_row(&mut rows).map_err(failed)? {
+            let alarm = AlarmMember::decode(&alarm[..]).map_err(|error| damaged(&self.name, error))?;
+            if let Some(member) = corrupt_member(&alarm) {
+                return Err(BackupError::Unfit {
+                    from: self.name.clone(),
+                    why: format!(
+                        "its etcd had the alarm CORRUPT for member {member:x}, so keys may be wrong\n  \
+                         remove that member, run `etcdctl alarm disarm`, and save another snapshot. If only this file is left, \
+                         restore it into an etcd, check its keys, and do so there"
+                    ),
+                });
+            }
+        }
+        Ok(())
     }
 
     /// Whether it has a checksum, as a saved snapshot has. The database of a member has none.
@@ -232,6 +276,29 @@ impl<F: Read + Seek> Snapshot<F> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_of_the_stub_is_named_as_no_backup() {
+        let stub = "This is no database, and a copy of it is no backup: use `etcdctl snapshot save`.\n";
+        let refused = Snapshot::open("db", io::Cursor::new(stub)).err().unwrap().to_string();
+        assert!(refused.contains("no backup, but a copy of the stub"), "{refused}");
+    }
+
+    #[test]
+    fn a_file_is_refused_for_a_corrupt_member_but_not_for_a_fence_or_a_full_disk() {
+        use althing_proto::etcdserverpb::AlarmType::{Corrupt, Nospace};
+        let fence = u64::from_be_bytes(*b"\0alth123");
+        for (member_id, alarm, is_refused) in [(7, Corrupt, true), (fence, Corrupt, false), (7, Nospace, false)] {
+            let row = AlarmMember {
+                member_id,
+                alarm: alarm.into(),
+            };
+            let alarms = BTreeMap::from([(row.encode_to_vec(), Vec::new())]);
+            let file = althing_bolt::file([("alarm", alarms), ("key", BTreeMap::new())]);
+            let examined = Snapshot::open("db", io::Cursor::new(file)).unwrap().examine();
+            assert_eq!(examined.is_err(), is_refused, "{row:?}");
+        }
+    }
 
     #[test]
     fn a_file_whose_checksum_is_cut_off_is_refused() {

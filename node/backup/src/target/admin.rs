@@ -32,6 +32,8 @@ pub struct AdminTarget {
     /// Whether this goes on with an interrupted load. Otherwise a keyspace with keys is refused: those that the source has
     /// deleted since then would stay.
     pub goes_on: bool,
+    /// As [`LoadedRequest::needs_login`].
+    pub needs_login: bool,
 }
 
 pub(super) fn json(value: &impl Serialize) -> Bytes {
@@ -148,6 +150,21 @@ impl AdminTarget {
         // A member that has just joined may not have heard of it, and a keyspace that exists keeps its settings.
         let answers = self.members.all(&self.list_path()).await;
         Ok(answers.iter().find_map(|answer| self.find(answer).ok().flatten()))
+    }
+
+    /// As [`UsersAnswer::is_protected`], whether or not the keyspace serves.
+    ///
+    /// # Errors
+    /// If no member answers, or the name is a deleted tenant's.
+    pub async fn is_protected(&self) -> Result<bool, BackupError> {
+        Ok(self.add_users(&Users::default()).await?.is_protected)
+    }
+
+    async fn add_users(&self, users: &Users) -> Result<UsersAnswer, BackupError> {
+        let answer = self
+            .call(http::Method::POST, &self.path(paths::USERS), &users.0)
+            .await?;
+        serde_json::from_slice(&answer).map_err(|error| self.failed(error))
     }
 
     /// Gives the keyspace this layout, and has it refuse clients until it is loaded.
@@ -282,16 +299,14 @@ impl Target for AdminTarget {
     }
 
     async fn users(&self, users: &Users) -> Result<bool, BackupError> {
-        let path = self.path(paths::USERS);
-        let answer = self.call(http::Method::POST, &path, &users.0).await?;
-        let answer: UsersAnswer = serde_json::from_slice(&answer).map_err(|error| self.failed(error))?;
-        Ok(answer.enabled)
+        Ok(self.add_users(users).await?.enabled)
     }
 
     async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {
         let request = LoadedRequest {
             revision: revision.0,
             compacted: compacted.0,
+            needs_login: self.needs_login,
         };
         let path = self.path(paths::LOADED);
         self.call(http::Method::POST, &path, &json(&request)).await?;

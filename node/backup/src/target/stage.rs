@@ -31,6 +31,7 @@ struct State {
     quota: Option<u64>,
     users: Users,
     has_logins: bool,
+    has_order: bool,
     is_refused: bool,
     /// Dropping it ends the renewals.
     renewals: JoinSet<()>,
@@ -113,6 +114,7 @@ impl Stage {
         let load = self.update(&self.post(staging::LOADS_PATH, json(request)).await?)?;
         let (target, path) = (Arc::clone(&self.target), self.path(staging::LOAD_PATH));
         let mut state = self.state();
+        state.has_order = request.order.is_some();
         state.quota = quota.filter(|quota| *quota > 0);
         state.renewals.spawn(async move {
             loop {
@@ -146,17 +148,32 @@ impl Stage {
         })
     }
 
-    /// Stops the writes of the keyspace that serves. If its users are kept, the loaded ones are added to them.
+    /// Stops the writes of the keyspace that serves. If its users are kept, the loaded ones are added to them. A rollback
+    /// takes those only where they close a keyspace that is open now.
     ///
     /// # Errors
     /// If the members refuse.
     pub async fn freeze(&self, request: FreezeRequest) -> Result<(), BackupError> {
         self.advance(staging::FREEZE_PATH, json(&request)).await?;
-        if request.keep_users {
-            let users = self.state().users.clone();
-            self.users(&users).await?;
+        if !request.keep_users {
+            return Ok(());
         }
-        Ok(())
+        let (loaded, has_order) = {
+            let state = self.state();
+            (state.users.clone(), state.has_order)
+        };
+        if has_order && (self.add_users(&Users::default()).await? || !loaded.needs_login()) {
+            return Ok(());
+        }
+        self.add_users(&loaded).await.map(drop)
+    }
+
+    /// Returns whether its clients have to log in.
+    async fn add_users(&self, users: &Users) -> Result<bool, BackupError> {
+        let answer = self.post(paths::USERS, users.0.clone()).await?;
+        let answer: UsersAnswer = serde_json::from_slice(&answer).map_err(|error| self.target.failed(error))?;
+        self.state().has_logins = answer.enabled;
+        Ok(answer.enabled)
     }
 
     /// Lets it serve, and returns the revision that it goes on from. `None`: freeze, save and swap again.
@@ -214,11 +231,8 @@ impl Target for Stage {
     }
 
     async fn users(&self, users: &Users) -> Result<bool, BackupError> {
-        let answer = self.post(paths::USERS, users.0.clone()).await?;
-        let answer: UsersAnswer = serde_json::from_slice(&answer).map_err(|error| self.target.failed(error))?;
-        let mut state = self.state();
-        (state.users, state.has_logins) = (users.clone(), answer.enabled);
-        Ok(answer.enabled)
+        self.state().users = users.clone();
+        self.add_users(users).await
     }
 
     async fn finish(&self, revision: Revision, compacted: Revision) -> Result<(), BackupError> {

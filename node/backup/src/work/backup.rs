@@ -13,7 +13,7 @@ use crate::format::{Key, Seal, decode_users, encode_object, encode_users};
 use crate::manifest::{Content, Encryption, FORMAT, MANIFEST, Manifest, Mark};
 use crate::source::{ChangeStream, Head};
 use crate::storage::{Storage, UnreadableBackup};
-use crate::{BackupError, LoadBatch, OBJECT_BYTES, Revision, Source, Users};
+use crate::{BackupError, LoadBatch, LoginNeed, OBJECT_BYTES, Revision, Source, Users};
 use althing_kv::load::clock_time;
 use ring::rand::{SecureRandom, SystemRandom};
 use std::collections::BTreeSet;
@@ -585,7 +585,14 @@ impl Backups<'_> {
     /// Writes the users if they are others than those that were saved last. All keys up to `at` are saved already. Returns the
     /// users that were saved last now.
     async fn save_users(&self, head: &Head, at: Revision, saved: Option<Users>) -> Result<Option<Users>, BackupError> {
-        let present = self.source.users().await?;
+        let mut present = self.source.users().await?;
+        // Otherwise a restore would go by the saved users, and serve later keys to everybody.
+        if present.is_none()
+            && LoginNeed::of(saved.as_ref()) == LoginNeed::Open
+            && self.source.login_need().await? != LoginNeed::Open
+        {
+            present = Some(Users::withheld());
+        }
         let Some(present) = present.filter(|present| saved.as_ref() != Some(present)) else {
             return Ok(saved);
         };

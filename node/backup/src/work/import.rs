@@ -288,17 +288,29 @@ impl<'a> Import<'a> {
         self.finish_at(None).await
     }
 
-    /// As [`Import::finish`], for a frozen keyspace of Althing. The revision jumps as in a restore: that keeps it above all that the
-    /// source may still show, and marks the keyspace as the successor of its backups.
+    /// Loads the users of a frozen keyspace of Althing. Before its switch is prepared: from then on a person may swap the copy in.
     ///
     /// # Errors
-    /// Also if the source does not give its users.
-    pub async fn finish_move(self, since_1970: Duration) -> Result<Imported, BackupError> {
-        let revision = revision_after(Revision(self.place.through + FROZEN_REVISIONS_MAX), since_1970);
-        self.finish_at(Some(revision)).await
+    /// If the source does not give them, or the target refuses.
+    pub async fn move_users(&self) -> Result<Clients, BackupError> {
+        let users = self.source.users().await?.ok_or_else(|| BackupError::Read {
+            from: "the source".to_owned(),
+            why: "it does not give its users".to_owned(),
+        })?;
+        load_users(self.target, Some(&users)).await
     }
 
-    async fn finish_at(mut self, moved: Option<Revision>) -> Result<Imported, BackupError> {
+    /// As [`Import::finish`], for a frozen keyspace of Althing. The revision jumps as in a restore: that keeps it above all that the
+    /// source may still show, and marks the keyspace as the successor of its backups. `clients` is from [`Import::move_users`].
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn finish_move(self, clients: Clients, since_1970: Duration) -> Result<Imported, BackupError> {
+        let revision = revision_after(Revision(self.place.through + FROZEN_REVISIONS_MAX), since_1970);
+        self.finish_at(Some((revision, clients))).await
+    }
+
+    async fn finish_at(mut self, moved: Option<(Revision, Clients)>) -> Result<Imported, BackupError> {
         // Also those that were granted since then and have no keys: clients renew them.
         let leases = self.source.leases_of_copy(self.through(), &self.leases.0).await?;
         let mut ended = self.leases.0;
@@ -318,15 +330,16 @@ impl<'a> Import<'a> {
             &mut self.progress,
         )
         .await?;
-        let users = self.source.users().await?;
-        if moved.is_some() && users.is_none() {
-            return Err(BackupError::Read {
-                from: "the source".to_owned(),
-                why: "it does not give its users".to_owned(),
-            });
-        }
-        let clients = load_users(self.target, users.as_ref()).await?;
-        let revision = moved.unwrap_or(Revision(self.place.through));
+        let (revision, clients) = match moved {
+            Some(moved) => moved,
+            None => {
+                let users = self.source.users().await?;
+                (
+                    Revision(self.place.through),
+                    load_users(self.target, users.as_ref()).await?,
+                )
+            }
+        };
         // While keys were read, changes came beside them. From here on all are there, in their order.
         let compacted = Revision(self.place.read_at).min(revision);
         self.target

@@ -8,7 +8,7 @@ use crate::history::Histories;
 use crate::manifest::{Content, Manifest, ObjectRecord};
 use crate::source::ENDED_TTL;
 use crate::storage::Storage;
-use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, Revision, Target, Users, checkpoints};
+use crate::{BackupError, LeaseId, LeaseRow, LoadBatch, LoginNeed, Revision, Target, Users, checkpoints};
 use althing_kv::load::revision_after;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -164,19 +164,17 @@ impl Restore<'_> {
         Ok(chosen)
     }
 
-    /// Checks by the manifests that a point can be restored. Returns the id of the cluster whose backups have it.
+    /// Checks by the manifests that a point can be restored. Returns the id of the cluster whose backups have it, and
+    /// whether its keys needed a login.
     ///
     /// # Errors
-    /// As [`Self::run_with`], but for those of objects and of the keyspace.
-    pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<String, BackupError> {
+    /// As [`Self::run_with`], but for those of keys and of the keyspace.
+    pub async fn find(&self, point: Point, options: RestoreOptions<'_>) -> Result<(String, LoginNeed), BackupError> {
         let manifests = self.choose_whole(point, None, options).await?.manifests;
         let point = checkpoints::resolve(self.storage, &manifests, point).await?;
-        Ok(
-            plan_with_key(&manifests, point, self.key.map(Key::encryption).as_ref())?
-                .full
-                .cluster
-                .clone(),
-        )
+        let plan = plan_with_key(&manifests, point, self.key.map(Key::encryption).as_ref())?;
+        let need = LoginNeed::of(self.users(&plan).await?.as_ref());
+        Ok((plan.full.cluster.clone(), need))
     }
 
     async fn users(&self, plan: &RestorePlan<'_>) -> Result<Option<Users>, BackupError> {
@@ -184,7 +182,8 @@ impl Restore<'_> {
             return Ok(None);
         };
         let bytes = self.storage.read(&path(part, object)).await?;
-        decode_users(&part.folder(), object, bytes, self.key).map(Some)
+        let users = decode_users(&part.folder(), object, bytes, self.key)?;
+        Ok(Some(users).filter(|users| *users != Users::withheld()))
     }
 
     async fn read(&self, part: &Manifest, object: &ObjectRecord) -> Result<LoadBatch, BackupError> {

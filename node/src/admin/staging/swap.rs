@@ -3,7 +3,7 @@
 use super::{UNUSED_REVISION, end_keys, has_had_keys, renewed, reported_revision, status};
 use crate::admin::Context;
 use crate::admin::error::{ApiError, conducted, refuse};
-use crate::admin::load::refused;
+use crate::admin::load::{protection, refused};
 use crate::admin::tenants::CLOSE_TIMEOUT;
 use crate::clock::{wall_seconds, wall_time};
 use althing_admin::staging::{FREEZE_PATH, FreezeRequest, LoadPhase, SWAP_PATH, StagedLoad, SwapRequest};
@@ -122,6 +122,9 @@ pub(in crate::admin) async fn freeze_load(
             let [to, from] = [id, replaced].map(|id| KeyspaceRouter::new(id, &context.layer));
             to.copy_users(&from).await.map_err(|error| refused(&error))?;
         }
+    } else if map.load(id)?.replaces.is_none() {
+        // A move must hear of a refusal before its source hands the tenant over.
+        protection::settle(&context, map, id).await?;
     }
     Ok(Json(status(map, id)))
 }
@@ -130,7 +133,7 @@ pub(in crate::admin) async fn freeze_load(
 #[utoipa::path(post, path = SWAP_PATH, request_body = SwapRequest,
     params(("id" = u32, Path, description = "id of the load")), responses(
     (status = 200, description = "the load: swapped, or to be frozen again", body = StagedLoad),
-    (status = 400, description = "there is no order, and the keyspace has had keys; the load is cancelled", body = Problem),
+    (status = 400, description = "keys that needed a login would be open; or there is no order, and the keyspace has had keys, which cancels the load", body = Problem),
     (status = 404, description = "it was cancelled, or has expired", body = Problem),
     (status = 409, description = "the keyspace is not the expected one", body = Problem),
     (status = 421, description = "ask the leader", body = Problem),
@@ -148,6 +151,9 @@ pub(in crate::admin) async fn swap_load(
     let closing = context.update(&|map| map.close(id)).await?;
     let map = closing.tenants();
     let (load, mut closed) = (map.load(id)?, ClosedShards::Unknown);
+    if load.replaces.is_none() || map.seal_of(load).is_some() {
+        protection::settle(&context, map, id).await?;
+    }
     if let Some(replaced) = load.replaces {
         let Some(wanted @ (_, operation)) = map.seal_of(load) else {
             return Ok(Json(status(map, id)));

@@ -169,7 +169,7 @@ pub(crate) struct Restore {
     /// The cluster whose backups to take, if several have written to the location at the same time
     #[arg(long, value_name = "CLUSTER_ID")]
     pub(crate) history: Option<String>,
-    /// Roll back the keyspace in place: back up its present keys under this new name in the location, then replace them
+    /// Roll back the keyspace in place: back up its present keys under this new name in the location, then replace them. Its users stay
     #[arg(long, value_name = "SAVE_AS", requires = "keyspace", conflicts_with_all = ["all_keyspaces", "prefix"])]
     pub(crate) replace: Option<String>,
     /// With --replace: who carries the order out. A repeated run of the same holder succeeds, and changes nothing
@@ -184,6 +184,9 @@ pub(crate) struct Restore {
     /// The tenant whose backups to take, as `backup --list` shows it
     #[arg(long, value_name = "UID", conflicts_with = "all_keyspaces", value_parser = id)]
     pub(crate) tenant: Option<String>,
+    /// State that the keys need no login here, although they may have needed one and the backup lacks its users
+    #[arg(long)]
+    pub(crate) no_login_needed: bool,
     /// Restore only keys with this prefix
     #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
@@ -218,9 +221,24 @@ pub(crate) struct SourceLogin {
     pub(crate) from_user: Option<String>,
 }
 
+/// What only a person knows of an etcd.
+#[derive(Args, Debug)]
+pub(crate) struct EtcdFacts {
+    /// State that the etcd's clients are stopped by the switch, which otherwise needs --fence
+    #[arg(long)]
+    pub(crate) clients_stopped: bool,
+    /// State that all keys with the prefix are this tenant's, although it ends inside a name, as /shop does in /shop-config
+    #[arg(long, requires = "prefix")]
+    pub(crate) owns_prefix: bool,
+    /// State that the keys need no login here, although they did in the etcd
+    #[arg(long)]
+    pub(crate) no_login_needed: bool,
+}
+
 /// Flags of `migrate`.
 #[derive(Args, Debug)]
 #[command(group = clap::ArgGroup::new("source").required(true).args(["from", "from_cluster", "switch"]))]
+#[command(mut_group("EtcdFacts", |facts| facts.conflicts_with_all(["from_cluster", "from_admin", "switch"])))]
 pub(crate) struct Migrate {
     #[command(flatten)]
     pub(crate) members: Members,
@@ -244,6 +262,8 @@ pub(crate) struct Migrate {
     /// Make these keys read-only in the etcd at the switch, for good. It needs the role root there
     #[arg(long, conflicts_with_all = ["from_cluster", "from_admin"])]
     pub(crate) fence: bool,
+    #[command(flatten)]
+    pub(crate) facts: EtcdFacts,
     /// After the switch, look for so long for writes that stay behind in the etcd
     #[arg(long, value_name = "SECONDS", default_value_t = 0, conflicts_with_all = ["from_cluster", "from_admin"])]
     pub(crate) watch_source: u64,
@@ -280,7 +300,7 @@ pub(crate) struct Import {
     pub(crate) login: SourceLogin,
     #[command(flatten)]
     pub(crate) members: Members,
-    /// Follow the etcd, and switch when you press Enter
+    /// Follow the etcd, and switch when you press Enter to say that its clients are stopped
     #[arg(long)]
     pub(crate) follow: bool,
     /// Take only the keys with this prefix, and their leases, from an etcd that others use too
@@ -289,6 +309,8 @@ pub(crate) struct Import {
     /// Make these keys read-only in the etcd before the switch, for good. It needs the role root there
     #[arg(long)]
     pub(crate) fence: bool,
+    #[command(flatten)]
+    pub(crate) facts: EtcdFacts,
     /// After the switch, wait for Enter before looking for writes that have stayed behind in the etcd
     #[arg(long)]
     pub(crate) watch_source: bool,
@@ -335,6 +357,9 @@ mod tests {
             ("restore backups --revision 12 --time 2026-01-31T12:00:00Z", false),
             ("restore backups --admin http://10.0.0.1:2381 --cluster orders", false),
             ("import 10.0.0.1:2379 --follow --from-user root:secret", true),
+            ("import 10.0.0.1:2379 --clients-stopped --owns-prefix", false),
+            ("migrate --from 10.0.0.1:2379 --clients-stopped --no-login-needed", true),
+            ("migrate --from-cluster orders --no-login-needed", false),
             ("export etcd.db --endpoint 10.0.0.1:2379,10.0.0.2:2379", true),
         ] {
             let parsed = Cli::try_parse_from(["althing"].into_iter().chain(line.split(' ')));

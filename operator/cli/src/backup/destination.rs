@@ -3,12 +3,13 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use althing_admin::load::OPEN_KEYSPACE;
 use althing_admin::staging::{FreezeRequest, LoadPhase, StageRequest};
 use althing_admin::tenants::{TenantList, TenantPhase};
 use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::stage::Stage;
 use althing_backup::work::Clients;
-use althing_backup::{Revision, Target};
+use althing_backup::{LoginNeed, Revision, Target};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use serde::de::DeserializeOwned;
 
@@ -75,6 +76,24 @@ pub(super) fn stage_request(list: &TenantList, keyspace: &str, uid: Option<Strin
     Ok(request)
 }
 
+/// Refuses a load at once whose end the members would refuse, or could not guard. Returns whether they are to guard it.
+pub(super) async fn check_login(target: &AdminTarget, need: LoginNeed, no_login_needed: bool) -> Result<bool, Failure> {
+    let needs_login = need != LoginNeed::Open && !no_login_needed;
+    if !needs_login || need == LoginNeed::WithUsers {
+        return Ok(needs_login);
+    }
+    let why = if !target.tenants().await?.0.is_closed_by_default() {
+        "the keys needed a login, their users do not come along, and members before 0.2.0 may serve them to everybody\n  \
+         finish the upgrade. If the keys need no login here, or the keyspace asks for one already, add --no-login-needed, \
+         or the field noLoginNeeded"
+    } else if !target.is_protected().await? {
+        OPEN_KEYSPACE
+    } else {
+        return Ok(true);
+    };
+    Err(Failure::refusal(format!("{} is not loaded: {why}", target.keyspace)))
+}
+
 /// What is loaded.
 pub(super) struct Origin {
     /// Tells these keys from others.
@@ -82,6 +101,8 @@ pub(super) struct Origin {
     /// The tenant that they bring back.
     pub(super) uid: Option<String>,
     pub(super) is_resumable: bool,
+    /// From [`check_login`].
+    pub(super) needs_login: bool,
 }
 
 pub(super) enum Destination {
@@ -99,12 +120,14 @@ impl Destination {
     ) -> Result<(Self, Notes, Option<P>), Error> {
         if !is_staged(list, &reach.keyspace) {
             let mut target = reach.target()?;
+            target.needs_login = origin.needs_login;
             let (notes, place) = Notes::find(&mut target, origin.description).await?;
             return Ok((Self::InPlace(Box::new(target)), notes, place));
         }
         let (mut notes, place) = Notes::find_staged(&list.cluster, &reach.keyspace, origin.description);
         let stage = stages.add(reach, origin.is_resumable)?;
-        let request = stage_request(list, &reach.keyspace, origin.uid)?;
+        let mut request = stage_request(list, &reach.keyspace, origin.uid)?;
+        request.needs_login = origin.needs_login;
         if let Some(noted) = &notes.stage {
             let mut resumed = request.clone();
             resumed.key.clone_from(&noted.key);

@@ -61,7 +61,10 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self {
-            is_final: matches!(error, Error::Backup(BackupError::NoBackup { .. })),
+            is_final: matches!(
+                error,
+                Error::Backup(BackupError::NoBackup { .. } | BackupError::Unfit { .. })
+            ),
             error: Box::new(error),
             fields: Map::new(),
         }

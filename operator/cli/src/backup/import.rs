@@ -1,6 +1,7 @@
 //! `import`: loads a keyspace that never had a key from a running etcd, or from a snapshot file.
 
 pub(super) mod cutover;
+pub(super) mod examination;
 pub(super) mod source_identity;
 
 use std::fs::{File, Metadata};
@@ -12,7 +13,7 @@ use althing_backup::source::snapshot::Snapshot;
 use althing_backup::work::Clients;
 use althing_backup::work::compare::{Compared, compare, compare_stage};
 use althing_backup::work::import::{self as work, Import as Work};
-use althing_backup::{BackupError, Revision, Source};
+use althing_backup::{BackupError, LoginNeed, Revision, Source};
 use indicatif::HumanCount;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -26,7 +27,8 @@ use super::reach::{Here, Purpose, Reach};
 use super::stages::Stages;
 use super::tell;
 use crate::error::Error;
-use cutover::{FOREIGN_FENCE, FenceGuard, report_later_writes};
+use cutover::{FOREIGN_FENCE, FenceGuard, LaterWrites, UNSTOPPED};
+use examination::Examination;
 use source_identity::SourceIdentity;
 
 /// Ends when a person presses Enter, and never if standard input is closed.
@@ -60,7 +62,7 @@ pub(super) async fn run(args: Import, here: Here<'_>, stages: &Stages) -> Result
 async fn catch_up(
     args: &Import,
     work: &mut Work<'_>,
-    identity: &SourceIdentity<'_>,
+    (identity, examination): (&SourceIdentity<'_>, &Examination<'_>),
     fence: &FenceGuard,
     reach: &Reach,
     meter: &Meter,
@@ -75,6 +77,7 @@ async fn catch_up(
             }
         }
         identity.check().await?;
+        examination.repeat(work).await?;
         if args.fence {
             fence.raise(identity.source, work, reach.target()?, meter).await?;
         }
@@ -92,11 +95,28 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     if Path::new(&args.from).is_file() {
         return import_file(&args, &reach, &list, stages).await;
     }
-    let source = Reach::etcd(args.from.split(',').map(str::to_owned).collect(), &args.login, None)?
+    if !(args.fence || args.follow || args.facts.clients_stopped) {
+        return Err(Failure::refusal(format!(
+            "{} is no file, so it counts as a running etcd, and {UNSTOPPED}. With --follow, you stop them after the copy",
+            args.from
+        )));
+    }
+    let addresses = Vec::from_iter(args.from.split(',').map(str::to_owned));
+    let source = Reach::etcd(addresses.clone(), &args.login, None)?
         .source()
         .await?
-        .with_prefix(args.prefix.clone().unwrap_or_default().into());
-    let cluster = say_if_slow(source.preflight(), SILENT_ETCD).await?.cluster;
+        .with_prefix(args.prefix.clone().unwrap_or_default().into(), args.facts.owns_prefix);
+    let first = say_if_slow(source.preflight(), SILENT_ETCD).await?;
+    let (cluster, target) = (first.cluster, reach.target()?);
+    let examination = Examination {
+        source: &source,
+        addresses: &addresses,
+        login: &args.login,
+        server_name: None,
+        facts: &args.facts,
+        target: &target,
+    };
+    let needs_login = examination.run().await?;
     if args.fence && EtcdFence::plan(&source).await?.is_redundant() {
         eprintln!("warning: {FOREIGN_FENCE}");
     }
@@ -108,6 +128,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
         description: format!("the etcd cluster {cluster}{under}"),
         uid: None,
         is_resumable: true,
+        needs_login,
     };
     let (destination, notes, place) = Destination::open::<work::Place>(&reach, &list, stages, origin).await?;
     let advice = match destination {
@@ -130,10 +151,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
         meter.say("goes on with the interrupted import");
     }
     if !source.is_shared() && source.users().await?.is_none() {
-        meter.say(
-            "the users of the etcd do not come along: while it runs, it does not give their passwords\n  \
-             import a snapshot file instead, which has them, or add them again before clients use the keyspace",
-        );
+        meter.say("the users of the etcd do not come along: only a snapshot file has their passwords");
     }
     let report = |progress| meter.show(progress);
     let note = |place: &work::Place| notes.write(place);
@@ -143,7 +161,11 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     work.keep_witness(&notes.witness);
     work.keys().await.map_err(failed)?;
     let identity = identity(work.through().0);
-    catch_up(&args, &mut work, &identity, fence, &reach, &meter).await?;
+    catch_up(&args, &mut work, (&identity, &examination), fence, &reach, &meter).await?;
+    if !args.fence && !args.follow {
+        let written = LaterWrites::find(&source, first.revision, async {}, true).await;
+        written.refute_stop()?;
+    }
     fence.begin_switch(&destination);
     let work::Imported {
         revision,
@@ -178,7 +200,7 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
             enter().await;
         }
     };
-    let later_writes = report_later_writes(&source, imported, clients_started, false).await;
+    let later_writes = LaterWrites::find(&source, imported, clients_started, false).await;
     let checked = match compared {
         Some(Some(same)) => format!("; {} keys are the same in both", HumanCount(same)),
         Some(None) => "; the etcd has compacted this revision, so the keys were not compared".to_owned(),
@@ -195,9 +217,9 @@ async fn import(args: Import, here: Here<'_>, stages: &Stages, fence: &FenceGuar
     let fields = json!({
         "keyspace": reach.keyspace, "revision": revision.0, "changes": progress.changes, "bytes": progress.bytes,
         "compared": compared.flatten(), "usersMissing": clients == Clients::Unchecked,
-        "fenced": args.fence, "laterWrites": later_writes,
+        "fenced": args.fence, "laterWrites": later_writes.count(),
     });
-    Ok(tell(args.output, &sentence, &fields)?)
+    later_writes.conclude(args.output, &sentence, &fields)
 }
 
 /// Adds what to do if the etcd has compacted changes before they were read, such as those after an interruption.
@@ -269,7 +291,8 @@ async fn import_file(args: &Import, reach: &Reach, list: &TenantList, stages: &S
     let file = File::open(&args.from).map_err(Error::file("read", &args.from))?;
     let metadata = file.metadata().map_err(Error::file("read", &args.from))?;
     let meter = Meter::new("loading");
-    let snapshot = Snapshot::open(&args.from, file)?;
+    let mut snapshot = Snapshot::open(&args.from, file)?;
+    snapshot.examine()?;
     if !snapshot.has_checksum() {
         meter.say(
             "the file has no checksum, so damage may go unnoticed\n  \
@@ -280,6 +303,7 @@ async fn import_file(args: &Import, reach: &Reach, list: &TenantList, stages: &S
         description: identity(&args.from, &metadata),
         uid: None,
         is_resumable: false,
+        needs_login: LoginNeed::of(Some(snapshot.users())) != LoginNeed::Open,
     };
     let (destination, notes, _) = Destination::open::<()>(reach, list, stages, origin).await?;
     notes.write(&());

@@ -254,6 +254,7 @@ async fn restore(args: &Restore, kubernetes: &Kubernetes) -> Result<(), Error> {
         history: args.history.clone(),
         prefix: Some(args.prefix.clone()).filter(|prefix| !prefix.is_empty()),
         test: false,
+        no_login_needed: args.no_login_needed,
     };
     let name = object_name(&cluster);
     let mut restore = RaftRestore::new(&name, spec);

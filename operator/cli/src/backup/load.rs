@@ -1,13 +1,13 @@
 //! `restore`: loads a keyspace that never had a key from backups.
 
 use althing_admin::tenants::{TenantList, TenantPhase};
-use althing_backup::Revision;
 use althing_backup::catalog::Point;
 use althing_backup::format::Key;
 use althing_backup::owners::Folder;
 use althing_backup::storage::Storage;
 use althing_backup::work::restore::{Place, Restore as Restoration, RestoreOptions, Restored};
 use althing_backup::work::{Clients, Report};
+use althing_backup::{LoginNeed, Revision};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -15,6 +15,7 @@ use super::args::Restore;
 use super::destination::{self, Destination, Origin};
 use super::failure::Failure;
 use super::meter::Meter;
+use super::notes::Notes;
 use super::reach::{Here, Purpose, Reach};
 use super::stages::Stages;
 use super::{folders, key, load_all, replace, tell};
@@ -38,9 +39,7 @@ pub(super) fn about(clients: Clients) -> &'static str {
     match clients {
         Clients::Users => "\n  its clients have to log in",
         Clients::All => "",
-        Clients::Unchecked => {
-            "\n  its users did not come along: add them and enable authentication, or every client may change all keys"
-        }
+        Clients::Unchecked => "\n  no users came along, so its clients do not log in",
     }
 }
 
@@ -102,6 +101,12 @@ impl RestoreRun<'_> {
         let mut options = RestoreOptions::default();
         (options.history, options.own_cluster, options.clusters) =
             (history, Some(list.cluster.as_str()), Some(&clusters));
+        let is_staged = destination::is_staged(list, keyspace);
+        let (found, need) = match reader.find(point, options).await {
+            // Its first run was checked, and its note chooses the backups.
+            Err(_) if !is_staged && Notes::exist(&list.cluster, keyspace) => (String::new(), LoginNeed::Open),
+            found => found?,
+        };
         let mut origin = Origin {
             description: format!(
                 "the backups {:?} in {}, keys {:?}",
@@ -111,10 +116,9 @@ impl RestoreRun<'_> {
             ),
             uid: None,
             is_resumable: true,
+            needs_login: destination::check_login(&reach.target()?, need, args.no_login_needed).await?,
         };
-        let found;
-        if destination::is_staged(list, keyspace) {
-            found = reader.find(point, options).await?;
+        if is_staged {
             options.history = Some(&found);
             origin.description += &format!(", {point:?} of {found}");
             origin.uid = folders::restored_uid(folder, &found, list, keyspace).filter(|_| args.prefix.is_empty());

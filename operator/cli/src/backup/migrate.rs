@@ -24,7 +24,7 @@ use self::from_cluster::Caller;
 use super::args::{Members, Migrate};
 use super::destination::{FEATURE_WAIT, LIST_PAUSE};
 use super::failure::Failure;
-use super::import::cutover::FOREIGN_FENCE;
+use super::import::cutover::{FOREIGN_FENCE, UNSTOPPED};
 use super::meter::say_if_slow;
 use super::reach::{Here, Purpose, Reach};
 use super::stages::{StopSignals, run_interruptibly};
@@ -169,6 +169,9 @@ pub(super) async fn run(args: &Migrate, here: Here<'_>) -> Result<(), Failure> {
     let source = MigrationSource::of(args, here, &migration.reach.keyspace).await?;
     if args.cancel {
         return migration.cancel(&source).await;
+    }
+    if matches!(source, MigrationSource::Etcd(_)) && !args.fence && !args.facts.clients_stopped {
+        return Err(Failure::refusal(format!("the source is an etcd, and {UNSTOPPED}")));
     }
     let Some((_, mut failure)) = run_interruptibly(Box::pin(migration.migrate(&source))).await? else {
         return Ok(());

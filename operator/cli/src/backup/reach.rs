@@ -282,6 +282,7 @@ impl Reach {
                 ..KeyspaceRequest::default()
             },
             goes_on: false,
+            needs_login: false,
         })
     }
 }

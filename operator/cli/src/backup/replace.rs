@@ -15,12 +15,12 @@ use althing_backup::target::stage::Stage;
 use althing_backup::work::Clients;
 use althing_backup::work::backup::Backups;
 use althing_backup::work::restore::RestoreOptions;
-use althing_backup::{BackupError, Revision, Source, Users};
+use althing_backup::{BackupError, Revision};
 use althing_crds::names::DEFAULT_KEYSPACE;
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-use super::destination::{LIST_PAUSE, stage_request};
+use super::destination::{LIST_PAUSE, check_login, stage_request};
 use super::failure::Failure;
 use super::folders;
 use super::load::{RestoreRun, result};
@@ -81,7 +81,8 @@ pub(super) async fn roll_back(
     let mut options = RestoreOptions::default();
     (options.history, options.own_cluster, options.clusters) =
         (args.history.as_deref(), Some(list.cluster.as_str()), Some(&clusters));
-    let history = reader.find(point, options).await?;
+    let (history, need) = reader.find(point, options).await?;
+    let needs_login = check_login(&target, need, args.no_login_needed).await?;
     (options.history, options.skips_history) = (Some(history.as_str()), true);
 
     let present = match serving {
@@ -111,14 +112,14 @@ pub(super) async fn roll_back(
     }
     let uid = folders::restored_uid(&folder, &history, &list, keyspace).filter(|_| serving.is_none());
     let mut request = stage_request(&list, keyspace, uid)?;
-    request.order = Some(order);
+    (request.order, request.needs_login) = (Some(order), needs_login);
     let stage = run.stages.add(reach, false)?;
     open_stage(&stage, &request).await?;
     let (mut restored, _) = reader.run_with(point, None, &*stage, options).await?;
     drop(meter);
 
     let mut freeze = FreezeRequest::default();
-    (freeze.keep_users, freeze.force) = (restored.clients == Clients::Unchecked, args.force);
+    (freeze.keep_users, freeze.force) = (true, args.force);
     let swap = Swap {
         run,
         target: &target,
@@ -130,14 +131,7 @@ pub(super) async fn roll_back(
         && let Some((source, _)) = connect(reach, tenant, args.force).await?
     {
         owners::record(run.storage, save_as, &list.cluster, &tenant.uid).await?;
-        let has_users = source.users().await?.is_some_and(|users| users != Users::default());
-        let revision = swap.after_saving(&source, save_as).await?;
-        if has_users && !stage.has_logins() {
-            eprintln!(
-                "warning: authentication was off in this backup, and is off now: every client may change all keys of {keyspace}"
-            );
-        }
-        revision
+        swap.after_saving(&source, save_as).await?
     } else {
         if serving.is_some() {
             eprintln!("warning: {keyspace} does not respond, so its present keys are not saved");

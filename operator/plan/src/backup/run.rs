@@ -256,7 +256,7 @@ impl RunState {
                     None => "it is done".to_owned(),
                 };
                 if report.users_missing {
-                    message += ", but for users and roles: a keyspace without them serves every client";
+                    message += ", but for users and roles";
                 }
                 let message = message.as_str();
                 conditions([

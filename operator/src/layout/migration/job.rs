@@ -64,7 +64,13 @@ fn add_etcd(command: &mut JobCommand, etcd: &EtcdMigrationSource) {
             .iter()
             .map(|prefix| format!("--prefix={}", prefix.replace('$', "$$"))),
     );
-    command.arguments.extend(etcd.fence.then(|| "--fence".to_owned()));
+    let flags = [
+        (etcd.is_fenced(), "--fence"),
+        (etcd.owns_prefix && etcd.prefix.is_some(), "--owns-prefix"),
+        (etcd.no_login_needed, "--no-login-needed"),
+    ];
+    let flags = flags.into_iter().filter(|(is_set, _)| *is_set);
+    command.arguments.extend(flags.map(|(_, flag)| flag.to_owned()));
     command.variables.extend(
         etcd.user_secret_name
             .iter()
@@ -134,15 +140,15 @@ pub(super) fn build(
             .labels
             .insert(names::LABEL_MIGRATION_FROM.to_owned(), source.name_any());
     }
-    let inputs = digest(
-        &json!([
-            command.arguments,
-            raw.spec.from_etcd,
-            raw.spec.pod_template,
-            raw.spec.from_etcd.as_ref().and(quota)
-        ])
-        .to_string(),
-    );
+    // The planner withholds the switch until the clients are stopped, so saying that does not begin the copy anew.
+    let etcd = raw.spec.from_etcd.clone().map(|etcd| EtcdMigrationSource {
+        clients_stopped: false,
+        ..etcd
+    });
+    let inputs = digest(&json!([command.arguments, etcd, raw.spec.pod_template, etcd.as_ref().and(quota)]).to_string());
+    if etcd.is_some_and(|etcd| !etcd.is_fenced()) {
+        command.arguments.push("--clients-stopped".to_owned());
+    }
     // A deletion in the foreground would take the Job away at once.
     let owner = if cancels {
         target.owner_ref(&())

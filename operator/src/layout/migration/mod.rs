@@ -111,7 +111,12 @@ impl<'a> MigrationTurn<'a> {
         (observed.order, observed.deleting) = (job::order(&raw), raw.metadata.deletion_timestamp.is_some());
         observed.is_move = raw.spec.to_cluster.is_some();
         observed.may_switch = raw.spec.switch == MigrationSwitch::Automatic;
-        observed.is_fenced = raw.spec.from_etcd.as_ref().is_some_and(|etcd| etcd.fence);
+        observed.is_fenced = raw
+            .spec
+            .from_etcd
+            .as_ref()
+            .is_some_and(althing_crds::EtcdMigrationSource::is_fenced);
+        observed.may_lose_writes = raw.spec.from_etcd.as_ref().is_some_and(|etcd| !etcd.stops_writes());
         observed.is_in_place = is_in_place(&status);
         let reports_writes = |reason: &str| reason == Reason::LaterWrites.word();
         observed.had_twin = observed.is_move && status.conditions.iter().any(|one| reports_writes(&one.reason));

@@ -139,6 +139,23 @@ async fn a_backup_without_users_is_restored_and_that_is_told() {
 }
 
 #[tokio::test]
+async fn changes_that_are_saved_without_their_users_do_not_pass_for_open_by_earlier_ones() {
+    let (etcd, storage) = (Etcd::new(3), in_memory(""));
+    let (backups, restore) = (backups(&etcd, &storage), restore_of(&storage, &|_| {}));
+    let need = async |point| restore.find(point, restore::RestoreOptions::default()).await.unwrap().1;
+    let open = save_all(&backups).await.unwrap().content.through();
+    etcd.change(|history| {
+        history.hides_users = true;
+        history.put("secret", 0);
+    });
+    save_changes(&backups).await.unwrap();
+    assert_eq!(need(Point::Revision(open)).await, crate::LoginNeed::Open);
+    assert_eq!(need(Point::Latest).await, crate::LoginNeed::WithoutUsers);
+    let restored = restored(&storage, &Loaded::default()).await.unwrap();
+    assert_eq!(restored.clients, Clients::Unchecked);
+}
+
+#[tokio::test]
 async fn damaged_users_are_refused_before_the_first_key_is_loaded() {
     let etcd = Etcd::new(3);
     etcd.change(|history| history.users = users("secret"));

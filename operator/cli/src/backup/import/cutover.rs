@@ -12,12 +12,15 @@ use althing_backup::target::admin::AdminTarget;
 use althing_backup::target::stage::Stage;
 use althing_backup::work::import::Import;
 use althing_backup::{BackupError, Change, Revision, Source};
+use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::super::destination::Destination;
 use super::super::failure::Failure;
 use super::super::meter::Meter;
+use super::super::tell;
+use crate::args::Output;
 
 /// With the cancellation of the load, shorter than a pod's grace period.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -25,6 +28,9 @@ const TARGET_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(in crate::backup) const FOREIGN_FENCE: &str = "the etcd is fenced by another command, and stays so; only if no keyspace serves its keys, \
      and none is to, run the etcdctl commands that were printed when it was fenced";
+
+pub(in crate::backup) const UNSTOPPED: &str = "writes after the switch would stay behind there; nothing was changed\n  \
+     add --fence, which makes its keys read-only, or stop its clients and add --clients-stopped";
 
 impl From<FenceError> for Failure {
     fn from(error: FenceError) -> Self {
@@ -132,52 +138,96 @@ impl FenceGuard {
     }
 }
 
-/// Warns of changes at the source between the imported revision and the end of `until`. Returns their number; `None` if that is
-/// unknown. It watches meanwhile, because others may compact the source.
-pub(in crate::backup) async fn report_later_writes(
-    source: &EtcdSource,
-    imported: Revision,
-    until: impl Future<Output = ()>,
-    ends_at_first: bool,
-) -> Option<u64> {
-    let (mut count, mut first, (report, mut through)) = (0, None::<Change>, watch::channel(imported));
-    let follow = async {
-        let mut changes = source.changes(imported).await.ok()?;
-        loop {
-            let next = changes.next().await.ok()?;
-            for change in next.batch.changes {
-                if !source.is_expiry(&change).await {
-                    count += 1;
-                    first.get_or_insert(change);
+/// The changes at the source after a revision, but for the expiry of leases.
+pub(in crate::backup) struct LaterWrites {
+    after: Revision,
+    count: u64,
+    first: Option<Change>,
+    /// Whether the source has told all of them.
+    is_whole: bool,
+}
+
+impl LaterWrites {
+    /// Those up to the end of `until`. It watches meanwhile, because others may compact the source.
+    pub(in crate::backup) async fn find(
+        source: &EtcdSource,
+        after: Revision,
+        until: impl Future<Output = ()>,
+        ends_at_first: bool,
+    ) -> Self {
+        let (mut count, mut first, (report, mut through)) = (0, None::<Change>, watch::channel(after));
+        let follow = async {
+            let mut changes = source.changes(after).await.ok()?;
+            loop {
+                let next = changes.next().await.ok()?;
+                for change in next.batch.changes {
+                    if !source.is_expiry(&change).await {
+                        count += 1;
+                        first.get_or_insert(change);
+                    }
+                }
+                report.send_replace(next.through);
+                if ends_at_first && count > 0 {
+                    return Some(());
                 }
             }
-            report.send_replace(next.through);
-            if ends_at_first && count > 0 {
-                return Some(());
-            }
+        };
+        let reach_head = async {
+            let head = source.head().await.ok()?.revision;
+            through.wait_for(|through| *through >= head).await.ok().map(drop)
+        };
+        let end = async {
+            until.await;
+            timeout(SOURCE_TIMEOUT, reach_head).await.ok().flatten()
+        };
+        let ended: Option<()> = tokio::select! { failed = follow => failed, reached = end => reached };
+        Self {
+            after,
+            count,
+            first,
+            is_whole: ended.is_some(),
         }
-    };
-    let reach_head = async {
-        let head = source.head().await.ok()?.revision;
-        through.wait_for(|through| *through >= head).await.ok().map(drop)
-    };
-    let end = async {
-        until.await;
-        timeout(SOURCE_TIMEOUT, reach_head).await.ok().flatten()
-    };
-    let ended: Option<()> = tokio::select! { failed = follow => failed, reached = end => reached };
-    let is_whole = ended.is_some();
-    if let Some(first) = &first {
-        eprintln!(
-            "warning: changes that stay behind in the etcd after revision {imported}: {count}; the first is of the key {}\n  \
-             stop their writer, and copy them",
-            first.key().escape_ascii()
-        );
-    } else if !is_whole {
-        eprintln!(
-            "warning: there may be changes that stay behind in the etcd after revision {imported}: it does not answer, or has compacted them\n  \
-             look there for keys with a later mod_revision"
-        );
     }
-    (is_whole || first.is_some()).then_some(count)
+
+    /// `None` if it is unknown.
+    pub(in crate::backup) fn count(&self) -> Option<u64> {
+        (self.is_whole || self.first.is_some()).then_some(self.count)
+    }
+
+    /// Before a switch: fails if the clients were said to be stopped, and are not.
+    pub(super) fn refute_stop(&self) -> Result<(), Failure> {
+        self.first.as_ref().map_or(Ok(()), |first| {
+            Err(Failure::new(format!(
+                "the etcd is still written to, so nothing was switched: the key {} has changed\n  stop its writer, or add --fence",
+                first.key().escape_ascii()
+            )))
+        })
+    }
+
+    /// After a switch: what has stayed behind, if anything is known to.
+    pub(in crate::backup) fn loss(&self) -> Option<String> {
+        Some(format!(
+            "changes that stay behind in the etcd after revision {}: {}; the first is of the key {}\n  \
+             the keyspace serves without them: stop their writer, and copy them",
+            self.after,
+            self.count,
+            self.first.as_ref()?.key().escape_ascii()
+        ))
+    }
+
+    /// Tells the result of a switch, which fails if writes have stayed behind. A program gets its fields either way.
+    pub(in crate::backup) fn conclude(&self, output: Output, sentence: &str, fields: &Value) -> Result<(), Failure> {
+        if self.count().is_none() {
+            eprintln!(
+                "warning: there may be changes that stay behind in the etcd after revision {}: it does not answer, or has compacted them\n  \
+                 look there for keys with a later mod_revision",
+                self.after
+            );
+        }
+        let loss = self.loss();
+        if loss.is_none() || matches!(output, Output::Json | Output::Yaml) {
+            tell(output, sentence, fields)?;
+        }
+        loss.map_or(Ok(()), |loss| Err(Failure::partial(loss, fields)))
+    }
 }

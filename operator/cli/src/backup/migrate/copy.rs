@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::Migration;
 use super::catch_up::{CatchUpLimit, CatchUpVerdict};
 use crate::backup::failure::Failure;
+use crate::backup::import::examination::Examination;
 use crate::backup::import::same_keys;
 use crate::backup::import::source_identity::SourceIdentity;
 use crate::backup::meter::Meter;
@@ -26,6 +27,8 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const LAG_INTERVAL: Duration = Duration::from_secs(2);
 /// For how long an etcd without a fence must have had no change. Kubernetes' controllers renew their leases more often.
 const QUIET_MIN: Duration = Duration::from_secs(3);
+/// For how long an examination holds while the switch waits. It may read all keys at two members.
+const EXAMINATION_AGE_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn describe(phase: MoverPhase) -> &'static str {
     match phase {
@@ -46,12 +49,12 @@ pub(super) struct ReadyCopy<'a> {
 }
 
 impl Migration<'_> {
-    /// Returns the revision that `switch` returns, and the last progress. `needs_quiet`: nothing stops the source's writes.
+    /// Returns the revision that `switch` returns, and the last progress. Only an etcd has an `examination`.
     pub(super) async fn copy(
         &self,
         source: &EtcdSource,
         mut request: StageRequest,
-        needs_quiet: bool,
+        examination: Option<&Examination<'_>>,
         switch: impl AsyncFnOnce(ReadyCopy<'_>) -> Result<Revision, Failure>,
     ) -> Result<(Revision, MigrationProgress), Failure> {
         (request.keyspace, request.key, request.order) =
@@ -105,13 +108,20 @@ impl Migration<'_> {
                 through: work.through().0,
                 advice: "begin again",
             };
-            let mut limit = CatchUpLimit::default();
+            let (mut limit, mut examined) = (CatchUpLimit::default(), None::<Instant>);
+            let needs_quiet = examination.is_some() && !self.args.fence;
             let order: SwitchRequest = loop {
                 tokio::select! {
                     followed = work.follow(async { drop(permitted.wait_for(Option::is_some).await) }) => followed?,
                     failure = identity.until_lost() => return Err(failure),
                 }
                 identity.check().await?;
+                if let Some(examination) = examination
+                    && examined.is_none_or(|at| at.elapsed() > EXAMINATION_AGE_MAX)
+                {
+                    examination.repeat(&mut work).await?;
+                    examined = Some(Instant::now());
+                }
                 let before = progress.borrow().changes;
                 if needs_quiet {
                     work.follow(sleep(QUIET_MIN)).await?;

@@ -8,8 +8,8 @@ use althing_admin::migration::{
 };
 use althing_admin::staging::{FreezeRequest, StageRequest};
 use althing_admin::tenants::{OrderState, TenantPhase, state_id};
-use althing_backup::Source;
 use althing_backup::target::admin::{AdminTarget, settings};
+use althing_backup::{LoginNeed, Source};
 use indicatif::HumanCount;
 use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
@@ -232,6 +232,7 @@ impl Migration<'_> {
         // A port that is taken is refused before the copy, unless the switch may still name another.
         first.port.take_if(|_| self.args.manual);
         (request.uid, request.is_move, request.layout) = (Some(tenant.uid.clone()), true, Some(first));
+        request.needs_login = source.login_need().await? != LoginNeed::Open;
         let switch = async |ReadyCopy {
                                 mut work,
                                 stage,
@@ -259,12 +260,15 @@ impl Migration<'_> {
                     operation
                 })
                 .to_string();
+                let clients = work.move_users().await?;
                 let layout = Some(Box::new(layout(&admin, port).await?));
                 self.target
                     .prepare(PreparationAction::Prepare { id: load, note, layout })
                     .await?;
                 work.hurry().await?;
-                let imported = work.finish_move(Timestamp::now().as_duration().unsigned_abs()).await?;
+                let imported = work
+                    .finish_move(clients, Timestamp::now().as_duration().unsigned_abs())
+                    .await?;
                 // It has nothing to freeze, and checks all that the swap needs.
                 stage.freeze(FreezeRequest::default()).await?;
                 Ok::<_, Failure>(imported.revision)
@@ -279,7 +283,7 @@ impl Migration<'_> {
             admin.depart(DepartureAction::Confirm(operation)).await?;
             Ok(revision)
         };
-        let (revision, progress) = self.copy(&source, request, false, switch).await?;
+        let (revision, progress) = self.copy(&source, request, None, switch).await?;
         let sentence = format!(
             "{keyspace} has moved, and goes on from revision {revision}; {} keys were the same in both clusters",
             HumanCount(progress.compared)

@@ -15,7 +15,8 @@ use serde_json::json;
 use super::copy::ReadyCopy;
 use super::{Migration, SwitchNote, of_other_source};
 use crate::backup::failure::Failure;
-use crate::backup::import::cutover::{announcement, raise_checked, report_later_writes};
+use crate::backup::import::cutover::{LaterWrites, announcement, raise_checked};
+use crate::backup::import::examination::Examination;
 use crate::backup::meter::{SILENT_ETCD, say_if_slow};
 use crate::backup::reach::Reach;
 use crate::backup::stages::swap_unsaved;
@@ -32,7 +33,10 @@ impl Migration<'_> {
                 "the etcd accepts no connection; check its address, and the files of CA, certificate and key: {}",
                 causes.join("; ")
             ))),
-            source => Ok(source?.with_prefix(self.args.prefix.clone().unwrap_or_default().into())),
+            source => Ok(source?.with_prefix(
+                self.args.prefix.clone().unwrap_or_default().into(),
+                self.args.facts.owns_prefix,
+            )),
         }
     }
 
@@ -87,16 +91,22 @@ impl Migration<'_> {
             );
         }
         let until = tokio::time::sleep(Duration::from_secs(self.args.watch_source));
+        let later_writes = LaterWrites::find(&source, revision, until, true).await;
         let fields = json!({
             "keyspace": keyspace, "switched": true, "revision": revision.0, "fenced": self.args.fence,
             "changes": progress.map(|progress| progress.changes), "bytes": progress.map(|progress| progress.bytes),
             "compared": progress.map(|progress| progress.compared),
-            "laterWrites": report_later_writes(&source, revision, until, true).await,
+            "laterWrites": later_writes.count(),
         });
         let sentence = format!(
             "{keyspace} has the keys and leases of the etcd, but not its users, and goes on from revision {revision}"
         );
-        Ok(tell(self.args.output, &sentence, &fields)?)
+        // A Job that fails would start again for ever. The operator fails the migration by this report.
+        if let Some(loss) = later_writes.loss().filter(|_| self.args.order.is_some()) {
+            eprintln!("{loss}");
+            return Ok(tell(self.args.output, &sentence, &fields)?);
+        }
+        later_writes.conclude(self.args.output, &sentence, &fields)
     }
 
     /// Returns the id of the keyspace, which now refuses clients.
@@ -127,9 +137,18 @@ impl Migration<'_> {
                 Ok(EtcdFence::recorded(source, FenceRecord::default()))
             }
         };
+        let examination = Examination {
+            source,
+            addresses: &self.args.from,
+            login: &self.args.login,
+            server_name: self.args.from_server_name.clone(),
+            facts: &self.args.facts,
+            target: &self.target,
+        };
+        let mut request = StageRequest::default();
+        request.needs_login = examination.run().await?;
         plan_fence().await?;
 
-        let mut request = StageRequest::default();
         request.replaces = Some(self.close().await?);
         let switch = async |ReadyCopy {
                                 mut work, stage, load, ..
@@ -159,6 +178,6 @@ impl Migration<'_> {
             freeze.keep_users = true;
             swap_unsaved(stage, freeze, keyspace).await
         };
-        self.copy(source, request, !self.args.fence, switch).await
+        self.copy(source, request, Some(&examination), switch).await
     }
 }
