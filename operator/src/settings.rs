@@ -48,6 +48,9 @@ pub(crate) struct Settings {
     /// Whether these policies open the client ports to all pods; if not, other policies name the clients.
     #[arg(long, env = "ALTHING_OPEN_CLIENT_PORTS", default_value_t = true, action = ArgAction::Set)]
     pub(crate) open_client_ports: bool,
+    /// Whether these policies list ports one by one, for network plugins that ignore ranges.
+    #[arg(long, env = "ALTHING_SINGLE_PORTS", default_value_t = false, action = ArgAction::Set)]
+    pub(crate) single_ports: bool,
     /// Whether a RaftCluster may patch its members' pod spec, and so run any container.
     #[arg(long, env = "ALTHING_ALLOW_POD_SPEC", default_value_t = true, action = ArgAction::Set)]
     pub(crate) allow_pod_spec: bool,
@@ -125,6 +128,8 @@ pub(crate) struct Access<'a> {
     /// Whether all pods may connect to the client ports. Policies add up, so this would open what another policy
     /// closes.
     pub(crate) clients: bool,
+    /// Whether the network ignores ranges of ports.
+    pub(crate) single_ports: bool,
 }
 
 impl Settings {
@@ -132,6 +137,7 @@ impl Settings {
         Access {
             admins: &self.admin_peers.0,
             clients: self.open_client_ports,
+            single_ports: self.single_ports,
         }
     }
 

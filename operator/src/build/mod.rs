@@ -71,13 +71,7 @@ pub(crate) fn resources(cluster: &ValidatedCluster, follows: &Follows, access: A
         peer_service: service::peers(cluster),
         client_service: service::clients(cluster, &follows.ports),
         disruption_budget: follows.min_available.map(|pods| disruption_budget(cluster, pods)),
-        network_policy: network_policy::network_policy(cluster, &follows.ports, access).map(|policy| {
-            if follows.has_services {
-                network_policy::with_services(policy, &follows.assigned_ports, access)
-            } else {
-                policy
-            }
-        }),
+        network_policy: network_policy::network_policy(cluster, follows, access),
     }
 }
 
