@@ -170,6 +170,17 @@ pub(crate) enum Error {
         /// "on this machine", "in Kubernetes, context prod".
         place: String,
     },
+    /// A layout names a cluster that does not exist.
+    #[error(
+        "ShardLayout {namespace}/{layout} exists {place}, but its RaftCluster {cluster} does not, so its tenant is down\n  \
+         apply that RaftCluster: it takes over the volumes that it has left. If they are gone, restore its backups"
+    )]
+    LayoutWithoutCluster {
+        namespace: String,
+        layout: String,
+        cluster: String,
+        place: String,
+    },
     /// `kv` was called for Kubernetes, where only pods reach the members.
     #[error(
         "`kv` reaches clusters on this machine, and addresses\n  \

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::error::Error;
 use crate::manifest::{self, Object};
-use crate::show::{EITHER, cluster_of, not_found};
+use crate::show::cluster_of;
 use crate::view::shards;
 
 /// The field manager of `althing apply` (server-side apply).
@@ -106,8 +106,7 @@ impl Kubernetes {
     /// The cluster of this name, or the cluster whose ShardLayout has it, with all its layouts.
     pub(crate) async fn cluster(&self, name: &str) -> Result<(RaftCluster, Vec<ShardLayout>), Error> {
         let (clusters, layouts) = self.objects(false).await?;
-        let found = cluster_of(name, clusters, layouts);
-        found.ok_or_else(|| not_found(EITHER, &self.namespace, name, &self.place))
+        cluster_of(name, &clusters, layouts, &self.namespace, &self.place)
     }
 
     /// The pods of a cluster's members.

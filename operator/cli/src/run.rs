@@ -23,7 +23,7 @@ use crate::local::layout::{ClusterKey, Layout};
 use crate::local::supervisor;
 use crate::manifest::{self, Object};
 use crate::show::{
-    EITHER, ON_THIS_MACHINE, Wanted, cluster_of, not_found, only_cluster, paint, print, print_lines, show, show_status,
+    ON_THIS_MACHINE, Wanted, cluster_of, not_found, only_cluster, paint, print, print_lines, show, show_status,
     show_why,
 };
 use crate::sql;
@@ -546,7 +546,7 @@ impl Supervised {
     /// The cluster that `status` or `why` is about, with its layouts.
     async fn cluster_of(&self, name: &str) -> Result<(RaftCluster, Vec<ShardLayout>), Error> {
         let (clusters, layouts) = self.declared().await?;
-        cluster_of(name, clusters, layouts).ok_or_else(|| not_found(EITHER, &self.namespace, name, ON_THIS_MACHINE))
+        cluster_of(name, &clusters, layouts, &self.namespace, ON_THIS_MACHINE)
     }
 
     async fn cluster(&self, name: &str) -> Result<RaftCluster, Error> {

@@ -17,7 +17,7 @@ use crate::view::{hosts, members, objects, shards};
 /// The place of clusters that a supervisor runs, in messages.
 pub(crate) const ON_THIS_MACHINE: &str = "on this machine";
 /// What a name may mean that leads to a cluster.
-pub(crate) const EITHER: &str = "RaftCluster or ShardLayout";
+const EITHER: &str = "RaftCluster or ShardLayout";
 /// How often `--watch` looks.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Clears a terminal, and goes to its first line (ECMA-48: ED, CUP).
@@ -171,17 +171,23 @@ fn of_cluster(layouts: Vec<ShardLayout>, cluster: &RaftCluster) -> Vec<ShardLayo
 /// The cluster of this name, or the cluster whose ShardLayout has it, with all its layouts.
 pub(crate) fn cluster_of(
     name: &str,
-    clusters: Vec<RaftCluster>,
+    clusters: &[RaftCluster],
     layouts: Vec<ShardLayout>,
-) -> Option<(RaftCluster, Vec<ShardLayout>)> {
-    let at = |name: &str| clusters.iter().position(|cluster| cluster.name_any() == name);
-    let found = at(name).or_else(|| {
-        let layout = layouts.iter().find(|layout| layout.name_any() == name)?;
-        at(layout.cluster_name())
-    });
-    let cluster = clusters.into_iter().nth(found?)?;
-    let layouts = of_cluster(layouts, &cluster);
-    Some((cluster, layouts))
+    namespace: &str,
+    place: &str,
+) -> Result<(RaftCluster, Vec<ShardLayout>), Error> {
+    let named = |name: &str| clusters.iter().find(|cluster| cluster.name_any() == name);
+    let cluster = match (named(name), layouts.iter().find(|layout| layout.name_any() == name)) {
+        (Some(cluster), _) => cluster,
+        (None, Some(layout)) => named(layout.cluster_name()).ok_or_else(|| Error::LayoutWithoutCluster {
+            namespace: namespace.to_owned(),
+            layout: name.to_owned(),
+            cluster: layout.cluster_name().to_owned(),
+            place: place.to_owned(),
+        })?,
+        (None, None) => return Err(not_found(EITHER, namespace, name, place)),
+    };
+    Ok((cluster.clone(), of_cluster(layouts, cluster)))
 }
 
 /// The only cluster of a namespace, for commands that name none.
@@ -287,11 +293,18 @@ mod tests {
         let text = include_str!("../../../manifests/samples/keyspaces.yaml");
         let (clusters, layouts) = manifest::fixtures::objects(text);
         let found = |name| {
-            let found = cluster_of(name, clusters.clone(), layouts.clone());
+            let found = cluster_of(name, &clusters, layouts.clone(), "shop", "here").ok();
             found.map(|(cluster, layouts)| (cluster.name_any(), layouts.len()))
         };
         assert_eq!(found("k8s"), Some(("k8s".to_owned(), 2)));
         assert_eq!(found("k8s-events"), found("k8s"));
         assert_eq!(found("nothing"), None);
+        let error = cluster_of("k8s-events", &[], layouts, "shop", "here")
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.starts_with("ShardLayout shop/k8s-events exists here, but its RaftCluster k8s does not"),
+            "{error}"
+        );
     }
 }
