@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::pod_template::{PodTemplate, any_object};
 
 /// Status of a `RaftCluster`. Written by the operator only. Its memory is `clusterId`, `bootstrapped`, `image`, `served`,
-/// `trial`, `lastValidSpec` and `rejectedImage`; the rest can be observed again.
+/// `trial`, `lastValidSpec`, `rejectedImage` and `tenants`; the rest can be observed again.
 #[derive(JsonSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[schemars(transform = without_default_count)]
@@ -62,6 +62,10 @@ pub struct RaftClusterStatus {
     /// The declared image, if it cannot read a member's volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rejected_image: Option<RejectedImage>,
+    /// Tenants besides `default`, with retained ones and deleted ones in their grace period; the last known number. While there
+    /// is one, deleting the cluster needs the annotation althing.dev/allow-deletion: "true".
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tenants: Option<i32>,
     /// Keyspaces without a ShardLayout, such as restored or retained ones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]

@@ -13,7 +13,7 @@ use crate::certificates::Standing;
 use crate::layout::{Checked, DeclaredLayout, KeyspaceService, LayoutCache};
 use crate::leader_election::LeaseObservation;
 use crate::memory::Memory;
-use crate::metrics::Metrics;
+use crate::metrics::{KeyspaceAvailability, Metrics};
 use crate::secret_watch::SecretWatch;
 use crate::settings::Settings;
 use crate::tenant_mark::TenantMark;
@@ -122,7 +122,8 @@ impl Context {
         admin.unwrap_or(&self.plain).clone()
     }
 
-    /// Forgets a cluster that is gone. Its metrics would keep their last values, and its alerts would never end.
+    /// Forgets a cluster that is gone. Its metrics would keep their last values, and its alerts would never end. The tenants that
+    /// are still declared in it are down. Each change of their layouts leads here, also at the operator's start.
     pub(crate) fn forget_cluster(&self, namespace: &str, name: &str) {
         let key = format!("{namespace}/{name}");
         self.applied.forget(&key);
@@ -131,6 +132,9 @@ impl Context {
         self.notes().remove(&key);
         self.keyspace_secrets().remove(&key);
         self.metrics.forget(namespace, name);
+        let layouts = self.layouts.of(namespace, name).unwrap_or_default();
+        let down = KeyspaceAvailability::without_cluster(layouts.values());
+        self.metrics.keyspaces.set_available(namespace, name, &down);
     }
 
     /// Counts a failure, and returns how long to wait.

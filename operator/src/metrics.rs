@@ -192,7 +192,7 @@ impl Metrics {
         );
         registry.register(
             "althing_keyspace_available",
-            "Whether a keyspace serves its clients; absent if unknown, while it is being created, or loaded without a layout",
+            "Whether a keyspace serves its clients; 0 if its layout has no cluster; absent if unknown, while it is being created, migrated from etcd, or loaded without a layout",
             keyspace_available,
         );
         registry.register(

@@ -77,6 +77,8 @@ pub(crate) struct StatusReport {
     /// Counts only with an assessment.
     pub(crate) rejected_image: Option<RejectedImage>,
     pub(crate) undeclared_keyspaces: Vec<KeyspaceSummary>,
+    /// `None` keeps the last number, on which the guard against the cluster's deletion rests.
+    pub(crate) tenants: Option<i32>,
     /// Members that the weakest group can lose; `None` if that is not known.
     pub(crate) spare: Option<i64>,
     pub(crate) availability: crate::metrics::KeyspaceAvailability,
@@ -244,6 +246,7 @@ fn new_status(
         activity: status_report.activity.clone(),
         last_valid_spec: status_report.valid_spec.clone().or_else(|| old.last_valid_spec.clone()),
         undeclared_keyspaces: status_report.undeclared_keyspaces.clone(),
+        tenants: status_report.tenants.or(old.tenants),
         ..seen
     }
 }

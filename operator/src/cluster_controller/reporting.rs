@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_crds::{RaftCluster, RaftClusterStatus, TlsMode, ValidatedCluster};
+use althing_admin::migration::DeparturePhase;
+use althing_admin::tenants::TenantPhase;
+use althing_crds::{RaftCluster, RaftClusterStatus, TlsMode, ValidatedCluster, names};
 use althing_plan::grace::ConditionHistory;
 use althing_plan::layout::undeclared;
 use althing_plan::model::Plan;
@@ -12,6 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 
 use super::planning::PlannedCluster;
+use super::tenants::ClusterTenants;
 use crate::context::Context;
 use crate::error::Error;
 use crate::metrics::KeyspaceAvailability;
@@ -129,10 +132,23 @@ pub(super) fn status_report(
                 .flat_map(|status| status.undeclared_keyspaces.clone())
                 .collect(),
         },
+        tenants: tenant_count(raw, planned),
         availability: match &world.available {
             Some(each) => KeyspaceAvailability::Each(for_clients(each, &cluster.name, planned)),
+            None if desired.deleting => {
+                let layouts = planned.tenants.iter().flat_map(|all| all.layouts.values());
+                KeyspaceAvailability::without_cluster(layouts)
+            }
             None if lacks_quorum && world.observed.consensus.is_none() && cluster.members.get() > 0 => {
-                KeyspaceAvailability::NoQuorum(world.self_reliant.clone())
+                KeyspaceAvailability::NoQuorum {
+                    declared: planned
+                        .tenants
+                        .iter()
+                        .flat_map(ClusterTenants::bound)
+                        .cloned()
+                        .collect(),
+                    serving: world.self_reliant.clone(),
+                }
             }
             None => KeyspaceAvailability::Unknown,
         },
@@ -140,7 +156,27 @@ pub(super) fn status_report(
     }
 }
 
-/// Whether each keyspace serves, and its Service has an endpoint. One that is being loaded has clients only if a layout declares it.
+/// The tenants that would end with the cluster. While its members do not say, the number only rises, by the layouts that have had one.
+fn tenant_count(raw: &RaftCluster, planned: &PlannedCluster) -> Option<i32> {
+    let count = |names: BTreeSet<&String>| {
+        let others = names.into_iter().filter(|name| *name != names::DEFAULT_KEYSPACE);
+        i32::try_from(others.count()).unwrap_or(i32::MAX)
+    };
+    let Some(all) = &planned.world.tenants else {
+        let last = raw.status.as_ref().and_then(|status| status.tenants);
+        return last.max(planned.tenants.as_ref().map(|all| count(all.bound().collect())));
+    };
+    let has_moved = |name: &str| {
+        all.departure(name)
+            .is_some_and(|left| left.phase == DeparturePhase::Moved)
+    };
+    let held = all.tenants.iter();
+    let held = held.filter(|one| !one.temporary && one.phase != TenantPhase::Dropping && !has_moved(&one.name));
+    Some(count(held.map(|one| &one.name).collect()))
+}
+
+/// Whether each keyspace serves, and its Service has an endpoint. One that is being loaded has clients only if a layout declares it,
+/// and no etcd serves them meanwhile.
 fn for_clients(serves: &BTreeMap<String, bool>, cluster: &str, planned: &PlannedCluster) -> BTreeMap<String, bool> {
     let world = &planned.world;
     let has_endpoint = world.pods.keys().any(|ordinal| world.is_endpoint(*ordinal));

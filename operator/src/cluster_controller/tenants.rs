@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use althing_crds::{ValidatedCluster, names};
+use althing_crds::{KeyspaceMigration, MigrationPhase, ValidatedCluster, names};
 use althing_plan::layout::ownership::{LayoutClaim, owners};
 use althing_plan::model::Ordinal;
 use k8s_openapi::jiff::Timestamp;
+use kube::Api;
+use kube::api::ListParams;
+use kube::core::DeserializeGuard;
 
 use super::ports;
 use crate::apply::namespace;
@@ -27,6 +30,33 @@ pub(super) struct ClusterTenants {
     pub(super) secrets: Summaries<TenantMark>,
     /// The keyspaces on the cluster's Service, by port.
     pub(super) ports: BTreeMap<u16, String>,
+    /// The layouts that wait for a migration from etcd.
+    pub(super) importing: BTreeSet<String>,
+}
+
+/// Asks the API server only while a declared keyspace is closed. If that does not say, none waits.
+async fn importing(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    world: &ObservedCluster,
+    layouts: &Summaries<DeclaredLayout>,
+) -> BTreeSet<String> {
+    let is_closed = |layout: &DeclaredLayout| world.closed.contains(&layout.claim.keyspace);
+    if !layouts.values().any(is_closed) {
+        return BTreeSet::new();
+    }
+    let migrations: Api<DeserializeGuard<KeyspaceMigration>> =
+        Api::namespaced(context.client.clone(), namespace(cluster));
+    let listed = migrations.list(&ListParams::default()).await;
+    let listed = listed.inspect_err(|error| tracing::warn!(%error, "cannot list each KeyspaceMigration"));
+    let waits = |one: &KeyspaceMigration| {
+        let phase = one.status.as_ref().and_then(|status| status.phase);
+        one.spec.from_etcd.is_some()
+            && !matches!(phase, Some(MigrationPhase::Complete | MigrationPhase::Failed))
+            && layouts.get(&one.spec.layout).is_some_and(is_closed)
+    };
+    let readable = listed.into_iter().flatten().filter_map(|one| one.0.ok());
+    readable.filter(waits).map(|one| one.spec.layout).collect()
 }
 
 impl ClusterTenants {
@@ -43,6 +73,7 @@ impl ClusterTenants {
             None => ports::read(context, cluster).await?,
         };
         Some(Self {
+            importing: importing(context, cluster, world, &layouts).await,
             services: context.services.of(namespace(cluster), &cluster.name)?,
             secrets: context
                 .secrets
@@ -62,13 +93,20 @@ impl ClusterTenants {
             .collect()
     }
 
-    /// The declared keyspaces that are closed, cannot be created, or are not their layouts' tenants.
+    /// The keyspaces of the layouts that have had a tenant.
+    pub(super) fn bound(&self) -> impl Iterator<Item = &String> {
+        let bound = self.layouts.values().filter(|layout| layout.tenant_uid.is_some());
+        bound.map(|layout| &layout.claim.keyspace)
+    }
+
+    /// The declared keyspaces that are closed for another cause than an import, cannot be created, or are not their layouts' tenants.
     pub(super) fn unserved<'a>(&'a self, world: &'a ObservedCluster) -> impl Iterator<Item = &'a String> {
         let present: BTreeSet<&String> = world.keyspaces.iter().map(|keyspace| &keyspace.name).collect();
         self.layouts.values().filter_map(move |layout| {
             let name = &layout.claim.keyspace;
             let is_missing = layout.obstacle.is_some() && !present.contains(name);
-            (is_missing || layout.is_unbound() || world.closed.contains(name)).then_some(name)
+            let is_closed = world.closed.contains(name) && !self.importing.contains(&layout.claim.layout);
+            (is_missing || layout.is_unbound() || is_closed).then_some(name)
         })
     }
 

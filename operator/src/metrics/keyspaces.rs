@@ -7,6 +7,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 
 use super::KeyspaceLabels;
+use crate::layout::DeclaredLayout;
 
 fn labels(namespace: &str, cluster: &str, keyspace: &str) -> KeyspaceLabels {
     KeyspaceLabels {
@@ -21,10 +22,21 @@ fn labels(namespace: &str, cluster: &str, keyspace: &str) -> KeyspaceLabels {
 pub(crate) enum KeyspaceAvailability {
     #[default]
     Unknown,
-    /// No member leads the meta group. Only these serve.
-    NoQuorum(BTreeSet<String>),
+    /// No member leads the meta group.
+    NoQuorum {
+        /// They stand in for the last list, which a new operator lacks.
+        declared: BTreeSet<String>,
+        serving: BTreeSet<String>,
+    },
     /// Of all that have clients, by name.
     Each(BTreeMap<String, bool>),
+}
+
+impl KeyspaceAvailability {
+    /// Each declared tenant is down.
+    pub(crate) fn without_cluster<'a>(layouts: impl Iterator<Item = &'a DeclaredLayout>) -> Self {
+        Self::Each(layouts.map(|layout| (layout.claim.keyspace.clone(), false)).collect())
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -55,7 +67,10 @@ impl KeyspaceMetrics {
                     self.available.remove(&labels(name));
                 }
             }
-            KeyspaceAvailability::NoQuorum(serving) => {
+            KeyspaceAvailability::NoQuorum { declared, serving } => {
+                if names.is_empty() {
+                    names.clone_from(declared);
+                }
                 for name in &names {
                     self.available
                         .get_or_create(&labels(name))
@@ -108,8 +123,13 @@ mod tests {
             Some(1)
         );
         assert_eq!(after(KeyspaceAvailability::Unknown), None);
-        assert_eq!(after(KeyspaceAvailability::NoQuorum(BTreeSet::new())), Some(0));
+        let no_quorum = |declared| KeyspaceAvailability::NoQuorum {
+            declared,
+            serving: BTreeSet::new(),
+        };
+        assert_eq!(after(no_quorum(BTreeSet::new())), Some(0));
         assert_eq!(after(KeyspaceAvailability::Each(BTreeMap::new())), None);
         assert!(metrics.backed_up.get(&labels("shop", "orders", "blue")).is_none());
+        assert_eq!(after(no_quorum(["blue".to_owned()].into())), Some(0));
     }
 }

@@ -8,6 +8,7 @@
 
 mod accidents;
 mod api_server;
+mod availability;
 mod backups;
 mod bad_edits;
 mod certificates;

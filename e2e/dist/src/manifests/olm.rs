@@ -15,6 +15,10 @@ pub(crate) const OBJECTS: &str = "manifests";
 /// The bundle's `ClusterServiceVersion`.
 pub(crate) const SERVICE_VERSION: &str = "manifests/althing.clusterserviceversion.yaml";
 
+/// The admission policy and its binding. OLM installs neither, so they are beside the bundle's objects, for kubectl.
+const POLICY: &str = "deletion-policy.yaml";
+const POLICY_KINDS: [&str; 2] = ["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"];
+
 /// The first line of each file.
 const HEADER: &str = "# Generated from charts/althing by `cargo xtask manifests`; do not edit.\n";
 
@@ -63,6 +67,12 @@ pub(crate) fn bundle(objects: &[Value], examples: &[Value], version: &str) -> Re
             files.insert(format!("{OBJECTS}/{name}"), yaml(&without_helm(object.clone()))?);
         }
     }
+    let is_policy = |object: &&Value| POLICY_KINDS.iter().any(|kind| object["kind"] == *kind);
+    let items = Vec::from_iter(objects.iter().filter(is_policy).cloned().map(without_helm));
+    files.insert(
+        POLICY.to_owned(),
+        yaml(&json!({"apiVersion": "v1", "kind": "List", "items": items}))?,
+    );
     Ok(files)
 }
 
@@ -76,6 +86,7 @@ fn file_of(object: &Value) -> Result<Option<String>> {
         "ClusterRoleBinding" | "Deployment" | "Role" | "RoleBinding" | "ServiceAccount" => false,
         // The dashboards would be most of the bundle, and only some installations of Grafana look for them.
         "ConfigMap" => false,
+        other if POLICY_KINDS.contains(&other) => false,
         other => {
             return Err(Error::refused(
                 format!("the chart has a {other}, and the bundle for OLM does not know what to do with it"),
@@ -287,6 +298,8 @@ mod tests {
             json!({"kind": "Role", "metadata": metadata("operator-lease"), "rules": rule("leases")}),
             json!({"kind": "Service", "metadata": metadata("operator")}),
             json!({"kind": "ConfigMap", "metadata": metadata("dashboards")}),
+            json!({"kind": "ValidatingAdmissionPolicy", "metadata": metadata("deletion")}),
+            json!({"kind": "ValidatingAdmissionPolicyBinding", "metadata": metadata("deletion")}),
             json!({"kind": "CustomResourceDefinition", "metadata": metadata("raftclusters.althing.dev"), "spec": definition}),
         ]
     }
@@ -302,6 +315,7 @@ mod tests {
             files.keys().collect::<Vec<_>>(),
             [
                 "Containerfile",
+                "deletion-policy.yaml",
                 "manifests/althing.clusterserviceversion.yaml",
                 "manifests/operator-view.clusterrole.yaml",
                 "manifests/operator.service.yaml",
@@ -309,6 +323,8 @@ mod tests {
                 "metadata/annotations.yaml",
             ]
         );
+        let policy = parse(&files["deletion-policy.yaml"]);
+        assert_eq!([0, 1].map(|at| policy["items"][at]["kind"].clone()), POLICY_KINDS);
         let role = parse(&files["manifests/operator-view.clusterrole.yaml"]);
         let labels = json!({"app": "x", "rbac.authorization.k8s.io/aggregate-to-view": "true"});
         assert_eq!(role["metadata"], json!({"name": "operator-view", "labels": labels}));
