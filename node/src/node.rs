@@ -15,11 +15,11 @@ pub use repair::RepairError;
 pub(crate) use start_options::StartOptions;
 
 use crate::admin;
-use crate::client::balancer;
 use crate::client::endpoints::Endpoints;
 use crate::client::keyspace_names::MetaKeyspaceNames;
 use crate::client::port::ClientPort;
 use crate::client::readiness::ReadinessProbe;
+use crate::client::{balancer, withdrawal};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::config::listen_address::ListenAddress;
@@ -450,6 +450,7 @@ impl Node {
         tasks.spawn(allocator_purge::run(setup.memory_limit.total()));
         tasks.spawn(Arc::clone(&member).count_clients(Arc::clone(&replicas.tenants)));
         tasks.spawn(Arc::clone(&integrity).run());
+        tasks.spawn(withdrawal::run(Arc::clone(&member)));
         tasks.spawn(balancer::run(Arc::clone(&member), Arc::clone(&layer)));
         tasks.spawn(cluster_level::follow(
             Arc::clone(&admin.shard_maps),

@@ -1,6 +1,7 @@
 //! Clients' connections: more than a process has file descriptors, and their end when it stops.
 
 mod balance;
+mod withdrawal;
 
 use crate::keyspaces::{asked, channel, put};
 use crate::many_tenants::create_as;

@@ -9,6 +9,7 @@ use althing_admin::load::{RootToken, TOKEN_PATH};
 use althing_admin::migration::{self, DepartureAction, MigrationState, SwitchRequest};
 use althing_admin::recovery::RecoveryRequest;
 use althing_admin::tenants::{self, DeletionRequest, KeyspaceQuery, Order, RevocationRequest, TenantList};
+use althing_admin::withdrawal::{self, WithdrawalOrder};
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, KeyspaceRequest, LabelsRequest, LayoutStatus, MemberList,
     NodeStatus, Problem, ProblemReason, TransferLeaderRequest, paths,
@@ -321,6 +322,13 @@ impl AdminClient {
         let method = if drain { Method::POST } else { Method::DELETE };
         self.change(method, base, &paths::DRAIN.replace("{id}", id), NOTHING)
             .await
+    }
+
+    /// Gives a member its order to leave the Services, or ends that.
+    pub(crate) async fn withdraw(&self, base: &str, order: Option<&WithdrawalOrder>) -> Result<(), AdminError> {
+        let url = format!("{base}{}", withdrawal::PATH);
+        let request = order.map_or_else(|| self.http.delete(&url), |order| self.http.put(&url).json(order));
+        self.send(&url, request, OBSERVE_TIMEOUT).await.map(drop)
     }
 
     /// Tells the meta group's leader on which node and in which zone a member runs.

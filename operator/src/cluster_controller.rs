@@ -169,6 +169,7 @@ async fn reconcile_cluster(guarded: &DeserializeGuard<RaftCluster>, context: &Co
         let unlisted = Error::Stale("the ShardLayouts and their Services are not listed yet".to_owned());
         outcome.enter("ReadLayouts", None, Err(unlisted));
     }
+    planned.give_orders().await;
     execute(context, &raw, &cluster, &planned, &mut outcome).await;
     tell_refusals(context, &raw, &key, &outcome).await;
     let status_report = status_report(&raw, &cluster, &planned, &outcome);
@@ -240,6 +241,7 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
     if !planned.plan.steps.is_empty() || !as_remembered || !is_current || !is_told(raw, &told) {
         return None;
     }
+    planned.give_orders().await;
     export(context, raw, &told);
     let has_news = planned.acts() && placement::tell(context, cluster, &planned.world, &planned.plan.evacuate).await;
     let next = next_turn(cluster, &planned);
@@ -249,13 +251,15 @@ async fn check_cached(context: &Context, key: &str, known: &ClusterInputs) -> Op
     // So does a grace period.
     let is_in_grace =
         |state: &ConditionState| (state.kind, state.status) == (ConditionKind::Degraded, ConditionStatus::Unknown);
-    if all_answer && !has_news && !awaits_services(cluster, &planned) && !told.conditions.iter().any(is_in_grace) {
+    // No watch of this controller reports the end of a migration.
+    let is_quiet = !has_news && tenants.importing.is_empty() && !awaits_services(cluster, &planned);
+    if all_answer && is_quiet && !told.conditions.iter().any(is_in_grace) {
         known.last_look.set(seen, next);
     }
     Some(next)
 }
 
-/// No watch starts a reconciliation when a tenant's Service or its endpoints change.
+/// No watch starts a reconciliation when a tenant's Service or its endpoints change, or an order must be renewed.
 fn awaits_services(cluster: &ValidatedCluster, planned: &PlannedCluster) -> bool {
     let tenants = planned.tenants.as_ref();
     !planned.withdrawal.unlisted.is_empty()

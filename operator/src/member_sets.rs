@@ -30,10 +30,15 @@ impl MemberSet {
     /// The voters of a keyspace's shards; `None` while none is known.
     pub(crate) fn of(cluster: &str, keyspace: &KeyspaceSummary) -> Option<Self> {
         let voters = keyspace.shards.iter().flat_map(|shard| &shard.voters);
-        let ordinals: BTreeSet<Ordinal> = voters
-            .filter_map(|name| names::ordinal_of(cluster, name))
-            .map(Ordinal)
-            .collect();
+        Self::new(
+            voters
+                .filter_map(|name| names::ordinal_of(cluster, name))
+                .map(Ordinal)
+                .collect(),
+        )
+    }
+
+    pub(crate) fn new(ordinals: BTreeSet<Ordinal>) -> Option<Self> {
         (!ordinals.is_empty()).then_some(Self(ordinals))
     }
 

@@ -1,12 +1,14 @@
-//! Takes a member off the tenants' Services before it stops. Kubernetes updates 20 Services a second, so with many tenants a
-//! rollout would outrun their endpoints.
+//! A member's one way out, for a restart, a removal and a replacement: out of the Services, clients sent away, and only then the
+//! plan's step. Kubernetes updates 20 Services a second, so with many tenants a plan would outrun their endpoints.
 //!
-//! The pod first loses the labels by which they select it ([`crate::member_sets`]). It stops when their EndpointSlices show the
-//! other members, and not this one. This needs nothing of the member, so it works with every release.
+//! The member gets an [order](althing_admin::withdrawal) to fail its readiness probe. When the EndpointSlices show the other
+//! members, and not this one, the order has it send its clients away. A member of 0.1 takes no order. Its pod loses the labels by
+//! which the tenants' Services select it ([`crate::member_sets`]), and only its stop waits for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use althing_admin::withdrawal::WithdrawalPhase;
 use althing_crds::names;
 use althing_plan::model::Ordinal;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -17,8 +19,9 @@ use crate::observe::{LABEL_SERVICE_NAME, ready_pods};
 use crate::watch_store::Summary;
 
 /// A Service counts as broken, and holds nothing up any more, when neither it nor one ahead of it has followed for so long.
+/// A member has as long to send its clients away.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// How long a member stays withdrawn although no plan stops it. An election must not cost two more updates of each Service.
+/// How long a member stays withdrawn although no plan takes it out. An election must not cost two more updates of each Service.
 const HYSTERESIS: Duration = Duration::from_secs(30);
 
 /// What the operator keeps of an EndpointSlice of a keyspace's Service, whose labels it has.
@@ -42,12 +45,46 @@ impl Summary for KeyspaceSlice {
     }
 }
 
-/// A Service that has EndpointSlices.
+/// A tenant's Service that has EndpointSlices.
 pub(crate) struct Route<'a> {
     pub(crate) service: &'a str,
     pub(crate) selects: &'a MemberSet,
     /// The members whose present pods they show as ready.
     pub(crate) lists: BTreeSet<Ordinal>,
+}
+
+/// What the plan does with a member.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Exit {
+    /// It moves its replicas to others. The Services then stop selecting its pod, so its clients should have left before.
+    Drain,
+    Removal,
+    Stop,
+}
+
+/// A member that belongs on its Services.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ServingMember {
+    /// `None` if it takes no orders.
+    pub(crate) phase: Option<WithdrawalPhase>,
+    /// Whether the cluster's own Service shows it as ready.
+    pub(crate) is_listed: bool,
+    pub(crate) exit: Option<Exit>,
+}
+
+/// What a member is told in one reconciliation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MemberOrder {
+    Return,
+    LeaveServices,
+    DismissClients,
+}
+
+/// What the steps of leaving members wait for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum ExitObstacle {
+    Service(Lag),
+    Clients(Ordinal),
 }
 
 /// An update that Kubernetes has yet to make.
@@ -65,82 +102,157 @@ struct Awaited {
     until: Instant,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Leaver {
+    exit: Exit,
+    /// When a plan has last had that exit.
+    wanted: Instant,
+    dismissing_since: Option<Instant>,
+}
+
 /// What one plan of a cluster leaves for the next. Without it the waits begin anew.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WithdrawalNotes {
-    /// When a plan has last wanted to stop each member.
-    leaving: BTreeMap<Ordinal, Instant>,
+    leaving: BTreeMap<Ordinal, Leaver>,
     lags: BTreeMap<Lag, Awaited>,
 }
 
 /// What follows from the Services now.
 #[derive(Debug, Default)]
 pub(crate) struct Withdrawal {
-    /// The labels that members are to be without.
+    pub(crate) orders: BTreeMap<Ordinal, MemberOrder>,
+    /// The labels that members are to be without, because they take no orders.
     pub(crate) labels: BTreeSet<(Ordinal, String)>,
-    /// What the stops wait for.
-    pub(crate) obstacle: Option<Lag>,
-    /// A Service for which they have waited in vain.
+    pub(crate) obstacle: Option<ExitObstacle>,
+    /// A Service for which the steps have waited in vain.
     pub(crate) broken: Option<String>,
     /// Members that serve, and that some Service does not or shall not show.
     pub(crate) unlisted: BTreeSet<Ordinal>,
 }
 
+type ServingMembers = BTreeMap<Ordinal, ServingMember>;
+
 impl WithdrawalNotes {
-    /// `serving`: the members that belong on their Services. `stopping`: those of them that the plan would stop.
+    /// `cluster` is also the name of the Service that selects all members.
     pub(crate) fn advance(
         &mut self,
         now: Instant,
+        cluster: &str,
         routes: &[Route<'_>],
-        serving: &BTreeSet<Ordinal>,
-        stopping: &BTreeSet<Ordinal>,
+        serving: &ServingMembers,
     ) -> Withdrawal {
-        self.leaving
-            .retain(|member, wanted| stopping.is_empty() && serving.contains(member) && now < *wanted + HYSTERESIS);
-        self.leaving.extend(stopping.iter().map(|member| (*member, now)));
+        self.choose_leavers(now, routes, serving);
         let leaves = |member: &Ordinal| self.leaving.contains_key(member);
-        let stays = |member: &Ordinal| serving.contains(member) && !leaves(member);
+        let stays = |member: &Ordinal| serving.contains_key(member) && !leaves(member);
+        let takes_orders = |member: &Ordinal| serving.get(member).is_some_and(|one| one.phase.is_some());
+        // Labels do not take a pod off the cluster's own Service.
+        let all = MemberSet::new(
+            serving
+                .keys()
+                .copied()
+                .filter(|member| stays(member) || takes_orders(member))
+                .collect(),
+        );
+        let own = all
+            .as_ref()
+            .filter(|_| self.leaving.keys().any(takes_orders))
+            .map(|selects| Route {
+                service: cluster,
+                selects,
+                lists: selects.ordinals().filter(|member| serving[member].is_listed).collect(),
+            });
         // Each with whether it concerns a member that leaves.
         let mut lags = BTreeMap::new();
         let (mut spared, mut needed) = (BTreeSet::new(), BTreeSet::new());
-        // A tenant that has no other member keeps this one until it stops.
-        for route in routes
-            .iter()
-            .filter(|route| route.selects.ordinals().any(|member| stays(&member)))
-        {
-            let lingering = Vec::from_iter(route.lists.iter().copied().filter(leaves));
-            let is_concerned = !lingering.is_empty() || route.selects.ordinals().any(|member| leaves(&member));
-            let lag = |member, leaves| {
-                (
-                    Lag {
-                        service: route.service.to_owned(),
-                        member,
-                        leaves,
-                    },
-                    is_concerned,
-                )
+        // The members that a Service cannot do without, each with an update that would change that; and those that it has until they stop.
+        let (mut kept, mut last) = (Vec::new(), BTreeSet::new());
+        for route in routes.iter().chain(&own) {
+            let lag = |member, leaves| Lag {
+                service: route.service.to_owned(),
+                member,
+                leaves,
             };
+            let leavers = Vec::from_iter(route.selects.ordinals().filter(leaves));
+            let Some(heir) = route.selects.ordinals().find(stays) else {
+                for member in leavers {
+                    if self.leaving[&member].exit == Exit::Stop {
+                        last.insert(member);
+                    } else {
+                        // It forwards the tenant's clients until the Service has followed the replicas.
+                        lags.insert(lag(member, true), true);
+                        kept.push((member, lag(member, true)));
+                    }
+                }
+                continue;
+            };
+            let lingering = Vec::from_iter(route.lists.iter().copied().filter(leaves));
+            let is_concerned = !lingering.is_empty() || !leavers.is_empty();
             let missing = route
                 .selects
                 .ordinals()
                 .filter(|member| stays(member) && !route.lists.contains(member));
-            lags.extend(missing.map(|member| lag(member, false)));
-            lags.extend(lingering.iter().map(|member| lag(*member, true)));
-            spared.insert(route.selects);
-            if !lingering.is_empty() && !route.lists.iter().any(stays) {
-                needed.insert(route.selects);
+            lags.extend(missing.map(|member| (lag(member, false), is_concerned)));
+            lags.extend(lingering.iter().map(|member| (lag(*member, true), is_concerned)));
+            if route.service != cluster {
+                spared.insert(route.selects);
+            }
+            if !route.lists.iter().any(stays) {
+                kept.extend(
+                    leavers
+                        .iter()
+                        .chain(&lingering)
+                        .map(|member| (*member, lag(heir, false))),
+                );
+                needed.extend((!lingering.is_empty()).then_some(route.selects));
             }
         }
         let mut withdrawal = Withdrawal::default();
         for set in spared.difference(&needed) {
-            withdrawal
-                .labels
-                .extend(set.ordinals().filter(leaves).map(|member| (member, set.label())));
+            let labelled = set.ordinals().filter(|member| leaves(member) && !takes_orders(member));
+            withdrawal.labels.extend(labelled.map(|member| (member, set.label())));
         }
+        self.await_updates(now, lags, &mut withdrawal);
+        let kept = kept.into_iter().filter(|(_, lag)| now < self.lags[lag].until);
+        let kept = BTreeSet::from_iter(kept.map(|(member, _)| member));
+        self.order(now, serving, &kept, &last, &mut withdrawal);
+        let labelled = withdrawal.labels.iter().map(|(member, _)| member);
+        withdrawal.unlisted.extend(labelled.chain(withdrawal.orders.keys()));
         withdrawal
-            .unlisted
-            .extend(withdrawal.labels.iter().map(|(member, _)| member));
+    }
 
+    fn choose_leavers(&mut self, now: Instant, routes: &[Route<'_>], serving: &ServingMembers) {
+        let is_wanted = serving.values().any(|member| member.exit.is_some());
+        self.leaving.retain(|ordinal, leaver| {
+            serving.get(ordinal).is_some_and(|member| {
+                // A member without an order may be the one that has started since.
+                let lingers = now < leaver.wanted + HYSTERESIS && member.phase != Some(WithdrawalPhase::InService);
+                member.exit.is_some() || (!is_wanted && lingers)
+            })
+        });
+        for (ordinal, exit) in serving
+            .iter()
+            .filter_map(|(ordinal, member)| Some((*ordinal, member.exit?)))
+        {
+            let dismissing_since = self.leaving.get(&ordinal).and_then(|leaver| leaver.dismissing_since);
+            self.leaving.insert(
+                ordinal,
+                Leaver {
+                    exit,
+                    wanted: now,
+                    dismissing_since,
+                },
+            );
+        }
+        let stays = |member: Ordinal| serving.contains_key(&member) && !self.leaving.contains_key(&member);
+        let is_alone = !serving.keys().copied().any(stays);
+        let orphaned = routes.iter().filter(|route| !route.selects.ordinals().any(stays));
+        let only = BTreeSet::from_iter(orphaned.flat_map(|route| route.selects.ordinals()));
+        // A drain may take hours, and is what gives such a tenant another member.
+        self.leaving
+            .retain(|member, leaver| !is_alone && (leaver.exit != Exit::Drain || !only.contains(member)));
+    }
+
+    fn await_updates(&mut self, now: Instant, lags: BTreeMap<Lag, bool>, withdrawal: &mut Withdrawal) {
         // Kubernetes works through a queue, so an update says nothing of the Services that have waited for longer.
         let done = self.lags.extract_if(.., |lag, _| !lags.contains_key(lag));
         let oldest_done = done.map(|(_, awaited)| awaited.since).min();
@@ -152,18 +264,54 @@ impl WithdrawalNotes {
             }
             if now < awaited.until {
                 withdrawal.unlisted.insert(lag.member);
-                withdrawal.obstacle = withdrawal.obstacle.or(is_concerned.then_some(lag));
+                if is_concerned {
+                    withdrawal.obstacle.get_or_insert(ExitObstacle::Service(lag));
+                }
             } else if is_concerned {
                 withdrawal.broken = Some(lag.service);
             }
         }
-        withdrawal
+    }
+
+    /// `kept` members stay in the Services. The clients of `last` ones have nowhere to go, so only the stop sends them away.
+    fn order(
+        &mut self,
+        now: Instant,
+        serving: &ServingMembers,
+        kept: &BTreeSet<Ordinal>,
+        last: &BTreeSet<Ordinal>,
+        withdrawal: &mut Withdrawal,
+    ) {
+        let have_followed = withdrawal.obstacle.is_none();
+        for (ordinal, phase) in serving
+            .iter()
+            .filter_map(|(ordinal, member)| Some((*ordinal, member.phase?)))
+        {
+            let Some(leaver) = self.leaving.get_mut(&ordinal).filter(|_| !kept.contains(&ordinal)) else {
+                if phase != WithdrawalPhase::InService {
+                    withdrawal.orders.insert(ordinal, MemberOrder::Return);
+                }
+                continue;
+            };
+            // During a drain the Services change again, which brings no client back.
+            if last.contains(&ordinal) || !(have_followed || phase >= WithdrawalPhase::Dismissing) {
+                leaver.dismissing_since = None;
+                withdrawal.orders.insert(ordinal, MemberOrder::LeaveServices);
+                continue;
+            }
+            withdrawal.orders.insert(ordinal, MemberOrder::DismissClients);
+            if now < *leaver.dismissing_since.get_or_insert(now) + PATIENCE && phase != WithdrawalPhase::Dismissed {
+                withdrawal.obstacle.get_or_insert(ExitObstacle::Clients(ordinal));
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::MemberOrder::{DismissClients, LeaveServices, Return};
     use super::*;
+    use WithdrawalPhase::{Dismissed, Dismissing, InService, Unready};
 
     fn members(text: &str) -> BTreeSet<Ordinal> {
         MemberSet::parse(text).iter().flat_map(MemberSet::ordinals).collect()
@@ -180,7 +328,114 @@ mod tests {
             selects,
             lists: members(lists),
         });
-        notes.advance(now, &Vec::from_iter(routes), &members("0-1-2"), &members(stopping))
+        let serving = members("0-1-2").into_iter().map(|ordinal| {
+            let exit = members(stopping).contains(&ordinal).then_some(Exit::Stop);
+            (
+                ordinal,
+                ServingMember {
+                    phase: None,
+                    is_listed: true,
+                    exit,
+                },
+            )
+        });
+        notes.advance(now, "orders", &Vec::from_iter(routes), &serving.collect())
+    }
+
+    /// Of three members that take orders, the last has this phase and exit. One tenant's Service selects and lists these.
+    /// Returns that member's order, and whether its step waits.
+    fn order(
+        notes: &mut WithdrawalNotes,
+        now: Instant,
+        (selects, lists): (&str, &str),
+        phase: WithdrawalPhase,
+        exit: Option<Exit>,
+    ) -> (Option<MemberOrder>, bool) {
+        let route = Route {
+            service: "blue",
+            selects: &MemberSet::parse(selects).unwrap(),
+            lists: members(lists),
+        };
+        let member = |phase, exit| ServingMember {
+            phase: Some(phase),
+            is_listed: phase == InService,
+            exit,
+        };
+        let serving = [member(InService, None), member(InService, None), member(phase, exit)];
+        let withdrawal = notes.advance(now, "orders", &[route], &(0..).map(Ordinal).zip(serving).collect());
+        assert!(withdrawal.labels.is_empty());
+        (
+            withdrawal.orders.get(&Ordinal(2)).copied(),
+            withdrawal.obstacle.is_some(),
+        )
+    }
+
+    #[test]
+    fn every_exit_waits_for_the_services_and_then_for_the_clients() {
+        for exit in [Exit::Drain, Exit::Removal, Exit::Stop] {
+            let (mut notes, now) = (WithdrawalNotes::default(), Instant::now());
+            for (lists, phase, expected) in [
+                ("0-1-2", InService, (Some(LeaveServices), true)),
+                ("0-1-2", Unready, (Some(LeaveServices), true)),
+                ("0-1", Unready, (Some(DismissClients), true)),
+                ("0-1", Dismissing, (Some(DismissClients), true)),
+                ("0", Dismissed, (Some(DismissClients), true)),
+                ("0-1", Dismissed, (Some(DismissClients), false)),
+            ] {
+                let found = order(&mut notes, now, ("0-1-2", lists), phase, Some(exit));
+                assert_eq!(found, expected, "{exit:?} {lists} {phase:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_only_member_of_a_tenant_serves_it_through_its_drain_and_keeps_its_clients_until_it_stops() {
+        let (mut notes, now) = (WithdrawalNotes::default(), Instant::now());
+        for (route, phase, exit, expected) in [
+            (("2", "2"), InService, Exit::Drain, (None, false)),
+            (("2", "2"), InService, Exit::Removal, (None, true)),
+            (("0", "2"), InService, Exit::Removal, (None, true)),
+            (("0", "0"), InService, Exit::Removal, (Some(LeaveServices), true)),
+            (("2", ""), Unready, Exit::Stop, (Some(LeaveServices), false)),
+        ] {
+            assert_eq!(
+                order(&mut notes, now, route, phase, Some(exit)),
+                expected,
+                "{route:?} {exit:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_member_returns_when_a_service_has_no_other_or_no_plan_takes_it_out() {
+        let (mut notes, now) = (WithdrawalNotes::default(), Instant::now());
+        let mut after = |later, lists, phase, exit| order(&mut notes, now + later, ("1-2", lists), phase, exit).0;
+        assert_eq!(after(Duration::ZERO, "", Dismissed, Some(Exit::Drain)), Some(Return));
+        assert_eq!(
+            after(Duration::ZERO, "1", Dismissed, Some(Exit::Stop)),
+            Some(DismissClients)
+        );
+        assert_eq!(after(HYSTERESIS / 2, "1", Dismissed, None), Some(DismissClients));
+        assert_eq!(after(HYSTERESIS, "1", Dismissed, None), Some(Return));
+        // The pod that has started in its place gets no order.
+        after(HYSTERESIS, "1", Dismissed, Some(Exit::Stop));
+        assert_eq!(after(HYSTERESIS, "1-2", InService, None), None);
+    }
+
+    #[test]
+    fn a_member_that_does_not_follow_its_order_holds_nothing_up_for_good() {
+        let (mut notes, now) = (WithdrawalNotes::default(), Instant::now());
+        let waits = [0, 1, 2].map(|turn| {
+            order(
+                &mut notes,
+                now + PATIENCE * turn,
+                ("0-1-2", "0-1-2"),
+                InService,
+                Some(Exit::Stop),
+            )
+            .1
+        });
+        assert_eq!(waits, [true, true, false]);
     }
 
     #[test]

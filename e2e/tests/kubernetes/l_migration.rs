@@ -24,8 +24,8 @@ const AFTERMATH: Duration = Duration::from_secs(15);
 const WRITTEN: &str = "/api/v1/namespaces/default/configmaps";
 const BALLAST: &str = "/api/v1/namespaces/kube-public/configmaps";
 
-struct Apiserver {
-    url: String,
+pub(crate) struct Apiserver {
+    pub(crate) url: String,
 }
 
 fn version(object: &Value) -> (String, Value) {
@@ -47,23 +47,24 @@ impl Apiserver {
         insist(path, || run(&mut self.curl(path)))
     }
 
-    fn lists(&self) -> f64 {
+    pub(crate) fn lists(&self) -> f64 {
         self.get("/readyz");
         Scrape::parse(&self.get("/metrics")).sum("apiserver_watch_cache_initializations_total")
     }
 
-    /// Creates objects at a fixed rate during a change. Returns the longest time without an acknowledgement.
-    fn write_during(&self, acknowledged: &mut BTreeMap<String, Value>, change: impl FnOnce()) -> Duration {
+    /// Creates objects at a fixed rate during a change. Returns when each was acknowledged, with its name and version, or its error.
+    pub(crate) fn writes_during(
+        &self,
+        change: impl FnOnce(),
+    ) -> Vec<althing_harness::Result<(Instant, (String, Value))>> {
         let (running, ended) = mpsc::channel::<()>();
         let write = || {
             let created = run(self
                 .curl(WRITTEN)
-                .args(["--json", r#"{"metadata": {"generateName": "w"}}"#]))
-            .ok()?;
-            Some((Instant::now(), version(&serde_json::from_str(&created).unwrap())))
+                .args(["--json", r#"{"metadata": {"generateName": "w"}}"#]))?;
+            Ok((Instant::now(), version(&serde_json::from_str(&created).unwrap())))
         };
-        let mut times = vec![Instant::now()];
-        let writes = thread::scope(|scope| {
+        thread::scope(|scope| {
             let is_due = move || ended.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout);
             let writer =
                 scope.spawn(move || Vec::from_iter(std::iter::from_fn(|| is_due().then(|| scope.spawn(write)))));
@@ -71,13 +72,19 @@ impl Apiserver {
             thread::sleep(AFTERMATH);
             drop(running);
             Vec::from_iter(writer.join().unwrap().into_iter().map(|write| write.join().unwrap()))
-        });
+        })
+    }
+
+    /// Returns the longest time without an acknowledgement.
+    fn write_during(&self, acknowledged: &mut BTreeMap<String, Value>, change: impl FnOnce()) -> Duration {
+        let mut times = vec![Instant::now()];
+        let writes = self.writes_during(change);
         println!(
             "{} of {} writes were acknowledged",
             writes.iter().flatten().count(),
             writes.len()
         );
-        assert!(writes.last().unwrap().is_some(), "the writes have not resumed");
+        assert!(writes.last().unwrap().is_ok(), "the writes have not resumed");
         for (at, (name, version)) in writes.into_iter().flatten() {
             times.push(at);
             acknowledged.insert(name, version);
@@ -165,6 +172,10 @@ fn a_kube_apiserver_with_200_mib_moves_and_returns_under_writes_and_lists_nothin
         let again = apiserver.lists() - lists;
         assert!(again < 1.0, "{again} caches were filled again");
         pause
+    });
+    first.wait_object("raftcluster/second", "holds no tenant", |second| {
+        let tenants = &second["status"]["tenants"];
+        (tenants == 0).then_some(()).ok_or(tenants.to_string())
     });
     first.kubectl(&["delete", "raftcluster", "second", "--timeout=120s"]);
     let leader = first.layout("t0")["status"]["shards"][0]["leader"]

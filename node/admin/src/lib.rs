@@ -26,6 +26,7 @@ pub mod staging;
 pub mod tenants;
 pub mod text;
 pub mod volume;
+pub mod withdrawal;
 
 pub use access::{ClusterClients, KeyspaceAccess};
 pub use layout::{
@@ -120,7 +121,7 @@ pub struct NodeStatus {
     pub client_urls: Vec<String>,
     /// URL of the admin API.
     pub admin_url: String,
-    /// Whether it serves linearizable requests (the same as `/readyz`).
+    /// Whether it serves linearizable requests. A withdrawal changes only `/readyz`.
     pub ready: bool,
     /// Why it is not ready, for a person. If it is ready: other warnings (a full volume), usually empty.
     pub not_ready_reason: String,
@@ -142,6 +143,9 @@ pub struct NodeStatus {
     /// The keyspaces' own ports that it listens on; absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keyspace_ports: Option<Vec<u16>>,
+    /// How far it has followed an order to leave the Services; absent from older nodes, which take none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawal: Option<withdrawal::WithdrawalPhase>,
     /// Its Raft groups.
     pub shards: Vec<ShardStatus>,
 }

@@ -5,6 +5,7 @@ use super::error::refuse;
 use super::shards::shard_statuses;
 use crate::storage::formats::formats_in_use;
 use althing_admin::conditions::MemberCondition;
+use althing_admin::withdrawal::WithdrawalPhase;
 use althing_admin::{ClientsStatus, NodeStatus, ProblemReason, ShardStatus, StorageStatus, paths};
 use althing_raft::ids::GroupId;
 use axum::Json;
@@ -35,7 +36,10 @@ pub(super) async fn healthz() -> &'static str {
 ))]
 pub(super) async fn readyz(State(context): State<Context>) -> Response {
     let readiness = context.member.health.readiness();
-    if readiness.standing.takes_clients() {
+    if super::withdrawal::phase(&context) != WithdrawalPhase::InService {
+        let reason = "not ready: it has the order to leave the Services, before a restart or its removal\n";
+        (StatusCode::SERVICE_UNAVAILABLE, reason).into_response()
+    } else if readiness.standing.takes_clients() {
         "ok\n".into_response()
     } else {
         (
@@ -82,6 +86,7 @@ pub(super) fn node_status(context: &Context, shards: Vec<ShardStatus>) -> NodeSt
             requests_per_second_max: member.recorder.saturation(),
         }),
         keyspace_ports: Some(slots.keyspace_ports.borrow().clone()),
+        withdrawal: Some(super::withdrawal::phase(context)),
         shards,
     }
 }

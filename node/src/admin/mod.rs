@@ -33,6 +33,7 @@ pub(crate) mod tenant_upkeep;
 mod tenants;
 mod trace;
 mod why;
+mod withdrawal;
 
 use crate::clock::Clock;
 use crate::config::tls::AdminReads;
@@ -188,6 +189,10 @@ fn router(context: Context) -> Router {
         .route(paths::READYZ, get(health::readyz))
         .route(paths::METRICS, get(scrape::metrics))
         .route(paths::STATUS, get(health::status))
+        .route(
+            althing_admin::withdrawal::PATH,
+            put(withdrawal::withdraw).delete(withdrawal::end_withdrawal),
+        )
         .route(althing_admin::conditions::PATH, get(conditions::conditions))
         .route(paths::HISTORY, get(history::history))
         .route(why::PATH, get(why::why))

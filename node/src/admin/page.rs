@@ -68,6 +68,8 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         health::readyz,
         scrape::metrics,
         health::status,
+        super::withdrawal::withdraw,
+        super::withdrawal::end_withdrawal,
         super::conditions::conditions,
         history::history,
         why::why,

@@ -58,6 +58,9 @@ pub(crate) async fn accept(
             _ = port_service.revocation() => continue,
             accepted = acceptor.accept() => accepted,
         };
+        if client_slots.withdrawal.refuses_connections() {
+            continue;
+        }
         let accepted = (socket, port_service.clone().with_address(client.ip()));
         while greetings.try_join_next().is_some() {}
         let slot = tokio::select! {

@@ -7,3 +7,4 @@ pub(crate) mod keyspace_names;
 pub(crate) mod port;
 pub(crate) mod readiness;
 mod scheduler;
+pub(crate) mod withdrawal;

@@ -2,6 +2,7 @@
 
 use crate::client::connections::{self, ARRIVALS_MAX};
 use crate::client::endpoints::{EndpointConfig, RECONNECT_DELAY};
+use crate::client::withdrawal::{BATCH_INTERVAL, batch_size};
 use crate::clock::Clock;
 use crate::net::accept::Acceptor;
 use crate::net::connection_limits::ConnectionSlots;
@@ -26,10 +27,6 @@ const DISMISSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// So many connections leave a stopping member at once.
 const LAST_CONNECTIONS_MAX: usize = 64;
-/// Before that 400 a second do, or more if it would take over eight seconds.
-const THINNING_INTERVAL: Duration = Duration::from_millis(20);
-const THINNING_BATCH_MIN: usize = 8;
-const THINNING_STEPS_MAX: usize = 400;
 
 /// The client port. Every worker thread serves a part of its connections.
 pub(crate) struct ClientPort {
@@ -128,8 +125,8 @@ impl ClientPort {
     /// With many connections: accepts no more, and sends their clients away at a pace that the other members can take.
     pub(crate) async fn thin_out(&self) {
         let open = &self.client_slots.open;
-        let batch = open.count().div_ceil(THINNING_STEPS_MAX).max(THINNING_BATCH_MIN);
-        let mut pace = tokio::time::interval(THINNING_INTERVAL);
+        let batch = batch_size(open.count());
+        let mut pace = tokio::time::interval(BATCH_INTERVAL);
         while open.count() > LAST_CONNECTIONS_MAX {
             self.client_slots.is_accepting.send_replace(false);
             open.dismiss(batch);

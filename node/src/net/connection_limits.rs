@@ -3,6 +3,7 @@
 //! Every connection takes a file descriptor and some memory of the process. The log and the state store need descriptors too, and
 //! without one the process ends. So a share is kept back for them, and clients wait in the kernel's queue when the rest is in use.
 
+use crate::client::withdrawal::Withdrawal;
 use crate::net::connection::Connection;
 use crate::net::places::{Visit, Visits};
 use althing_api::OpenConnections;
@@ -88,6 +89,7 @@ pub(crate) struct ConnectionSlots {
     pub(crate) open: Arc<OpenConnections>,
     /// Turns `false` when the member stops, which closes all listeners.
     pub(crate) is_accepting: watch::Sender<bool>,
+    pub(crate) withdrawal: Withdrawal,
     /// Whether the other members lack slots for these connections.
     pub(crate) is_overcommitted: AtomicBool,
 }
@@ -107,6 +109,7 @@ impl ConnectionSlots {
             keyspace_ports: watch::Sender::default(),
             open: Arc::default(),
             is_accepting: watch::Sender::new(true),
+            withdrawal: Withdrawal::default(),
             is_overcommitted: AtomicBool::new(false),
         }
     }

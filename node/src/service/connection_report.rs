@@ -2,11 +2,13 @@
 
 use super::local_member::LocalMember;
 use crate::health::Standing;
+use althing_admin::withdrawal::WithdrawalPhase;
 use althing_raft::ids::MemberId;
 use althing_routing::shard_map::ShardMap;
 use althing_shard::map::KeyspaceId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use tokio::time::Instant;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ConnectionReport {
@@ -27,7 +29,8 @@ pub(crate) fn holders(shard_map: &ShardMap) -> impl Iterator<Item = (KeyspaceId,
 impl ConnectionReport {
     pub(crate) fn of(member: &LocalMember, shard_map: &ShardMap) -> Self {
         let (health, counts) = (&member.health, member.client_slots.open.movable());
-        let is_ready = health.standing() == Standing::Ready && !health.is_draining();
+        let is_in_service = member.client_slots.withdrawal.phase(Instant::now()) == WithdrawalPhase::InService;
+        let is_ready = health.standing() == Standing::Ready && !health.is_draining() && is_in_service;
         let served =
             holders(shard_map).filter(|(id, holder)| is_ready && *holder == member.node.me && health.serves(*id));
         Self {

@@ -14,9 +14,9 @@ use tokio::net::TcpStream;
 use tonic::Streaming;
 use tonic::metadata::MetadataMap;
 
-const PORT: u16 = 4000;
+pub(super) const PORT: u16 = 4000;
 
-async fn with_tenant(nodes: Vec<Node>) -> Vec<Node> {
+pub(super) async fn with_tenant(nodes: Vec<Node>) -> Vec<Node> {
     super::raise_own_limit();
     create_as(
         &nodes,
@@ -34,7 +34,7 @@ async fn with_tenant(nodes: Vec<Node>) -> Vec<Node> {
 }
 
 /// On a connection of its own.
-async fn watch(node: &Node, progress_notify: bool) -> Streaming<WatchResponse> {
+pub(super) async fn watch(node: &Node, progress_notify: bool) -> Streaming<WatchResponse> {
     let mut metadata = MetadataMap::new();
     metadata.insert("hasleader", "true".parse().unwrap());
     let request = WatchCreateRequest {
@@ -48,7 +48,7 @@ async fn watch(node: &Node, progress_notify: bool) -> Streaming<WatchResponse> {
     responses
 }
 
-async fn sent_away(mut responses: Streaming<WatchResponse>) {
+pub(super) async fn sent_away(mut responses: Streaming<WatchResponse>) {
     let last = next(&mut responses).await;
     assert!(last.header.unwrap().revision > 1 && !last.canceled && last.events.is_empty());
     assert_eq!(

@@ -1,17 +1,22 @@
-//! Holds a plan's stops, and drains, until the tenants' Services can do without the member. See [`crate::withdrawal`].
+//! Holds a plan's stops, drains and removals, and evictions, until the member is out of the Services and has no clients. See [`crate::withdrawal`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use althing_admin::withdrawal::WithdrawalOrder;
 use althing_crds::ValidatedCluster;
-use althing_plan::model::{Ordinal, Step, Wait};
+use althing_plan::model::{MemberId, Ordinal, Step, Wait};
 use althing_plan::{Reason, UnreachableCause, min_available};
+use futures::future::join_all;
 
 use super::planning::PlannedCluster;
 use crate::apply::namespace;
 use crate::context::Context;
 use crate::observe::is_ready;
-use crate::withdrawal::{Lag, Route};
+use crate::withdrawal::{Exit, ExitObstacle, MemberOrder, Route, ServingMember};
+
+/// Each reconciliation renews an order. It outlasts the election of another operator, so that no Service is updated twice more.
+const ORDER_SECONDS: u64 = 30;
 
 impl PlannedCluster {
     /// Does nothing without the right to watch EndpointSlices, or if all members stop.
@@ -41,31 +46,74 @@ impl PlannedCluster {
                 lists,
             })
         });
-        let serving = BTreeSet::from_iter(
-            self.world
-                .admin_urls
-                .keys()
-                .copied()
-                .filter(|ordinal| self.gets_clients(*ordinal)),
-        );
-        let is_stopped = |ordinal: &Ordinal| {
-            self.plan
-                .steps
-                .iter()
-                .any(|planned| planned.step == Step::StopMember(*ordinal))
-        };
-        let stopping = BTreeSet::from_iter(serving.iter().copied().filter(is_stopped));
+        let running = self.world.admin_urls.keys().copied();
+        let serving = BTreeMap::from_iter(running.filter(|ordinal| self.gets_clients(*ordinal)).map(|ordinal| {
+            let phase = self.world.withdrawals.get(&ordinal).copied();
+            let member = ServingMember {
+                phase,
+                is_listed: self.world.listed.contains(&ordinal),
+                exit: self.exit(ordinal).filter(|exit| phase.is_some() || *exit == Exit::Stop),
+            };
+            (ordinal, member)
+        }));
         let mut notes = context.notes();
         let notes = notes
             .entry(format!("{}/{}", namespace(cluster), cluster.name))
             .or_default();
         self.withdrawal = notes
             .withdrawal
-            .advance(Instant::now(), &Vec::from_iter(routes), &serving, &stopping);
-        // All together: once one has stopped, no plan would stop the others.
-        for ordinal in stopping {
-            self.hold_stop(ordinal);
+            .advance(Instant::now(), &cluster.name, &Vec::from_iter(routes), &serving);
+        // All together: once one has stopped, no plan would stop the others, and no replica may move to one that is drained next.
+        for (ordinal, member) in serving {
+            if let Some(exit) = member.exit {
+                self.hold_exit(ordinal, exit);
+            }
         }
+    }
+
+    /// Sends the orders of [`Self::await_services`]. One that is lost is sent again by the next reconciliation.
+    pub(super) async fn give_orders(&self) {
+        let sent = self.withdrawal.orders.iter().filter_map(|(ordinal, order)| {
+            let url = self.world.admin_urls.get(ordinal)?;
+            let report = self.world.observed.slots.get(ordinal)?.report.as_ref()?;
+            let order = (*order != MemberOrder::Return).then(|| WithdrawalOrder {
+                member_id: report.member_id.0.clone(),
+                seconds: ORDER_SECONDS,
+                dismiss_clients: *order == MemberOrder::DismissClients,
+            });
+            Some(async move { self.world.admin.withdraw(url, order.as_ref()).await })
+        });
+        for error in join_all(sent).await.into_iter().filter_map(Result::err) {
+            tracing::warn!(%error, "a member has not taken its order to leave the Services, or to return");
+        }
+    }
+
+    /// The exit with which a step begins, if it is one of this member.
+    fn exit_by(&self, step: &Step, ordinal: Ordinal) -> Option<Exit> {
+        let report = self.world.observed.slots.get(&ordinal)?.report.as_ref();
+        let is_own = |member: &MemberId| report.is_some_and(|report| report.member_id == *member);
+        if *step == Step::StopMember(ordinal) {
+            Some(Exit::Stop)
+        } else if let Step::RemoveMember { member, .. } = step {
+            is_own(member).then_some(Exit::Removal)
+        } else if let Step::Drain { member } = step {
+            is_own(member).then_some(Exit::Drain)
+        } else {
+            None
+        }
+    }
+
+    fn exit(&self, ordinal: Ordinal) -> Option<Exit> {
+        let steps = || self.plan.steps.iter().map(|planned| &planned.step);
+        steps()
+            .filter_map(|step| self.exit_by(step, ordinal))
+            .max()
+            .or_else(|| {
+                let id = &self.world.observed.slots.get(&ordinal)?.report.as_ref()?.member_id;
+                let is_draining = self.world.observed.places.as_ref()?.get(id)?.draining;
+                let stays = steps().any(|step| matches!(step, Step::Undrain { member } if member == id));
+                (is_draining && !stays && self.acts()).then_some(Exit::Drain)
+            })
     }
 
     /// Whether the member's pod is ready, or is about to be: drains must be held before Kubernetes counts it.
@@ -80,39 +128,46 @@ impl PlannedCluster {
         Some(self.world.observed.slots.get(&ordinal)?.report.as_ref()?.ready)
     }
 
-    fn hold_stop(&mut self, ordinal: Ordinal) {
-        let (name, plan) = (ordinal.member(&self.desired.name), &mut self.plan.plan);
-        let Some(Lag {
-            service,
-            member,
-            leaves,
-        }) = &self.withdrawal.obstacle
+    fn hold_exit(&mut self, ordinal: Ordinal, exit: Exit) {
+        // A drain that has begun has no step.
+        let Some(at) = self
+            .plan
+            .steps
+            .iter()
+            .position(|planned| self.exit_by(&planned.step, ordinal).is_some())
         else {
-            let stop = plan
-                .steps
-                .iter_mut()
-                .find(|planned| planned.step == Step::StopMember(ordinal));
-            if let (Some(stop), Some(broken)) = (stop, &self.withdrawal.broken) {
-                stop.reason = format!(
-                    "{}; the EndpointSlices of Service {broken} do not follow its pods",
-                    stop.reason
-                );
-            }
             return;
         };
-        // The member's later steps rely on its stop.
-        let mut is_held = false;
+        let (cluster, plan) = (&self.desired.name, &mut self.plan.plan);
+        let awaited = match &self.withdrawal.obstacle {
+            Some(ExitObstacle::Service(lag)) => format!(
+                "Kubernetes has updated the EndpointSlices: Service {} {} {}",
+                lag.service,
+                if lag.leaves { "still lists" } else { "does not yet list" },
+                lag.member.member(cluster)
+            ),
+            Some(ExitObstacle::Clients(member)) => format!("{} has sent its clients away", member.member(cluster)),
+            None => {
+                if let Some(broken) = &self.withdrawal.broken {
+                    plan.steps[at].reason +=
+                        &format!("; the EndpointSlices of Service {broken} do not follow its pods");
+                }
+                return;
+            }
+        };
+        // The member's later steps rely on this one.
+        let (name, first, mut is_held) = (ordinal.member(cluster), plan.steps[at].step.clone(), false);
         plan.steps.retain(|planned| {
-            is_held |= [Step::RecordTrial(ordinal), Step::StopMember(ordinal)].contains(&planned.step);
+            is_held |= planned.step == Step::RecordTrial(ordinal) || planned.step == first;
             !is_held || planned.step.member(&self.desired, &self.world.observed).as_ref() != Some(&name)
         });
-        let (state, member) = (
-            if *leaves { "still lists" } else { "does not yet list" },
-            member.member(&self.desired.name),
-        );
+        let (verb, reason) = match exit {
+            Exit::Stop => ("stops", Reason::RestartPending),
+            Exit::Drain | Exit::Removal => ("leaves", Reason::Draining),
+        };
         plan.waits.push(Wait {
-            message: format!("{name} stops when Kubernetes has updated the tenants' EndpointSlices: Service {service} {state} {member}"),
-            reason: Reason::RestartPending.word(),
+            message: format!("{name} {verb} when {awaited}"),
+            reason: reason.word(),
             subject: name,
         });
     }

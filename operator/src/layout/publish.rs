@@ -168,7 +168,7 @@ impl LayoutTurn<'_> {
         record.users = None;
         let users = KeyspaceUsers {
             admin: &self.snapshot.admin,
-            member: self.snapshot.listeners.leader.as_ref()?,
+            member: self.snapshot.listeners.entrance.as_ref()?,
             keyspace: &self.layout.keyspace,
         };
         let deleted = users.delete(&self.status.users).await;
@@ -186,7 +186,7 @@ impl LayoutTurn<'_> {
         id: u32,
     ) -> Result<Result<(), String>, Error> {
         let snapshot = &self.snapshot;
-        let (Some(cluster), Some(member)) = (&snapshot.valid, &snapshot.listeners.leader) else {
+        let (Some(cluster), Some(member)) = (&snapshot.valid, &snapshot.listeners.entrance) else {
             return Err(Error::Stale("there is no leader to ask".into()));
         };
         if cluster.tls.is_none() {

@@ -43,10 +43,15 @@ impl Endpoints {
         if condition(pod, "Ready") == Some(false) {
             return Some(unready(pod));
         }
-        let is_listed = pod
-            .uid()
-            .is_some_and(|uid| self.0.as_ref().is_none_or(|uids| uids.contains(&uid)));
-        (!is_listed).then_some(UnreachableCause::NotListed)
+        (!self.lists(pod)).then_some(UnreachableCause::NotListed)
+    }
+
+    /// Whether the Service lists this pod as ready.
+    pub(crate) fn lists(&self, pod: &Pod) -> bool {
+        pod.uid().is_some_and(|uid| match &self.0 {
+            Some(uids) => uids.contains(&uid),
+            None => condition(pod, "Ready") != Some(false),
+        })
     }
 }
 

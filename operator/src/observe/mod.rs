@@ -10,9 +10,10 @@ mod pods;
 use std::collections::{BTreeMap, BTreeSet};
 
 use althing_admin::tenants::TenantList;
+use althing_admin::withdrawal::WithdrawalPhase;
 use althing_crds::{KeyspaceSummary, RaftCluster, ValidatedCluster, names};
 use althing_plan::model::{Observed, Ordinal, Slot, Trial, Volume, Workload};
-use althing_plan::{ClusterState, EnlargedVolumes};
+use althing_plan::{ClusterState, EnlargedVolumes, UnreachableCause};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
@@ -49,6 +50,10 @@ pub(crate) struct ObservedCluster {
     pub(crate) self_reliant: BTreeSet<String>,
     /// The keyspaces that refuse their clients until they are loaded.
     pub(crate) closed: BTreeSet<String>,
+    /// Of the members that take orders to leave the Services.
+    pub(crate) withdrawals: BTreeMap<Ordinal, WithdrawalPhase>,
+    /// The running members that the cluster's Service lists as ready.
+    pub(crate) listed: BTreeSet<Ordinal>,
     /// Why members that are silent may serve all the same.
     pub(crate) doubt: Option<String>,
     /// Admin URLs of running members.
@@ -181,6 +186,16 @@ pub(crate) fn observe(
     observed.conditions = answers.conditions;
     let obstacle = |ordinal: &Ordinal| Some((*ordinal, endpoints.obstacle(&pods[ordinal])?));
     observed.unreachable = admin_urls.keys().filter_map(obstacle).collect();
+    // A member that is out by an order is no damage, and the plan that has led to the order must stay the same.
+    observed.unreachable.retain(|ordinal, cause| {
+        let phase = answers.withdrawals.get(ordinal).copied().unwrap_or_default();
+        phase == WithdrawalPhase::InService || ![UnreachableCause::Probe, UnreachableCause::NotListed].contains(cause)
+    });
+    let listed = admin_urls
+        .keys()
+        .copied()
+        .filter(|ordinal| endpoints.lists(&pods[ordinal]))
+        .collect();
     let declared = declared_storage(cluster);
     for (ordinal, claim) in &claims {
         let is_unschedulable = pods.get(ordinal).is_some_and(pods::is_unschedulable);
@@ -208,6 +223,8 @@ pub(crate) fn observe(
         available: answers.available,
         self_reliant: answers.self_reliant,
         closed: answers.closed,
+        withdrawals: answers.withdrawals,
+        listed,
         doubt: answers.doubt,
         admin_urls,
         admin,

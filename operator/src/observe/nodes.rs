@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use althing_admin::NodeStatus;
 use althing_admin::conditions::{Conditions, MemberCondition};
 use althing_admin::tenants::TenantList;
+use althing_admin::withdrawal::WithdrawalPhase;
 use althing_crds::{KeyspaceSummary, RaftCluster, names};
 use althing_plan::backup::run::is_loading;
 use althing_plan::layout::{keyspace_availability, keyspaces};
@@ -38,6 +39,8 @@ pub(crate) struct MemberAnswers {
     /// The keyspaces that refuse their clients until they are loaded.
     pub(super) closed: BTreeSet<String>,
     pub(super) conditions: BTreeMap<Ordinal, Vec<MemberCondition>>,
+    /// Of the members that take such orders.
+    pub(super) withdrawals: BTreeMap<Ordinal, WithdrawalPhase>,
     /// See [`doubt`].
     pub(super) doubt: Option<String>,
 }
@@ -162,6 +165,8 @@ fn leader(statuses: &BTreeMap<Ordinal, NodeStatus>) -> Option<(Ordinal, &NodeSta
 pub(crate) struct Listeners {
     /// The admin URL of the meta group's leader, which alone changes the shard map.
     pub(crate) leader: Option<String>,
+    /// The admin URL of a member whose client port takes requests: the leader, unless that is on its way out.
+    pub(crate) entrance: Option<String>,
     /// The ports of keyspaces, by the name of each member that gets clients and reports them.
     pub(crate) ports: BTreeMap<String, BTreeSet<u16>>,
     /// The members that clients reach, also those that only forward them.
@@ -187,8 +192,16 @@ pub(super) async fn listeners(admin: &AdminClient, cluster: &RaftCluster, object
     let statuses = statuses(admin, &cluster.name_any(), urls).await;
     let doubt = doubt(&unanswered(&cluster.name_any(), pods, urls, &statuses), &statuses);
     let statuses = without_strangers(cluster, statuses);
+    let stays = |status: &NodeStatus| status.withdrawal.unwrap_or_default() == WithdrawalPhase::InService;
+    let entrance = leader(&statuses).and_then(|(ordinal, status)| {
+        let mut others = statuses
+            .iter()
+            .filter(|(_, other)| !stays(status) && other.ready && stays(other));
+        urls.get(others.next().map_or(&ordinal, |(other, _)| other)).cloned()
+    });
     Listeners {
         doubt,
+        entrance,
         running: urls
             .iter()
             .map(|(ordinal, url)| (*ordinal, (url.clone(), statuses.get(ordinal).map(meta_index))))
@@ -258,6 +271,10 @@ pub(crate) async fn ask(admin: &AdminClient, cluster: &RaftCluster, pods: &BTree
     }
     MemberAnswers {
         conditions,
+        withdrawals: statuses
+            .iter()
+            .filter_map(|(ordinal, status)| Some((*ordinal, status.withdrawal?)))
+            .collect(),
         self_reliant: if consensus.is_none() {
             self_reliant(&statuses, pods)
         } else {

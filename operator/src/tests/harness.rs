@@ -428,6 +428,9 @@ impl Harness {
                 || used.contains(&key.2)
         });
         group.running.clear();
+        group
+            .withdrawals
+            .retain(|ordinal, _| server.get("pods", &format!("orders-{ordinal}")).is_some());
         let mut mounted = BTreeMap::new();
         for pod in server.names("pods") {
             // Pods of Jobs are the tests' own.
@@ -484,6 +487,10 @@ impl Harness {
             };
             if self.has_ready_pods && status["podIP"].is_string() {
                 status["conditions"] = json!([{"type": "Ready", "status": "True"}]);
+            }
+            if group.withdrawals.contains_key(&ordinal) && status["podIP"].is_string() {
+                status["conditions"] = json!([{"type": "Ready", "status": "False"}]);
+                status["containerStatuses"][0]["ready"] = json!(false);
             }
             let sidecar = server.get("pods", &pod).map(|pod| &pod["spec"]["containers"][1]);
             let missing = format!("exporter:{}", self.missing_tag);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use althing_admin::recovery::RecoveryRequest;
+use althing_admin::withdrawal::{self, WithdrawalOrder, WithdrawalPhase};
 use althing_admin::{
     AddLearnerRequest, BootstrapRequest, ConfigGuard, Formats, Member, MemberList, NodeStatus, Problem, ProblemReason,
     ShardKind, StorageStatus, TransferLeaderRequest,
@@ -12,7 +13,7 @@ use althing_admin::{
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{delete, get, post};
+use axum::routing::{delete, get, post, put};
 use axum::{Json, Router};
 use tokio::net::TcpListener;
 
@@ -52,6 +53,10 @@ pub(super) struct Group {
     pub(super) rows: TenantRows,
     pub(super) leader: Option<String>,
     pub(super) bootstraps: u32,
+    /// Members take orders to leave the Services; else they are those of 0.1.
+    pub(super) takes_orders: bool,
+    /// Of the running members that have an order, by ordinal. Their clients leave when it is renewed.
+    pub(super) withdrawals: BTreeMap<u32, WithdrawalPhase>,
 }
 
 /// A handle that tests and servers share.
@@ -101,6 +106,7 @@ impl Members {
                 .route("/v1/members/{id}", delete(remove))
                 .route("/v1/members/{id}/promote", post(promote))
                 .route("/v1/shards/{id}/transfer-leader", post(transfer))
+                .route(withdrawal::PATH, put(withdraw).delete(end_withdrawal))
                 .merge(shards::routes())
                 .merge(tenant_rows::routes())
                 .with_state(here);
@@ -212,10 +218,37 @@ async fn status(State(here): State<Here>) -> Answer {
             ..StorageStatus::default()
         },
         clients: None,
+        withdrawal: group
+            .takes_orders
+            .then(|| group.withdrawals.get(&here.ordinal).copied().unwrap_or_default()),
         keyspace_ports: Some(ports.filter(|port| Some(*port) != group.taken_port).collect()),
         shards,
     })
     .into_response())
+}
+
+async fn withdraw(State(here): State<Here>, Json(order): Json<WithdrawalOrder>) -> Answer {
+    let mut group = here.members.0.lock().expect("no panic while it is held");
+    if group.running.get(&here.ordinal) != Some(&order.member_id) {
+        return Err(refuse(StatusCode::CONFLICT, ProblemReason::Conflict));
+    }
+    let phase = group.withdrawals.entry(here.ordinal).or_default();
+    *phase = match (order.dismiss_clients, *phase >= WithdrawalPhase::Dismissing) {
+        (false, _) => WithdrawalPhase::Unready,
+        (true, false) => WithdrawalPhase::Dismissing,
+        (true, true) => WithdrawalPhase::Dismissed,
+    };
+    done()
+}
+
+async fn end_withdrawal(State(here): State<Here>) -> Answer {
+    here.members
+        .0
+        .lock()
+        .expect("no panic while it is held")
+        .withdrawals
+        .remove(&here.ordinal);
+    done()
 }
 
 async fn list(State(here): State<Here>) -> Answer {

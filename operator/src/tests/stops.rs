@@ -1,5 +1,8 @@
 //! The tenants' Services while members stop, are sick, or lack the meta group.
 
+use std::collections::BTreeMap;
+
+use althing_admin::withdrawal::WithdrawalPhase;
 use althing_crds::names::LABEL_KEYSPACE_OF;
 use serde_json::{Value, json};
 
@@ -28,14 +31,17 @@ fn uids(harness: &Harness, pods: &[String]) -> Vec<Value> {
     )
 }
 
-/// Does the work of Kubernetes' controller for one Service. Returns the uids that it lists.
+/// Does the work of Kubernetes' controller for one Service. Returns the uids that it lists as ready.
 fn update_slice(harness: &Harness, service: &str) -> Vec<Value> {
-    let listed = uids(harness, &selected(harness, service));
-    let endpoints = Vec::from_iter(
-        listed
-            .iter()
-            .map(|uid| json!({"addresses": [], "targetRef": {"uid": uid}})),
-    );
+    let (mut listed, mut endpoints) = (Vec::new(), Vec::new());
+    for pod in selected(harness, service).iter().map(|pod| harness.object("pods", pod)) {
+        let (uid, ready) = (
+            &pod["metadata"]["uid"],
+            pod["status"]["conditions"][0]["status"] != "False",
+        );
+        endpoints.push(json!({"addresses": [], "conditions": {"ready": ready}, "targetRef": {"uid": uid}}));
+        listed.extend(ready.then(|| uid.clone()));
+    }
     let labels = json!({"kubernetes.io/service-name": service, LABEL_KEYSPACE_OF: "orders"});
     let metadata = json!({"name": service, "namespace": "shop", "labels": labels});
     harness.foreign(
@@ -89,6 +95,93 @@ async fn in_a_rollout_slow_services_lead_only_to_pods_that_run_although_the_oper
     follow(&mut harness, 2).await;
     assert_eq!(SERVICES.map(|service| selected(&harness, service).len()), [3, 3, 1]);
     assert_ready(&harness, "blue");
+}
+
+/// Reconciles beside a slow controller, and with an operator that restarts. A member's replicas are moved, and it is removed or
+/// stopped, only after it has left the Services and sent its clients away. Returns how often a pod has ended.
+async fn ways_out(harness: &mut Harness, turns: usize) -> usize {
+    let mut listed = SERVICES.map(|service| update_slice(harness, service));
+    let mut ended = 0;
+    for turn in 0..turns {
+        if turn % 11 == 0 {
+            harness.restart();
+        }
+        let names = harness.names("pods");
+        let (before, only) = (uids(harness, &names), selected(harness, SERVICES[2]));
+        let state = |harness: &Harness| {
+            let group = harness.group();
+            let places = group.running.iter().map(|(ordinal, id)| {
+                (
+                    *ordinal,
+                    (group.voters.contains(id), group.layout.draining.contains(id)),
+                )
+            });
+            (BTreeMap::from_iter(places), group.withdrawals.clone())
+        };
+        let (places, phases) = state(harness);
+        rounds(harness, 1).await;
+        let (pods, now) = (uids(harness, &harness.names("pods")), state(harness).0);
+        for (name, uid) in names.iter().zip(&before) {
+            let ordinal: u32 = name.trim_start_matches("orders-").parse().unwrap();
+            let is_stopped = !pods.contains(uid);
+            ended += usize::from(is_stopped);
+            if places[&ordinal].0 && (is_stopped || now[&ordinal] != places[&ordinal]) {
+                // The only member of a tenant is drained first, and keeps its clients until it stops.
+                if !only.contains(name) {
+                    assert_eq!(
+                        phases.get(&ordinal),
+                        Some(&WithdrawalPhase::Dismissed),
+                        "{name}, turn {turn}"
+                    );
+                }
+                if !only.contains(name) || is_stopped {
+                    assert!(
+                        listed[..2].iter().all(|ready| !ready.contains(uid)),
+                        "{name}, turn {turn}"
+                    );
+                }
+            }
+        }
+        listed[turn % 3] = update_slice(harness, SERVICES[turn % 3]);
+        assert!(listed[..2].iter().all(|ready| !ready.is_empty()), "turn {turn}");
+    }
+    assert!(harness.group().withdrawals.is_empty());
+    assert_eq!(harness.condition("Ready").1, "AsDeclared");
+    ended
+}
+
+#[tokio::test]
+async fn members_have_one_way_out_for_a_removal_a_replacement_and_a_restart() {
+    let mut harness = cluster(144, 5).await;
+    harness.group().takes_orders = true;
+    harness.edit("raftclusters", "orders", |raw| raw["spec"]["members"] = json!(3));
+    assert_eq!(ways_out(&mut harness, 40).await, 2);
+
+    // The member that stands in leaves too.
+    harness.delete("persistentvolumeclaims", "data-orders-0");
+    assert_eq!(ways_out(&mut harness, 70).await, 2);
+
+    upgrade(&harness, "0.1.1");
+    assert_eq!(ways_out(&mut harness, 50).await, 3);
+    assert_eq!((running(&harness, "0.1.1"), harness.voters()), (3, 3));
+}
+
+#[tokio::test]
+async fn a_member_that_is_out_by_an_order_keeps_its_labels_is_no_damage_and_returns_when_the_change_is_taken_back() {
+    let mut harness = cluster(145, 3).await;
+    harness.group().takes_orders = true;
+    upgrade(&harness, "0.1.1");
+    rounds(&mut harness, 4).await;
+    assert_eq!(harness.group().withdrawals, [(2, WithdrawalPhase::Unready)].into());
+    assert_eq!(selected(&harness, SERVICES[0]).len(), 3);
+    assert_eq!(harness.condition("Ready").1, "RestartPending");
+    assert_eq!(harness.condition("Degraded").0, "False");
+
+    upgrade(&harness, "0.1.0");
+    harness.restart();
+    follow(&mut harness, 2).await;
+    assert!(harness.group().withdrawals.is_empty());
+    assert_eq!(running(&harness, "0.1.0"), 3);
 }
 
 #[tokio::test]

@@ -157,6 +157,7 @@ impl Group {
             writes_refused: None,
             storage: StorageStatus::default(),
             clients: None,
+            withdrawal: None,
             keyspace_ports: Some(
                 self.keyspaces
                     .values()
