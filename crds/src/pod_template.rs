@@ -37,13 +37,14 @@ pub struct PodTemplate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(transform = RecursiveTransform(with_quantity_pattern))]
     pub resources: Option<ResourceRequirements>,
-    /// Node and pod affinity. Without it, members prefer different nodes and zones.
+    /// Node and pod affinity. Members also prefer different nodes and zones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
     /// Tolerated taints.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tolerations: Vec<Toleration>,
-    /// Spreading over zones or nodes. A constraint without labelSelector counts this cluster's members.
+    /// Spreading over zones or nodes. A constraint without labelSelector counts this cluster's members. Without one for
+    /// kubernetes.io/hostname, a member that has no volume yet must go to a node with the fewest members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
     /// Labels that a node must have.

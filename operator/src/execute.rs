@@ -84,12 +84,12 @@ impl Executor<'_> {
                 let fields = build::workload_fields(self.cluster, self.image);
                 pod.annotations_mut()
                     .insert(names::ANNOTATION_WORKLOAD_FIELDS.to_owned(), fields);
-                self.start(*ordinal, &pod).await
+                self.start(*ordinal, pod).await
             }
             Step::RestoreMember(ordinal) => match self.served {
                 Some(served) => {
                     let pod = build::pod(&served.cluster, *ordinal, &served.image, &served.workload_hash);
-                    self.start(*ordinal, &pod).await
+                    self.start(*ordinal, pod).await
                 }
                 None => Err(Error::Stale("what members served with last is not known".into())),
             },
@@ -178,11 +178,12 @@ impl Executor<'_> {
         }
     }
 
-    async fn start(&self, ordinal: Ordinal, pod: &Pod) -> Result<(), Error> {
+    async fn start(&self, ordinal: Ordinal, mut pod: Pod) -> Result<(), Error> {
         let name = pod.name_any();
         self.is_free(ordinal)?;
+        build::require_apart(&mut pod, self.cluster, ordinal, self.world.claims.get(&ordinal));
         let pods: Api<Pod> = self.api();
-        created(pods.create(&manager(), pod).await, format!("create pod {name}"))
+        created(pods.create(&manager(), &pod).await, format!("create pod {name}"))
     }
 
     /// Fails if another application has one of the member's names: its volume is never mounted.

@@ -1,5 +1,6 @@
 //! Builds the Kubernetes objects of a cluster from a validated spec. Pure, and each object has a golden test.
 
+mod affinity;
 mod certificates;
 mod config_map;
 mod disruption_budget;
@@ -27,6 +28,7 @@ use kube::Resource;
 
 use crate::settings::Access;
 
+pub(crate) use affinity::require_apart;
 pub(crate) use certificates::{SHARED_CERTIFICATE, certificate_holder};
 pub(crate) use disruption_budget::disruption_budget;
 pub(crate) use extra_metadata::{has_metadata, inherit};

@@ -6,15 +6,15 @@ use althing_plan::model::Ordinal;
 use althing_plan::release;
 use k8s_openapi::DeepMerge;
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction,
-    LocalObjectReference, PersistentVolumeClaimVolumeSource, Pod, PodAffinityTerm, PodAntiAffinity, PodSecurityContext,
-    PodSpec, Probe, ResourceRequirements, SeccompProfile, SecurityContext, TopologySpreadConstraint, Volume,
-    VolumeMount, WeightedPodAffinityTerm,
+    Capabilities, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction, LocalObjectReference,
+    PersistentVolumeClaimVolumeSource, Pod, PodSecurityContext, PodSpec, Probe, ResourceRequirements, SeccompProfile,
+    SecurityContext, TopologySpreadConstraint, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
+use super::affinity::{members, prefer_apart};
 use super::certificates;
 use super::config_map::FILE;
 use super::shutdown::{self, GRACE_SECONDS};
@@ -58,7 +58,7 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
         image_pull_secrets: pull_secrets(&cluster.image.pull_secrets, &image.pull_secrets),
         containers: vec![container(cluster, &name, image)],
         volumes: Some(volumes(cluster, ordinal)),
-        affinity: Some(template.affinity.clone().unwrap_or_else(|| apart(cluster, ordinal))),
+        affinity: template.affinity.clone(),
         tolerations: (!template.tolerations.is_empty()).then(|| template.tolerations.clone()),
         topology_spread_constraints: spread(cluster),
         node_selector: (!template.node_selector.is_empty()).then(|| template.node_selector.clone()),
@@ -76,6 +76,7 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
         set_variable(&mut spec, READER_CA_FILE, file);
     }
     spec.merge_from(cluster.pod_overlay.clone());
+    prefer_apart(&mut spec, cluster, ordinal);
     for container in spec
         .containers
         .iter_mut()
@@ -273,42 +274,6 @@ fn probe(path: &str, has_tls: bool, period: i32, failures: i32) -> Probe {
     }
 }
 
-fn members(cluster: &ValidatedCluster) -> LabelSelector {
-    LabelSelector {
-        match_labels: Some(names::selector(&cluster.name)),
-        ..LabelSelector::default()
-    }
-}
-
-/// Members prefer different nodes, and different zones if there are any. Not by topologySpreadConstraints, which
-/// exclude every node without a zone.
-///
-/// A member beyond the declared ones only stands in, and has the least weights. The scheduler adds the weights of both
-/// pods, so a replaced member takes the stand-in's node before that of a member that stays. Otherwise two voters could
-/// share a node for as long as their local volumes last.
-fn apart(cluster: &ValidatedCluster, ordinal: Ordinal) -> Affinity {
-    let stands_in = ordinal.0 >= cluster.members.get();
-    let (node, zone) = if stands_in { (2, 1) } else { (100, 50) };
-    let from_others = |weight, topology_key: &str| WeightedPodAffinityTerm {
-        weight,
-        pod_affinity_term: PodAffinityTerm {
-            topology_key: topology_key.to_owned(),
-            label_selector: Some(members(cluster)),
-            ..PodAffinityTerm::default()
-        },
-    };
-    Affinity {
-        pod_anti_affinity: Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![
-                from_others(node, "kubernetes.io/hostname"),
-                from_others(zone, names::LABEL_ZONE),
-            ]),
-            ..PodAntiAffinity::default()
-        }),
-        ..Affinity::default()
-    }
-}
-
 /// The declared constraints. One without a selector gets the members'.
 fn spread(cluster: &ValidatedCluster) -> Option<Vec<TopologySpreadConstraint>> {
     let declared = &cluster.pod_template.topology_spread_constraints;
@@ -330,16 +295,6 @@ mod tests {
     use super::*;
     use expect_test::expect;
     use serde_json::json;
-
-    #[test]
-    fn a_stand_in_keeps_a_replaced_member_off_its_node_less_than_a_declared_member_does() {
-        let weights = |ordinal| {
-            let terms = apart(&cluster(), Ordinal(ordinal)).pod_anti_affinity;
-            let terms = terms.and_then(|apart| apart.preferred_during_scheduling_ignored_during_execution);
-            terms.iter().flatten().map(|term| term.weight).collect::<Vec<_>>()
-        };
-        assert_eq!((weights(2), weights(3)), (vec![100, 50], vec![2, 1]));
-    }
 
     #[test]
     fn a_member_runs_restricted_with_its_own_volume_and_name() {

@@ -14,7 +14,7 @@ use kube::{Api, Client, ResourceExt};
 use super::ObservedCluster;
 
 /// The annotation on a volume claim that names the node of its volume.
-const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The node of a pod that should have ended this long ago does not confirm its end.
 const OVERDUE: Duration = Duration::from_secs(60);
 

@@ -25,7 +25,7 @@ pub(crate) use objects::{Objects, Taken, read};
 use crate::admin::AdminClient;
 use crate::build::declared_storage;
 
-pub(crate) use lost_nodes::find_lost_nodes;
+pub(crate) use lost_nodes::{SELECTED_NODE, find_lost_nodes};
 pub(crate) use pods::{has_files, has_tls, refuses_format};
 
 /// The planner's input, and the objects that the steps change.
