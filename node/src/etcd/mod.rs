@@ -22,7 +22,7 @@ use crate::formation::FormationError;
 use crate::log_output;
 use crate::node::{Node, NodeError, StartOptions, outdated_peer_url};
 use crate::storage::identity::{self, Identity};
-use crate::storage::{etcd_guard, forced_recovery};
+use crate::storage::{etcd_guard, forced_recovery, permissions};
 use crate::telemetry::Tracer;
 use althing_api::render::ETCD_API_VERSION;
 use flags::{FLAGS, Fate};
@@ -224,7 +224,10 @@ fn send_log(outputs: &[LogOutput]) -> io::Result<()> {
         let file = match output {
             LogOutput::Stderr => continue,
             LogOutput::Stdout => File::from(io::stdout().as_fd().try_clone_to_owned()?),
-            LogOutput::File(path) => File::options().create(true).append(true).open(path)?,
+            LogOutput::File(path) => {
+                permissions::close_log(path);
+                File::options().create(true).append(true).open(path)?
+            }
         };
         if at == 0 {
             rustix::stdio::dup2_stderr(file)?;

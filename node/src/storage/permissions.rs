@@ -67,6 +67,14 @@ pub(super) fn close_existing(data_dir: &Path) {
     }
 }
 
+/// The same for a log file that etcd has begun. A link or a device, such as `/dev/stdout`, is not the member's.
+pub(crate) fn close_log(path: &Path) {
+    if path.symlink_metadata().is_ok_and(|found| found.is_file()) {
+        // If another user owns it, its mode is that user's choice.
+        drop(close(path));
+    }
+}
+
 /// Closes a file, or a directory with its content. A closed directory is not entered: it hides all within, and may be large.
 fn close(path: &Path) -> io::Result<()> {
     let found = fs::metadata(path)?;
@@ -92,6 +100,19 @@ fn close(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_file_is_closed_and_not_what_a_link_leads_to() {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, link) = (dir.path().join("log"), dir.path().join("stdout"));
+        fs::write(&log, "").unwrap();
+        fs::set_permissions(&log, Permissions::from_mode(0o644)).unwrap();
+        std::os::unix::fs::symlink(&log, &link).unwrap();
+        for (path, mode) in [(&link, 0o644), (&log, 0o640)] {
+            close_log(path);
+            assert_eq!(log.metadata().unwrap().permissions().mode() & 0o777, mode);
+        }
+    }
 
     #[test]
     fn only_the_members_own_files_are_closed_and_only_to_others() {

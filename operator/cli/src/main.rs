@@ -13,10 +13,13 @@
     allow(dead_code, reason = "some errors and views are only for what an API server answers")
 )]
 
-/// Shadows the standard macro, which panics once the terminal is gone: a command must still undo its work then.
+/// Shadows the standard macro, which panics once the terminal is gone: a command must still undo its work then. In a Job, these lines
+/// are a log, so they show no password of a URL.
 macro_rules! eprintln {
     ($($line:tt)+) => {{
-        let _ = std::io::Write::write_fmt(&mut std::io::stderr(), format_args!("{}\n", format_args!($($line)+)));
+        let line = format!("{}\n", format_args!($($line)+));
+        let line = althing_admin::address::without_passwords(&line);
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
     }};
 }
 
@@ -41,7 +44,8 @@ mod target;
 mod ui;
 mod view;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use std::process::ExitCode;
 
 /// Raises the soft limit of file descriptors to the hard one: the supervisor has pipes and connections to every member,
@@ -57,6 +61,8 @@ fn raise_descriptor_limit() {
 
 fn main() -> ExitCode {
     raise_descriptor_limit();
+    // Other users get no rights to any file. The group keeps its own: the next Job may be another user with the same `fsGroup`.
+    umask(umask(Mode::RWXO) | Mode::RWXO);
     match run::run() {
         Ok(()) => ExitCode::SUCCESS,
         // The reader of the pipe has closed it, as in `althing get | head -1`.

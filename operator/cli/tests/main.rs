@@ -6,3 +6,5 @@ mod backups;
 mod kubernetes;
 mod local;
 mod samples;
+#[cfg(feature = "backup")]
+mod secrecy;
