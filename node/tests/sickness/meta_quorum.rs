@@ -6,17 +6,18 @@ use crate::auth::with;
 use crate::many_tenants::health::holders;
 use crate::many_tenants::{create_as, replicated};
 use crate::staged_loads::call;
-use crate::support::requests::{changes_of, open};
-use crate::support::{Node, PATIENCE, cluster_of, eventually, leader_of};
+use crate::support::requests::{changes_of, next, open};
+use crate::support::{Node, PATIENCE, cluster_of, eventually, hand_over, leader_of};
 use althing_admin::tenants::DELETION_PATH;
 use althing_api::pb::etcdserverpb::auth_client::AuthClient;
 use althing_api::pb::etcdserverpb::cluster_client::ClusterClient;
 use althing_api::pb::etcdserverpb::kv_client::KvClient;
 use althing_api::pb::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
-    MemberListRequest,
+    MemberListRequest, RangeRequest,
 };
 use serde_json::json;
+use std::time::Duration;
 use tonic::{Code, Status};
 
 async fn enable_auth(node: &Node) {
@@ -179,6 +180,80 @@ async fn a_holder_that_has_missed_a_revocation_refuses_the_tenant() {
             .await;
         assert_eq!(revoked.unwrap_err().code(), Code::Unavailable);
     }
+}
+
+async fn get(node: &Node, serializable: bool) -> Result<i64, Status> {
+    let range = RangeRequest {
+        key: "k".into(),
+        serializable,
+        ..RangeRequest::default()
+    };
+    Ok(KvClient::new(channel(node, "blue")).range(range).await?.get_ref().count)
+}
+
+fn blue(node: &Node) -> tonic::transport::Endpoint {
+    node.endpoint().origin("http://blue".parse().unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_auth_enable_a_member_that_reaches_only_the_shard_serves_no_anonymous_client() {
+    for is_holder in [false, true] {
+        let mut nodes =
+            Vec::from_iter((0..5).map(|at| Node::prepare(&format!("m-{at}"), tempfile::tempdir().unwrap(), &[])));
+        let links = PeerLinks::between(&mut nodes).await;
+        nodes.iter_mut().for_each(Node::run);
+        join(&nodes).await;
+        create_as(&nodes, "blue", &replicated(3)).await;
+        let (group, held, others) = holders(&nodes, "blue", 3).await;
+        hand_over(&Vec::from_iter(&nodes), 0, &nodes[others[0]]).await;
+        hand_over(
+            &Vec::from_iter(held.iter().map(|at| &nodes[*at])),
+            group,
+            &nodes[held[0]],
+        )
+        .await;
+        let cut_off = if is_holder { held[1] } else { others[1] };
+        let stale = &nodes[cut_off];
+        writes(stale, "blue").await;
+        // With more cut links than the leader of the meta group, it is the one that steps back.
+        links.cut(&[cut_off], &[others[0], held[2]]);
+        eventually("the member misses the meta group", || async {
+            (!stale.status().await.ready).then_some(()).ok_or_else(String::new)
+        })
+        .await;
+        writes(stale, "blue").await;
+        let mut events = open(&blue(stale), vec![changes_of("k", "", 0)]).await.unwrap();
+        assert!(next(&mut events).await.created);
+
+        enable_auth(&nodes[held[0]]).await;
+        writes_as(&nodes[held[0]], "root").await;
+        let watched = async {
+            let response = tokio::time::timeout(PATIENCE, events.message()).await.unwrap();
+            response
+                .ok()
+                .flatten()
+                .is_some_and(|response| !response.events.is_empty())
+        };
+        let (written, read, read_locally, has_watched) =
+            tokio::join!(put(stale, "blue", "k", 1), get(stale, false), get(stale, true), watched);
+        let served = [written.is_ok(), read.is_ok(), read_locally.is_ok(), has_watched];
+        assert_eq!(served, [false; 4], "holder: {is_holder}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_authentication_serializable_reads_and_watches_need_no_quorum() {
+    let mut nodes = cluster_of(3).await;
+    create_as(&nodes, "blue", &replicated(3)).await;
+    holders(&nodes, "blue", 3).await;
+    writes(&nodes[0], "blue").await;
+    nodes[1..].iter_mut().for_each(Node::kill);
+    // Longer than any confirmation holds.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(get(&nodes[0], true).await.unwrap(), 1);
+    let mut events = open(&blue(&nodes[0]), vec![changes_of("k", "", 1)]).await.unwrap();
+    assert!(next(&mut events).await.created);
+    assert!(!next(&mut events).await.events.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
