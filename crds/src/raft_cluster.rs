@@ -86,6 +86,13 @@ pub struct RaftClusterSpec {
     /// TLS for clients, peers and the admin API.
     #[serde(default)]
     pub tls: Tls,
+    /// Further host names by which clients reach the keyspace `default` on the shared port; those of the cluster's Services need no
+    /// entry. Only the first label counts, and no keyspace can take it. A change causes a rolling restart.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 253)))]
+    #[x_kube(validation = Rule::new("self.all(host, host.matches('^[A-Za-z0-9_][A-Za-z0-9._-]*$'))")
+        .message("spec.hostNames must be host names such as db.example.com, without a scheme, port or wildcard"))]
+    pub host_names: Vec<String>,
     /// Traces.
     #[serde(default)]
     pub telemetry: Telemetry,

@@ -154,6 +154,8 @@ pub struct ValidatedCluster {
     pub volumes: VolumePolicy,
     /// How members encrypt what they send; `None` for plain text.
     pub tls: Option<TlsPolicy>,
+    /// Further host names of the keyspace `default`.
+    pub host_names: Vec<String>,
     /// Traces.
     pub telemetry: Telemetry,
     /// The largest requests of clients.
@@ -257,6 +259,7 @@ impl TryFrom<&RaftCluster> for ValidatedCluster {
                     when_deleted: spec.volume_retention.when_deleted,
                 },
                 tls: TlsPolicy::new(&spec.tls),
+                host_names: spec.host_names.clone(),
                 telemetry: spec.telemetry.clone(),
                 limits: spec.limits.clone(),
                 auto_compaction: spec.auto_compaction.clone(),

@@ -1,6 +1,7 @@
 //! What a node is told: flags over environment over file over defaults, checked all at once.
 
 pub mod corrupt_checks;
+mod host_names;
 pub mod listen_address;
 pub mod logins;
 pub(crate) mod memory;
@@ -70,6 +71,9 @@ pub struct RunArgs {
     /// URLs that clients should use, comma-separated [default: from --client-addr]
     #[arg(long, env = "ALTHING_ADVERTISE_CLIENT", value_name = "URL")]
     pub advertise_client: Option<String>,
+    /// Further host names by which clients reach the keyspace default; advertised ones and localhost need no entry. The same at all members
+    #[arg(long, env = "ALTHING_HOST_NAMES", value_name = "HOST,...")]
+    pub host_names: Option<String>,
     /// Where peers reach this member; the host is resolved at each connect [default: from --peer-addr]
     #[arg(long, env = "ALTHING_ADVERTISE_PEER", value_name = "HOST:PORT")]
     pub advertise_peer: Option<String>,
@@ -195,6 +199,8 @@ pub struct Config {
     pub metrics_addrs: Vec<ListenAddress>,
     /// URLs for clients; empty: from the bound address.
     pub advertise_client: Vec<String>,
+    /// Further host names of the default keyspace.
+    pub host_names: Vec<String>,
     /// `host:port` for peers; none: from the bound address.
     pub advertise_peer: Option<String>,
     /// Where members may be found that are not where they were.
@@ -289,6 +295,7 @@ impl RunArgs {
             ("admin_addr", &self.admin_addr),
             (ports::TRUSTED_NETWORK, &self.trusted_network),
             ("advertise_client", &self.advertise_client),
+            ("host_names", &self.host_names),
             ("advertise_peer", &self.advertise_peer),
             ("initial_peers", &self.initial_peers),
             ("advertise_admin", &self.advertise_admin),
@@ -467,7 +474,7 @@ impl Reader<'_> {
         self.check_advertised("client", 2379, &advertise_client);
         self.check_advertised("peer", 2380, advertise_peer.as_slice());
         self.check_advertised("admin", 2381, advertise_admin.as_slice());
-        let labels = self.labels();
+        let (labels, host_names) = (self.labels(), self.host_names());
         let heartbeat_interval = self.time("heartbeat_interval", "100ms");
         let election_timeout = self.time("election_timeout", "1s");
         if let (Some(heartbeat), Some(election)) = (heartbeat_interval, election_timeout) {
@@ -577,6 +584,7 @@ impl Reader<'_> {
             admin_addr: Some(admin_addr?),
             metrics_addrs: Vec::new(),
             advertise_client,
+            host_names,
             labels,
             advertise_peer,
             initial_peers,

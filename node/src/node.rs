@@ -392,10 +392,13 @@ impl Node {
         let keyspace = RoutedKeyspace::by_id(Arc::clone(&member), Arc::clone(&layer));
         let default = keyspace(KeyspaceId::DEFAULT.0);
         let client_uses = Clients::default();
-        let names = MetaKeyspaceNames::new(&setup.node, Arc::clone(&layer.shard_maps), &replicas);
+        let names = Arc::new(MetaKeyspaceNames::new(&setup, Arc::clone(&layer.shard_maps), &replicas));
         let (clients, endpoint_config) = ClientPort::start(
             ports.clients,
-            (Arc::clone(&default) as Arc<dyn Keyspace>, Arc::new(names)),
+            (
+                Arc::clone(&default) as Arc<dyn Keyspace>,
+                Arc::<MetaKeyspaceNames>::clone(&names),
+            ),
             ServerSettings {
                 limits: setup.config.limits,
                 logins: logins.clone(),
@@ -424,6 +427,7 @@ impl Node {
             tracer: setup.tracer.clone(),
             renewals: Arc::default(),
             clients: client_uses,
+            keyspace_names: names,
             looks: Arc::default(),
             logins,
             reads: setup.config.tls.admin_reads,

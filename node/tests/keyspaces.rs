@@ -288,7 +288,7 @@ async fn a_keyspace_at_its_quota_refuses_puts_until_deletions_and_a_compaction_h
     let _ = becomes(&node, "small", |found| found.state == KeyspaceState::Active).await;
     let (small, default) = (
         channel(&node, 2379, "small").await,
-        channel(&node, 2379, "elsewhere").await,
+        channel(&node, 2379, "localhost").await,
     );
     let value = "x".repeat(1000);
     let mut kv = KvClient::new(small.clone());

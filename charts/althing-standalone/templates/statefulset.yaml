@@ -110,6 +110,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             # For `kubectl port-forward`: by this port keys are restored and imported. Nothing outside of the pod reaches it.
             - {name: ALTHING_ADMIN_ADDR, value: "127.0.0.1:2381"}
+            - {name: ALTHING_HOST_NAMES, value: "{{ $name }},{{ $headless }}"}
             # Members that have lost their volumes form no second cluster while another is down.
             - {name: ALTHING_INITIAL_QUORUM, value: all}
             {{- if .Values.auth.rbac.create }}

@@ -3,6 +3,7 @@
 use crate::activity::Activity;
 use crate::conditions::{self, Conditions};
 use crate::history::{History, HistoryQuery};
+use crate::host_names::{self, HostNames};
 use crate::load::{LoadAnswer, LoadedRequest, UsersAnswer};
 use crate::memory::Memory;
 use crate::overview::Overview;
@@ -360,6 +361,14 @@ impl AdminClient {
     /// See [`AdminError`].
     pub async fn tenants(&self) -> Result<TenantList, AdminError> {
         self.get(tenants::LIST_PATH).await
+    }
+
+    /// The host names of the keyspace `default`, at all members.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn host_names(&self) -> Result<HostNames, AdminError> {
+        self.get(host_names::PATH).await
     }
 
     /// Deletes a tenant. Only the meta group's leader does this.

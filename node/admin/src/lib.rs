@@ -13,6 +13,7 @@ pub mod conditions;
 pub mod disruption;
 pub mod dns;
 pub mod history;
+pub mod host_names;
 #[cfg(feature = "client")]
 pub mod http;
 mod layout;

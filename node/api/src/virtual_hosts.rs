@@ -2,8 +2,8 @@
 //!
 //! A request names its host as HTTP/2's `:authority` (HTTP/1's `Host`). If the host's first label is the name of a
 //! keyspace, the request is for that keyspace: `orders`, `orders:2379` and `orders.db.svc.cluster.local` all mean
-//! `orders`. IP addresses and other names mean the default keyspace, so that clients that know nothing of keyspaces see
-//! a plain etcd.
+//! `orders`. IP addresses and declared names mean the default keyspace. So do all other names until the cluster has a
+//! tenant, so that clients that know nothing of keyspaces see a plain etcd.
 //!
 //! With [`KeyspaceNames`], lookups fail closed. A name without a server means the default keyspace only if no keyspace has
 //! ever had it, and the first request of each connection confirms that with the cluster. Otherwise the request waits for
@@ -50,19 +50,37 @@ struct Listed {
     waiting: Semaphore,
 }
 
-/// The name that a connection has confirmed to be unused, and the last [`KeyspaceNames::version`] in which it was.
+/// The name that a connection has confirmed to mean the default keyspace.
 #[derive(Default)]
-struct ConfirmedName(Mutex<Option<(String, u64)>>);
+struct ConfirmedName(Mutex<Option<Confirmation>>);
+
+struct Confirmation {
+    name: String,
+    /// The last [`KeyspaceNames::version`] in which it did.
+    version: u64,
+    /// See [`KeyspaceNames::record_use`].
+    _use: Option<Box<dyn Send + Sync>>,
+}
+
+/// What a request under a name without a server is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// It shows no keys, and must respond without a quorum. Load balancers send any name with it.
+    Probe,
+    /// Its certificate or metadata names a keyspace, so the default one refuses it.
+    OtherKeyspace,
+    Keys,
+}
 
 impl ConfirmedName {
     fn version_of(&self, name: &str) -> Option<u64> {
         let confirmed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (confirmed, version) = confirmed.as_ref()?;
-        (confirmed == name).then_some(*version)
+        let confirmed = confirmed.as_ref()?;
+        (confirmed.name == name).then_some(confirmed.version)
     }
 
-    fn set(&self, name: &str, version: u64) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((name.to_owned(), version));
+    fn set(&self, confirmation: Confirmation) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmation);
     }
 }
 
@@ -129,7 +147,7 @@ impl VirtualHosts {
         Self::of(default, None)
     }
 
-    /// Makes a directory that sends a request to `default` only if it names no keyspace of `names`, present or dropped.
+    /// Makes a directory that sends a request to `default` only if `names` says so.
     #[must_use]
     pub fn with_names(default: ClientServer, names: Arc<dyn KeyspaceNames>) -> Self {
         Self::of(default, Some(names))
@@ -189,23 +207,50 @@ impl VirtualHosts {
         }
     }
 
-    /// Finds out what a name without a server means. A probe shows no keys, and must respond without a quorum.
-    async fn resolve(&self, name: &str, is_probe: bool, confirmed: &ConfirmedName) -> Result<ClientServer, Status> {
+    fn purpose<B>(&self, request: &Request<B>) -> Purpose {
+        let default = &self.0.default;
+        let named = request.headers().get(crate::pb::metadata::KEYSPACE);
+        if is_probe(request) {
+            Purpose::Probe
+        } else if default.is_open_to(request.extensions().get::<CommonName>())
+            && named.is_none_or(|name| name.as_bytes().eq_ignore_ascii_case(default.keyspace().as_bytes()))
+        {
+            Purpose::Keys
+        } else {
+            Purpose::OtherKeyspace
+        }
+    }
+
+    /// Finds out what a name without a server means. It is the first label of `host`.
+    async fn resolve(
+        &self,
+        (name, host): (&str, &str),
+        purpose: Purpose,
+        confirmed: &ConfirmedName,
+    ) -> Result<ClientServer, Status> {
         let unavailable = || status_of(&KeyspaceError::NoLeader);
         let (Some(names), Ok(_place)) = (&self.0.names, self.0.waiting.try_acquire()) else {
             return Err(unavailable());
         };
         let (mut version, mut status) = (names.version(), names.status(name));
-        if status != NameStatus::InUse && !is_probe && confirmed.version_of(name).is_none() {
+        if status != NameStatus::InUse && purpose != Purpose::Probe && confirmed.version_of(name).is_none() {
             if !names.confirm(name).await {
                 return Err(unavailable());
             }
             (version, status) = (names.version(), names.status(name));
         }
         match status {
-            NameStatus::Unused => {
-                if !is_probe {
-                    confirmed.set(name, version);
+            NameStatus::Refused if purpose != Purpose::Probe => Err(Status::failed_precondition(format!(
+                "there is no keyspace {name:?} here, and the host name is not declared for the default one. Create the keyspace, or add the name to spec.hostNames or --host-names"
+            ))),
+            NameStatus::Declared | NameStatus::Undeclared | NameStatus::Refused => {
+                if purpose == Purpose::Keys {
+                    let is_undeclared = status == NameStatus::Undeclared;
+                    confirmed.set(Confirmation {
+                        name: name.to_owned(),
+                        version,
+                        _use: is_undeclared.then(|| names.record_use(name, host)).flatten(),
+                    });
                 }
                 Ok(self.0.default.clone())
             }
@@ -471,8 +516,12 @@ impl hyper::service::Service<Request<Incoming>> for PortService {
                 Err(name) => {
                     let (virtual_hosts, connection) = (virtual_hosts.clone(), Arc::clone(&self.connection));
                     Box::pin(async move {
-                        let is_probe = is_probe(&request);
-                        match virtual_hosts.resolve(&name, is_probe, &connection.confirmed).await {
+                        let purpose = virtual_hosts.purpose(&request);
+                        let host = host(&request).unwrap_or_default().into_owned();
+                        match virtual_hosts
+                            .resolve((&name, &host), purpose, &connection.confirmed)
+                            .await
+                        {
                             Ok(server) => connection.call(&server, request).await,
                             Err(refused) => virtual_hosts.0.default.refuse(request, &refused).await,
                         }

@@ -271,6 +271,7 @@ pub(super) async fn put_keyspace(
 ) -> Result<Json<KeyspaceStatus>, ApiError> {
     let wanted = spec(request)?;
     check_uid(query.uid.as_deref())?;
+    super::host_names::check_new_keyspace(&context, &name, !query.temporary).await?;
     let closed = if wanted.loading {
         check_leads(&context)?;
         // A refusal after the shards have closed would leave them so.

@@ -9,6 +9,7 @@ mod error;
 mod freeze;
 mod health;
 mod history;
+mod host_names;
 mod layout;
 mod layout_view;
 mod load;
@@ -35,6 +36,7 @@ mod trace;
 mod why;
 mod withdrawal;
 
+use crate::client::keyspace_names::MetaKeyspaceNames;
 use crate::clock::Clock;
 use crate::config::tls::AdminReads;
 use crate::join::Joiner;
@@ -78,6 +80,7 @@ pub(crate) struct Context {
     pub(crate) renewals: Arc<tenant_upkeep::LoadRenewals>,
     /// What clients keep open.
     pub(crate) clients: Clients,
+    pub(crate) keyspace_names: Arc<MetaKeyspaceNames>,
     /// Looks at all members.
     pub(crate) looks: Arc<Looks>,
     /// How tokens are made.
@@ -154,6 +157,7 @@ fn router(context: Context) -> Router {
         .route(paths::LOADED, post(load::loaded))
         .route(paths::FREEZE, post(freeze::freeze).delete(freeze::thaw))
         .route(LIST_PATH, get(tenants::tenants))
+        .route(althing_admin::host_names::PATH, get(host_names::host_names))
         .route(
             DELETION_PATH,
             put(tenants::delete_tenant).delete(tenants::undelete_tenant),

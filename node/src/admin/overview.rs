@@ -10,6 +10,7 @@ use crate::diagnostics::descriptions::{Describer, Question, Unsaid};
 use crate::platform::member::Member;
 use crate::service::connection_report::ConnectionReport;
 use althing_admin::activity::Activity;
+use althing_admin::host_names::HostNames;
 use althing_admin::overview::{ClusterRole, MemberOverview, Overview, ShardLoad};
 use althing_admin::{LayoutStatus, NodeStatus, paths};
 use althing_api::OneLook;
@@ -34,6 +35,7 @@ const ASKED_MAX: usize = 1_024;
 pub(crate) struct Looks {
     overview: OneLook<Arc<Overview>>,
     pub(super) activity: OneLook<Arc<Activity>>,
+    pub(super) host_names: OneLook<Arc<HostNames>>,
     pub(super) splits: Suggestions,
     /// One comparison at a time: each takes up to a MiB for each member, and callers need no certificate.
     pub(super) why: tokio::sync::Mutex<()>,
@@ -66,6 +68,7 @@ impl Describer for Context {
             Question::Connections => {
                 serde_json::to_vec(&ConnectionReport::of(&self.member, &self.shard_maps.current()))
             }
+            Question::HostNames => serde_json::to_vec(&super::host_names::of_this_member(self)),
             Question::Takeover => serde_json::to_vec(&self.member.takeover.status()),
             Question::TakeoverCheck => serde_json::to_vec(&self.member.takeover.check()),
             Question::Disruption(id) => serde_json::to_vec(&super::disruption::impacts(self, MemberId(id))),

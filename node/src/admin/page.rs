@@ -76,6 +76,7 @@ fn file(kind: &'static str, content: &'static str) -> impl IntoResponse {
         memory::memory,
         overview::overview,
         activity::activity,
+        super::host_names::host_names,
         members::bootstrap,
         members::bootstrap_loading,
         recovery::recover,

@@ -89,6 +89,7 @@ pub(super) async fn stage_load(
     Json(request): Json<StageRequest>,
 ) -> Result<Json<StagedLoad>, ApiError> {
     check_uid(request.uid.as_deref())?;
+    super::host_names::check_new_keyspace(&context, &request.keyspace, true).await?;
     let mut wanted = LoadSpec::default();
     wanted.layout = spec(request.layout.unwrap_or(KeyspaceRequest {
         shards: 1,

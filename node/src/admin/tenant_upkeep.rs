@@ -54,7 +54,8 @@ pub(crate) async fn run(context: Context) {
     tokio::join!(
         expire_loads(&context),
         close_departures_in_doubt(&context),
-        finish_deletions(&context)
+        finish_deletions(&context),
+        super::host_names::close_when_unused(&context)
     );
 }
 

@@ -37,6 +37,8 @@ pub(crate) enum Question {
     Disruption(u64),
     /// Its clients' connections.
     Connections,
+    /// The host names by which they reach the default keyspace.
+    HostNames,
 }
 
 /// A question as it is sent.

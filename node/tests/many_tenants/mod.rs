@@ -1,6 +1,7 @@
 //! Dozens of keyspaces on one cluster: none reaches another, and together they keep to the member's budgets.
 
 pub(crate) mod health;
+mod host_names;
 
 use crate::keyspaces::{asked, becomes, channel, get, put};
 use crate::support::{Node, eventually, three};
@@ -236,7 +237,9 @@ async fn a_member_that_has_missed_a_keyspace_does_not_serve_the_default_one_unde
     })
     .await;
     assert_default_is_untouched(&nodes[2]).await;
-    let other = channel(&nodes[2], 2379, "orders.svc").await;
+    let undeclared = first_put(&nodes[2], "orders.svc", "orders".to_owned()).await;
+    assert_eq!(undeclared.unwrap_err().code(), Code::FailedPrecondition);
+    let other = channel(&nodes[2], 2379, "localhost").await;
     assert_eq!(get(&other, "k").await.as_deref(), Some("default"));
 }
 

@@ -46,6 +46,7 @@ fn digests(cluster: &ValidatedCluster, image: &NodeImage) -> BTreeMap<String, St
         // From spec.version, spec.image or the operator's settings.
         (FIELD_IMAGE, json!(image.reference)),
         ("spec.autoCompaction", json!(cluster.auto_compaction)),
+        ("spec.hostNames", json!(cluster.host_names)),
         ("spec.image.pullSecrets", json!(cluster.image.pull_secrets)),
         ("spec.limits", json!(cluster.limits)),
         ("spec.restartedAt", json!(cluster.restarted_at)),

@@ -19,6 +19,9 @@ pub(crate) fn workload_hash(cluster: &ValidatedCluster, image: &NodeImage) -> St
     if let Some(compaction) = &cluster.auto_compaction {
         inputs["autoCompaction"] = json!(compaction);
     }
+    if !cluster.host_names.is_empty() {
+        inputs["hostNames"] = json!(cluster.host_names);
+    }
     // A pod that waits for its image must be created again with the new secrets.
     if !cluster.image.pull_secrets.is_empty() {
         inputs["pullSecrets"] = json!(cluster.image.pull_secrets);
@@ -107,6 +110,7 @@ mod tests {
         assert_ne!(workload_hash(&cluster(), &newer), base);
         for change in [
             json!({"telemetry": {"otlp": {"endpoint": "http://x:4317"}}}),
+            json!({"hostNames": ["db.example.com"]}),
             json!({"podTemplate": {"resources": {"requests": {"cpu": "1"}}}}),
             json!({"podTemplate": {"spec": {"terminationGracePeriodSeconds": 60}}}),
             json!({"restartedAt": "2026-01-31T12:00:00Z"}),

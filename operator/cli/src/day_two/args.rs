@@ -18,6 +18,8 @@ pub(crate) enum DayTwo {
     Top(Top),
     /// List a cluster's tenants with their UIDs, also deleted ones that can be brought back
     Tenants(Tenants),
+    /// List the host names of the keyspace default, and the undeclared ones that its clients use
+    HostNames(Tenants),
     /// Destroy a deleted tenant's keys before its grace period ends; cannot be undone
     Purge(Purge),
     /// Have the holders of a suspended shard try its entry again
@@ -37,7 +39,7 @@ impl DayTwo {
             DayTwo::TransferLeader(args) => Some(&args.cluster),
             DayTwo::RetryShard(args) => Some(&args.cluster),
             DayTwo::Top(args) => Some(&args.cluster),
-            DayTwo::Tenants(args) => Some(&args.cluster),
+            DayTwo::Tenants(args) | DayTwo::HostNames(args) => Some(&args.cluster),
             DayTwo::Purge(args) => Some(&args.cluster),
             DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => None,
         }
@@ -109,7 +111,7 @@ pub(crate) struct Top {
     pub(crate) watch: bool,
 }
 
-/// Flags of `tenants`.
+/// Flags of `tenants` and `host-names`.
 #[derive(Args, Debug)]
 pub(crate) struct Tenants {
     /// The name of the cluster

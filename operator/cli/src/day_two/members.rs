@@ -9,6 +9,7 @@ use std::time::Duration;
 use althing_admin::conditions::{Conditions, RETRY_PATH};
 use althing_admin::disruption::{self, DisruptionReport};
 use althing_admin::history::{History, HistoryQuery};
+use althing_admin::host_names::{self, HostNames};
 use althing_admin::migration::{DEPARTURE_PATH, Departure, DepartureAction};
 use althing_admin::tenants::{self, DeletionRequest, TenantList};
 use althing_admin::{NodeStatus, Problem, ShardList, TransferLeaderRequest, paths};
@@ -332,6 +333,10 @@ impl Member {
     pub(super) async fn retry(&self, shard: u64) -> Result<Conditions, String> {
         let path = RETRY_PATH.replace("{id}", &shard.to_string());
         parsed(&self.call(Method::POST, &path, Vec::new()).await?)
+    }
+
+    pub(super) async fn host_names(&self) -> Result<HostNames, String> {
+        parsed(&self.read(host_names::PATH).await?)
     }
 
     pub(super) async fn tenants(&self) -> Result<TenantList, String> {

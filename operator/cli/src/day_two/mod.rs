@@ -8,6 +8,7 @@ mod bundle;
 mod credentials;
 mod drain;
 mod drain_notes;
+mod host_names;
 mod members;
 mod recover;
 mod retry;
@@ -46,6 +47,10 @@ pub(crate) async fn run(command: DayTwo, kubernetes: &Kubernetes) -> Result<(), 
             let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
             tenants::list(&args, Where::Kubernetes(kubernetes), &cluster).await
         }
+        DayTwo::HostNames(args) => {
+            let (cluster, _) = kubernetes.cluster(&args.cluster).await?;
+            host_names::list(&args, Where::Kubernetes(kubernetes), &cluster).await
+        }
         DayTwo::Purge(args) => {
             let declared = kubernetes.cluster(&args.cluster).await?;
             tenants::purge(&args, Where::Kubernetes(kubernetes), &declared).await
@@ -72,6 +77,7 @@ pub(crate) async fn run_here(
         DayTwo::RetryShard(args) => retry::run(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::Top(args) => top::run(&args, Where::ThisMachine, read).await,
         DayTwo::Tenants(args) => tenants::list(&args, Where::ThisMachine, &read().await?).await,
+        DayTwo::HostNames(args) => host_names::list(&args, Where::ThisMachine, &read().await?).await,
         DayTwo::Purge(args) => tenants::purge(&args, Where::ThisMachine, &declared().await?).await,
         DayTwo::DrainCheck(_) | DayTwo::Split(_) | DayTwo::SupportBundle(_) | DayTwo::Recover(_) => {
             Err(only_in_kubernetes())

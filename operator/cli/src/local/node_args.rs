@@ -40,6 +40,9 @@ pub(crate) fn node_args(
         "cors",
         format!("{},http://localhost:{}", ports.admin_url(), ports.admin),
     );
+    if !cluster.host_names.is_empty() {
+        flag("host-names", cluster.host_names.join(","));
+    }
     if !peers.is_empty() {
         flag("initial-peers", peers.join(","));
     }
@@ -88,6 +91,9 @@ pub(crate) fn workload_hash(cluster: &ValidatedCluster, program: &Program) -> St
     }
     for (name, value) in node_variables(cluster) {
         text.push_str(&format!(", {name} {value}"));
+    }
+    for name in &cluster.host_names {
+        text.push_str(&format!(", host {name}"));
     }
     if let Some(at) = &cluster.restarted_at {
         text.push_str(&format!(", restarted {at}"));

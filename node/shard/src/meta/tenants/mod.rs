@@ -9,6 +9,7 @@
 mod access;
 mod deletion;
 mod departure;
+mod host_names;
 mod level;
 mod orders;
 mod preparation;
@@ -18,6 +19,7 @@ mod staging;
 mod tests;
 
 pub use departure::{DepartureRecord, DepartureState};
+pub use host_names::UndeclaredHosts;
 pub use preparation::PreparationRecord;
 pub use rows::{LoadFailure, LoadRecord, OrderOutcome, OrderRecord, TenantRecord, TenantRows, TenantState};
 pub use staging::{ClosedShards, LoadSpec, load_name};
@@ -259,6 +261,9 @@ impl<'a> TenantMap<'a> {
         if let Some(uid) = uid.filter(|_| spec.loading) {
             self.check_uid(uid, present)?;
             tenant.adopt(uid, present.is_some());
+        }
+        if present.is_none() {
+            self.close_hosts_for(&tenant, &mut change);
         }
         if present.is_none() || tenant != self.tenant(id) {
             change.put_tenant(id, Some(&tenant));

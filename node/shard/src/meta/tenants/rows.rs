@@ -1,6 +1,7 @@
 //! The rows of tenants and orders. Earlier releases pass over their keys.
 
 use super::TenantChange;
+use super::host_names::{HOST_NAMES, HostNamesRecord};
 use super::level::{LEVEL, LevelRecord};
 use crate::map::{FeatureLevel, KeyspaceId, KeyspaceRecord, KeyspaceState};
 use crate::meta::{MetaError, rows};
@@ -188,6 +189,7 @@ pub struct TenantRows {
     orders: Arc<BTreeMap<String, OrderRecord>>,
     platform: Option<PlatformRecord>,
     level: FeatureLevel,
+    refuses_undeclared_hosts: bool,
     /// Departures and preparations. Only the leader decodes them.
     pub(super) migrations: Arc<BTreeMap<Bytes, Bytes>>,
 }
@@ -229,6 +231,10 @@ impl TenantRows {
             };
         } else if name == PLATFORM {
             self.platform = value.map(|value| rows::decode(key, value)).transpose()?;
+        } else if name == HOST_NAMES
+            && let Some(value) = value
+        {
+            self.refuses_undeclared_hosts = rows::decode::<HostNamesRecord>(key, value)?.refuses_undeclared;
         } else if name == LEVEL
             && let Some(value) = value
         {
@@ -241,6 +247,12 @@ impl TenantRows {
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
         self.level
+    }
+
+    /// Whether the rule is [`UndeclaredHosts::Refused`](super::UndeclaredHosts::Refused).
+    #[must_use]
+    pub fn refuses_undeclared_hosts(&self) -> bool {
+        self.refuses_undeclared_hosts
     }
 
     /// The row of a keyspace.

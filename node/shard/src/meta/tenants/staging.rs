@@ -361,6 +361,7 @@ impl<'a> TenantMap<'a> {
         self.end_preparation(id, &mut change);
         self.end_departure(&settings.name, &mut change);
         self.set_state(id, TenantState::Live, &mut change);
+        self.close_hosts_for(&self.tenant(id), &mut change);
         Ok(change)
     }
 

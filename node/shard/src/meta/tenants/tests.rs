@@ -332,6 +332,51 @@ fn a_new_cluster_has_this_releases_level_before_any_member_has_reported() {
 }
 
 #[test]
+fn undeclared_hosts_end_with_the_first_tenant_and_not_with_a_test_or_a_stage() {
+    let mut empty = Meta::default();
+    let members = [(MemberId(1), MemberRecord::default())].into();
+    empty.run(|map| Ok(TenantChange::founding(map.state.initial_map(&members)?)));
+    let without_port = KeyspaceSpec { port: None, ..layout() };
+    empty.run(|map| map.put_keyspace("default", &without_port, false, None));
+    empty.run(|map| map.put_keyspace("restore-test", &without_port, true, None));
+    let spec = LoadSpec {
+        layout: layout(),
+        replaces: None,
+        order: None,
+        ..rollback(BLUE, "a")
+    };
+    let mut loaded = empty.clone();
+    loaded.run(|map| map.stage(&spec, |_| false));
+    loaded.run(|map| map.end_load(LOAD, 7));
+    assert_eq!(loaded.map().undeclared_hosts(), UndeclaredHosts::ServedUntilTenant);
+    assert!(loaded.map().close_unused_hosts().is_empty());
+    loaded.run(|map| map.swap(LOAD, ClosedShards::Unknown));
+    assert_eq!(loaded.map().undeclared_hosts(), UndeclaredHosts::Refused);
+
+    empty.run(|map| map.put_keyspace("blue", &layout(), false, None));
+    assert_eq!(empty.map().undeclared_hosts(), UndeclaredHosts::Refused);
+    empty.0.keyspaces.retain(|id, _| *id == KeyspaceId::DEFAULT);
+    assert_eq!(empty.map().undeclared_hosts(), UndeclaredHosts::Refused);
+}
+
+#[test]
+fn neither_an_upgrade_nor_a_further_tenant_ends_undeclared_hosts_beside_earlier_tenants() {
+    let mut meta = Meta::new();
+    assert_eq!(meta.map().undeclared_hosts(), UndeclaredHosts::ServedUntilUpgrade);
+    assert!(meta.map().close_unused_hosts().is_empty());
+    meta.run(|map| Ok(map.upkeep(0, || None)));
+    meta.run(|map| map.put_keyspace("green", &KeyspaceSpec { port: None, ..layout() }, false, None));
+    assert_eq!(meta.map().undeclared_hosts(), UndeclaredHosts::ServedUntilUnused);
+    meta.run(|map| Ok(map.close_unused_hosts()));
+    assert_eq!(meta.map().undeclared_hosts(), UndeclaredHosts::Refused);
+
+    let mut recorded = TenantRows::default();
+    let row = br#"{"format":1,"refusesUndeclared":true}"#;
+    recorded.set(b"tenants/hosts", Some(row)).unwrap();
+    assert!(recorded.refuses_undeclared_hosts());
+}
+
+#[test]
 fn rows_of_format_1_are_read_and_written_as_recorded() {
     let (mut rows, mut written) = (TenantRows::default(), TenantChange::default());
     let lines = include_str!("format-1.txt").lines();
