@@ -63,6 +63,12 @@ impl Connection {
         })
     }
 
+    /// The keyspace's name, if it is on this machine.
+    #[cfg(feature = "backup")]
+    pub(crate) fn local_keyspace(self) -> Option<String> {
+        self.local.map(|(_, keyspace)| keyspace)
+    }
+
     /// Fills in what `--cluster` and `--keyspace` leave out. Returns the endpoints to use instead, if they lead elsewhere and no flag chooses.
     pub(crate) fn complete(
         &self,
@@ -95,4 +101,85 @@ pub(crate) async fn follow(kv: &mut Kv, place: &Place, plugin: bool) -> Result<(
         kv.endpoint = connection.complete(&mut kv.cluster, &mut kv.keyspace)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    /// What the flags mean in a shell with these endpoints. The cluster `c` has the keyspaces `blue`, by a port, and `red`.
+    fn meant(endpoints: &str, flags: [Option<&str>; 2], names_place: bool) -> String {
+        let cluster = |name: &str, address: &str| -> RaftCluster {
+            let mut cluster: RaftCluster = from_value(json!({
+                "apiVersion": "althing.dev/v1alpha1", "kind": "RaftCluster", "metadata": {"name": name},
+                "spec": {"version": "0.1.0", "storage": {"size": "1Gi"}}
+            }))
+            .unwrap();
+            let member = althing_crds::MemberStatus {
+                node: Some(address.to_owned()),
+                ..Default::default()
+            };
+            cluster.status.get_or_insert_default().members.push(member);
+            cluster
+        };
+        let layout = |keyspace: &str, endpoint: &str| -> ShardLayout {
+            from_value(json!({
+                "apiVersion": "althing.dev/v1alpha1", "kind": "ShardLayout", "metadata": {"name": keyspace},
+                "spec": {"clusterRef": {"name": "c"}, "keyspace": keyspace}, "status": {"endpoint": endpoint}
+            }))
+            .unwrap()
+        };
+        let clusters = [cluster("c", "127.0.0.1:2379"), cluster("d", "127.0.0.1:2389")];
+        let layouts = [
+            layout("default", "127.0.0.1:2379"),
+            layout("blue", "127.0.0.1:2479"),
+            layout("red", "red.localhost:2379"),
+        ];
+        let endpoints: Vec<String> = endpoints.split(',').map(str::to_owned).collect();
+        let connection = Connection {
+            local: find(&endpoints, &clusters, &layouts),
+            endpoints,
+            names_place,
+        };
+        let [mut cluster, mut keyspace] = flags.map(|flag| flag.map(str::to_owned));
+        match connection.complete(&mut cluster, &mut keyspace) {
+            Ok(endpoints) if endpoints.is_empty() => {
+                let [cluster, keyspace] = [cluster, keyspace].map(Option::unwrap_or_default);
+                format!("{cluster}/{keyspace}")
+            }
+            Ok(_) => "the endpoints".to_owned(),
+            Err(_) => "refused".to_owned(),
+        }
+    }
+
+    #[test]
+    fn flags_that_are_left_out_mean_what_the_shell_is_connected_to_or_are_refused() {
+        let (blue, elsewhere) = ("http://127.0.0.1:2479", "https://orders.shop.svc:2379");
+        for (endpoints, flags, names_place, expected) in [
+            (blue, [None, None], false, "c/blue"),
+            (blue, [Some("c"), None], true, "c/blue"),
+            (blue, [None, Some("default")], false, "c/default"),
+            (blue, [Some("d"), None], false, "refused"),
+            (blue, [Some("d"), Some("default")], false, "d/default"),
+            (
+                "http://red.localhost:2379,http://red.localhost:2399",
+                [None, None],
+                false,
+                "c/red",
+            ),
+            ("127.0.0.1:2379", [None, None], false, "c/"),
+            ("http://127.0.0.1:2389", [None, Some("red")], false, "d/red"),
+            ("127.0.0.1:2379,127.0.0.1:2389", [None, None], false, "the endpoints"),
+            ("unix:///althing-connect-failed", [None, None], false, "the endpoints"),
+            (elsewhere, [None, None], false, "the endpoints"),
+            (elsewhere, [None, None], true, "refused"),
+            (elsewhere, [None, Some("blue")], false, "refused"),
+            (elsewhere, [Some("c"), None], false, "refused"),
+            (elsewhere, [None, Some("blue")], true, "/blue"),
+        ] {
+            assert_eq!(meant(endpoints, flags, names_place), expected, "{endpoints} {flags:?}");
+        }
+    }
 }

@@ -11,8 +11,13 @@ pub(super) async fn follow(data: &mut Data, here: Here<'_>) -> Result<(), Error>
         return Ok(());
     };
     let (members, is_of_all, purpose) = match data {
-        // These ask no cluster, and print the name of the backups that they have read.
-        Data::Backup(args) if args.list || args.check || args.delete_history.is_some() => return Ok(()),
+        Data::Backup(args) if args.list || args.check || args.delete_history.is_some() => {
+            // These ask no cluster, so only the keyspace's name counts. They print the name that they have used.
+            if args.members.keyspace.is_none() && !args.all_keyspaces {
+                args.members.keyspace = connection.local_keyspace();
+            }
+            return Ok(());
+        }
         Data::Backup(args) => (&mut args.members, args.all_keyspaces, Purpose::Read),
         Data::Export(args) => (&mut args.members, false, Purpose::Read),
         Data::Restore(args) => (&mut args.members, args.all_keyspaces, Purpose::Load),
@@ -30,6 +35,12 @@ pub(super) async fn follow(data: &mut Data, here: Here<'_>) -> Result<(), Error>
     members.endpoint = connection.complete(&mut members.cluster, &mut keyspace)?;
     if members.keyspace.is_none() && !is_of_all {
         members.keyspace = keyspace;
+    }
+    // A failed `connect` leaves one.
+    if members.endpoint.iter().any(|endpoint| endpoint.starts_with("unix:")) {
+        return Err(Error::Connected(
+            "this command reaches no Unix socket, so connect again",
+        ));
     }
     if purpose == Purpose::Load && !members.endpoint.is_empty() {
         return Err(Error::Connected(

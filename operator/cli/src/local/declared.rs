@@ -344,6 +344,37 @@ mod tests {
     }
 
     #[test]
+    fn fields_that_would_be_ignored_at_the_cost_of_data_are_refused_but_read_from_an_earlier_folder() {
+        let (cluster, layout) = (cluster(1, "1Gi"), layout("orders", "orders"));
+        let with = |object: &str, field: &str| object.replace("spec: {", &format!("spec: {{{field}, "));
+        let auth = "service: {}, auth: {users: [{name: root, passwordSecretName: root, roles: [root]}]}";
+        for (objects, field) in [
+            ([cluster.clone(), with(&layout, auth)], "spec.auth"),
+            (
+                [
+                    cluster.clone(),
+                    with(&layout, "port: 2479, tls: {clientCA: {secretName: ca}}"),
+                ],
+                "spec.tls",
+            ),
+            (
+                [cluster.clone(), with(&layout, "service: {}, tls: {revokedAt: now}")],
+                "spec.tls",
+            ),
+            (
+                [with(&cluster, "tls: {mode: Provided, secretName: own}"), layout.clone()],
+                "spec.tls.mode",
+            ),
+        ] {
+            let text = objects.join("---\n");
+            let complaints = then(All::new(), &text).unwrap_err().concat();
+            assert!(complaints.contains(&format!("/orders: {field} ")), "{complaints}");
+            let stored = from_yaml("desired.yaml", &text, "default", &Time(Default::default()));
+            assert_eq!(stored.map(|all| all.len()), Ok(1));
+        }
+    }
+
+    #[test]
     fn a_refused_object_changes_nothing_and_says_why() {
         let (all, _) = then(
             All::new(),
