@@ -2,6 +2,8 @@
 
 #[cfg(feature = "backup")]
 mod backups;
+#[cfg(feature = "backup")]
+mod connect;
 #[cfg(all(feature = "backup", feature = "kubernetes"))]
 mod kubernetes;
 mod local;

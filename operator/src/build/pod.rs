@@ -29,6 +29,9 @@ const USER: i64 = 65532;
 /// refuse it.
 const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
 
+/// The names of the keyspace `default`. Not a flag, which would end a member of release 0.1.
+const HOST_NAMES: &str = "ALTHING_HOST_NAMES";
+
 const DATA: &str = "/var/lib/althing";
 const SETTINGS: &str = "/etc/althing";
 
@@ -68,6 +71,12 @@ pub(crate) fn pod(cluster: &ValidatedCluster, ordinal: Ordinal, image: &NodeImag
     if let Some(otlp) = &cluster.telemetry.otlp {
         super::otlp::add_to_pod(otlp, &mut spec);
     }
+    let services = [cluster.name.clone(), names::peer_service(&cluster.name)];
+    set_variable(
+        &mut spec,
+        HOST_NAMES,
+        [&services[..], &cluster.host_names[..]].concat().join(","),
+    );
     if cluster.tls.is_none() {
         set_variable(&mut spec, TRUSTED_NETWORK, "true".to_owned());
     } else if !release::is_before_0_2(&cluster.version, &image.reference) {
@@ -352,6 +361,8 @@ mod tests {
                 - --advertise-peer=orders-2.orders-peers.shop.svc:2380
                 - --advertise-admin=http://orders-2.orders-peers.shop.svc:2381
                 env:
+                - name: ALTHING_HOST_NAMES
+                  value: orders,orders-peers
                 - name: ALTHING_TRUSTED_NETWORK
                   value: "true"
                 - name: ALTHING_SHUTDOWN_DELAY_MAX_SECONDS
@@ -535,6 +546,8 @@ mod tests {
             member:
               args: 10
               env:
+              - name: ALTHING_HOST_NAMES
+                value: orders,orders-peers
               - name: ALTHING_TRUSTED_NETWORK
                 value: "true"
               - name: TZ
@@ -585,5 +598,16 @@ mod tests {
               type: RuntimeDefault
         "#]]
         .assert_eq(&yaml(&spec.security_context));
+    }
+
+    #[test]
+    fn members_learn_the_names_of_default_from_a_variable() {
+        let spec =
+            json!({"members": 3, "version": "0.1.0", "storage": {"size": "10Gi"}, "hostNames": ["db.example.com"]});
+        let pod = json!(pod(&valid(spec), Ordinal(0), &image(), "hash"));
+        assert_eq!(
+            pod["spec"]["containers"][0]["env"][0],
+            json!({"name": "ALTHING_HOST_NAMES", "value": "orders,orders-peers,db.example.com"})
+        );
     }
 }
