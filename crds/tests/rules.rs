@@ -233,6 +233,14 @@ fn a_mode_of_tls_has_its_own_fields_and_no_others() {
 }
 
 #[test]
+fn a_host_name_of_default_is_one_that_members_accept() {
+    cluster_accepted("/spec/hostNames", json!(["db.example.com", "etcd_pool"]));
+    for name in ["*.example.com", "db:2379", "https://db", "a,b", ".db"] {
+        cluster_refused("/spec/hostNames", json!([name]), "spec.hostNames must be host names");
+    }
+}
+
+#[test]
 fn encryption_is_switched_on_and_off_only_while_no_member_runs() {
     let with = |mode: &str, members: u32| {
         cluster(|raw| {

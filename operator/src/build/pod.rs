@@ -29,13 +29,12 @@ const USER: i64 = 65532;
 /// refuse it.
 const DEFAULT_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "256Mi")];
 
-/// The names of the keyspace `default`. Not a flag, which would end a member of release 0.1.
-const HOST_NAMES: &str = "ALTHING_HOST_NAMES";
-
 const DATA: &str = "/var/lib/althing";
 const SETTINGS: &str = "/etc/althing";
 
 // Variables, because release 0.1 exits at an unknown flag.
+/// The names of the keyspace `default`.
+const HOST_NAMES: &str = "ALTHING_HOST_NAMES";
 /// What `tls.mode: Disabled` states.
 const TRUSTED_NETWORK: &str = "ALTHING_TRUSTED_NETWORK";
 const READER_CA_FILE: &str = "ALTHING_READER_CA_FILE";
