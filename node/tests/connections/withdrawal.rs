@@ -92,5 +92,5 @@ async fn a_removed_member_closes_its_connections_long_before_its_process_ends() 
     let closed = timeout(Duration::from_secs(15), kept.read_to_end(&mut Vec::new())).await;
     closed.expect("the connection is closed").unwrap();
     assert!(!takes_connections(leaver).await);
-    assert!(!leaver.status().await.ready, "its process still runs");
+    leaver.admin().status().await.expect("its process still runs");
 }
