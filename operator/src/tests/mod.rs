@@ -22,6 +22,7 @@ mod members;
 mod object_templates;
 mod ownership;
 mod platforms;
+mod readers;
 mod recoveries;
 mod refusals;
 mod releases;
