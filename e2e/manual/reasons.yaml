@@ -89,9 +89,9 @@ sections:
       Frozen: A rollback has stopped its writes. If none runs, the message says how to end that.
       TenantDeleted: A deleted tenant keeps the name. The message says how to bring it back, or purge it.
       TenantNotFound: The tenant of `spec.tenantUID` does not exist, and no empty one is created.
-      TenantDiffers: Another tenant has the keyspace's name. The layout neither changes nor deletes it.
-      RevocationPending: A running member has not confirmed the removal of a client CA.
-      UpgradePending: A deletion with a grace period, or a rollback, waits until all members are upgraded.
+      TenantDiffers: Another tenant has the keyspace's name, or one that was given to other Secrets. The layout neither changes nor deletes it.
+      RevocationPending: A running member has not confirmed the removal of a client CA, or of the cluster's clients.
+      UpgradePending: A deletion with a grace period, a rollback, or a revocation without a Service waits until all members are upgraded.
       QuotaExceeded: The keyspace refuses puts. It is at its quota, or at its share of a member's memory.
       TooFewMembers: "`spec.replicas` exceeds the number of members."
       KeyspaceTaken PortTaken: An older layout has this keyspace, or port. When that layout is gone, only `spec.tenantUID` adopts its tenant.

@@ -42,7 +42,7 @@ fn layout(cluster: &Cluster<'_>, tenant: u32) -> Value {
     };
     let spec = json!({
         "clusterRef": {"name": cluster.name}, "keyspace": name, "shards": shards(tenant), "port": port(tenant),
-        "partitioning": partitioning, "quota": "64Mi"
+        "partitioning": partitioning, "quota": "64Mi", "admitClusterClients": true
     });
     object(cluster, "ShardLayout", &name, &spec)
 }
@@ -293,7 +293,10 @@ fn long_a_rehearsal_in_the_same_folder_is_never_restored_unasked() {
             .count()
     };
     let before = indexes();
-    production.edit_object("shardlayout/t2", &json!({"deletionPolicy": "Delete"}));
+    production.edit_object(
+        "shardlayout/t2",
+        &json!({"deletionPolicy": "Delete", "deletionGraceSeconds": 0}),
+    );
     production.kubectl(&["delete", "shardlayout", "t2", "--timeout=120s"]);
     wait_until("the index changes", CHANGE_LIMIT, || {
         (indexes() > before).then_some(()).ok_or(String::new())

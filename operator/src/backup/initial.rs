@@ -32,7 +32,7 @@ const TIMESTAMP_RESOLUTION: Duration = Duration::from_secs(1);
 
 const CORRECT_SOURCE: &str = "correct spec.restoreFrom";
 const NOT_RESTORED: &str = "the cluster's restore has not filled this keyspace. Name a backup in spec.restoreFrom; for an empty keyspace, \
-                            delete this layout with deletionPolicy Delete and no grace period, and apply it again";
+                            delete this layout with deletionPolicy Delete and deletionGraceSeconds 0, and apply it again";
 
 fn restoring(message: String) -> Obstacle {
     Obstacle {

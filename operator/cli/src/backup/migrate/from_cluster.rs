@@ -229,6 +229,11 @@ impl Migration<'_> {
                 "{keyspace} has client CAs, so its target needs TLS"
             )));
         }
+        if admin.tenants().await?.0.is_closed_by_default() && !self.target.tenants().await?.0.is_closed_by_default() {
+            return Err(Failure::refusal(format!(
+                "the target has members of 0.1, which would open {keyspace} to all of its clients\n  upgrade the target first"
+            )));
+        }
         // A port that is taken is refused before the copy, unless the switch may still name another.
         first.port.take_if(|_| self.args.manual);
         (request.uid, request.is_move, request.layout) = (Some(tenant.uid.clone()), true, Some(first));
